@@ -46,7 +46,8 @@ class Api:
 
     def __init__(self, kubeconfig: Path) -> None:
         config = yaml.safe_load(kubeconfig.read_text())
-        cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
+        cluster = config["clusters"][0]["cluster"]
+        user = config["users"][0]["user"]
         self.server = cluster["server"]
         ca_pem = b64decode(cluster["certificate-authority-data"]).decode()
         self.tls = ssl.create_default_context(cadata=ca_pem)
@@ -95,7 +96,8 @@ class Api:
         async with self.http.get(path, params=query, timeout=no_timeout) as response:
             async for line in response.content:
                 event = json.loads(line)["object"]
-                spec, status = event["spec"], event.get("status", {})
+                spec = event["spec"]
+                status = event.get("status", {})
                 is_observed = status.get("observedGeneration") == event["metadata"]["generation"]
                 counts = {
                     status.get(x) for x in ("replicas", "updatedReplicas", "availableReplicas")
@@ -237,7 +239,8 @@ async def release_broken_version(api: Api, url: str, deployment: dict[str, Any])
     print("releasing a version that crashes, with automatic rollback, while requests run ...")
     await api.apply(broken)
     async with asyncio.TaskGroup() as tasks:
-        rollback, answered = tasks.create_task(api.rolled_back("guestbook")), 0
+        rollback = tasks.create_task(api.rolled_back("guestbook"))
+        answered = 0
         while not rollback.done():
             answered += (await ask(url, 5)).total()
             await asyncio.wait([rollback], timeout=0.25)

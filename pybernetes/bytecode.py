@@ -21,7 +21,8 @@ def cache_if_missing() -> None:
         return
     if not os.path.isdir(cache + os.path.dirname(__file__)):  # a new installation
         _prune(cache)
-    sys.pycache_prefix, sys.dont_write_bytecode = cache, False
+    sys.pycache_prefix = cache
+    sys.dont_write_bytecode = False
 
 
 def _private_cache() -> str | None:
@@ -29,7 +30,8 @@ def _private_cache() -> str | None:
     base = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     if not os.path.isabs(base):
         return None
-    path, user = Path(os.path.realpath(f"{base}/pybernetes/bytecode")), os.geteuid()
+    path = Path(os.path.realpath(f"{base}/pybernetes/bytecode"))
+    user = os.geteuid()
     with suppress(OSError):  # without a cache, commands are only slower
         nearest = next(each for each in (path, *path.parents) if each.exists())
         if nearest.stat().st_uid == user:  # it differs with `sudo -E`
@@ -43,7 +45,8 @@ def _private_cache() -> str | None:
 
 def _is_safe(directory: Path) -> bool:
     """Return whether only this user, its own group and root can replace a subdirectory."""
-    found, user = directory.stat(), os.geteuid()
+    found = directory.stat()
+    user = os.geteuid()
     others = stat.S_IWOTH if found.st_gid == user else stat.S_IWOTH | stat.S_IWGRP
     is_shared = found.st_mode & others and not found.st_mode & stat.S_ISVTX
     return found.st_uid in (0, user) and not is_shared

@@ -85,7 +85,8 @@ def is_suitable(name: str, path: Path) -> bool:
 
 def from_release(name: str) -> bytes:
     """Download a program from its project, and verify it with the checksum published there."""
-    system, arch = platform.system().lower(), go_architecture(platform.machine())
+    system = platform.system().lower()
+    arch = go_architecture(platform.machine())
     pattern, suffix = RELEASES[name]
     url = pattern.format(version=VERSIONS[name], os=system, arch=arch)
     with urlopen(url + suffix, timeout=SILENCE_S) as response:

@@ -120,7 +120,8 @@ def schema_facts(definitions: Json) -> Json:
     facts: Json = {}
     names = [name for name, each in definitions.items() if KINDS in each and is_stable(name)]
     for name in names:
-        schema, subject = definitions[name], f"type {name.removeprefix('io.k8s.')}"
+        schema = definitions[name]
+        subject = f"type {name.removeprefix('io.k8s.')}"
         if subject in facts:
             continue
         own_kinds = [kind for kind in schema.get(KINDS, ()) if ".meta." not in name]
@@ -164,7 +165,8 @@ def discovery(served: ServedResources) -> tuple[Json, Json]:
         classes = vars(importlib.import_module(f"{published.__name__}.{module.name}")).values()
         for class_ in (each for each in classes if hasattr(each, "_api_info")):
             info = api_info(class_)
-            owner, verbs = info.parent or info.resource, {VERBS.get(v, v) for v in info.verbs}
+            owner = info.parent or info.resource
+            verbs = {VERBS.get(v, v) for v in info.verbs}
             name = f"resource {owner.api_version}/{info.plural}"
             if info.action:
                 theirs[f"{name}/{info.action}"] = () if info.action in STREAMED else sorted(verbs)
@@ -180,7 +182,8 @@ def is_stable(name: str) -> bool:
 
 def gates(release: Release) -> Iterator[str]:
     """Yield the gates that we lack, or that have another default."""
-    table, text = release_table.load(), re.sub(r"#.*\n", "", GATES.read_text())
+    table = release_table.load()
+    text = re.sub(r"#.*\n", "", GATES.read_text())
     if f"{release.minor}+" not in text:
         yield "gates: none of this release are recorded"
     for entry in text.split("\n\n"):

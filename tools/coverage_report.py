@@ -13,7 +13,8 @@ def main() -> None:
     """Print a line for each package; a `core` or `loops` is counted apart from its parent."""
     measured = Coverage()
     measured.load()
-    taken, branches = Counter[str](), Counter[str]()
+    taken = Counter[str]()
+    branches = Counter[str]()
     for file in measured.get_data().measured_files():
         package = _PACKAGE.findall(os.path.relpath(file))[0]
         for exits, taken_exits in measured.branch_stats(file).values():

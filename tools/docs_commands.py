@@ -28,7 +28,8 @@ def span(style: str, text: str) -> str:
 
 def render(block: str, *_: object, **__: object) -> str:
     """Return HTML with Pygments' classes; its own lexer knows no `one# ` and no here-documents."""
-    code, end = "", 0
+    code = ""
+    end = 0
     for each in COMMAND.finditer(block):
         code += span("go", block[end : each.start()]) + span("gp", each["prompt"])
         code += highlight(each["command"], BashLexer(), HtmlFormatter(nowrap=True)).rstrip("\n")

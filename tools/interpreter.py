@@ -26,7 +26,8 @@ ANOTHER_PYTHON = "Install another with your package manager, or with uv: uv pyth
 
 def main() -> int:
     """Print the interpreter's path; if there is none, fail with the command that installs one."""
-    oldest, path = oldest_version(), os.environ.get("PATH", "")
+    oldest = oldest_version()
+    path = os.environ.get("PATH", "")
     chosen = best(each for each in supported(path, oldest) if not obstacle(each))
     if chosen is None:
         too_old = f"No Python {oldest[0]}.{oldest[1]} or newer is on the PATH. {ANOTHER_PYTHON}"
@@ -66,12 +67,15 @@ def best(interpreters: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
     """Return the best interpreter, preferring an optimised build, then the first candidate's
     version.
     """
-    best_interpreter, chosen_rank, default_version = None, (0, 0), None
+    best_interpreter = None
+    chosen_rank = (0, 0)
+    default_version = None
     for each in interpreters:
         default_version = default_version or each["version"]
         rank = (1 + each["is_optimised"], each["version"] == default_version)
         if rank > chosen_rank:
-            best_interpreter, chosen_rank = each, rank
+            best_interpreter = each
+            chosen_rank = rank
         if rank == (2, True):
             break  # probing the others is slow
     return best_interpreter

@@ -126,7 +126,8 @@ def measure(manifests: Path, cluster: LocalCluster, directory: Path) -> None:
     cluster.kubectl("apply", "-f", "-", stdin=WORKLOAD)
     cluster.kubectl("rollout", "status", "deployment/web")
     pod = cluster.kubectl("get", "pods", "-o", "jsonpath={.items[0].metadata.name}")
-    address, config = f"127.0.0.1:{free_port()}", configure(manifests, cluster.spec, directory)
+    address = f"127.0.0.1:{free_port()}"
+    config = configure(manifests, cluster.spec, directory)
     flags = (f"--config.file={config}", f"--web.listen-address={address}", "--log.level=warn")
     with subprocess.Popen(
         ["prometheus", *flags, f"--storage.tsdb.path={directory}/tsdb"]

@@ -113,7 +113,8 @@ def pytest_entries() -> Entries:
 
 
 def flag_entries(name: str, parser: argparse.ArgumentParser) -> Entries:
-    members, position = [], 0
+    members = []
+    position = 0
     for action in parser._actions:
         if isinstance(action, argparse._SubParsersAction):
             for command, subparser in action.choices.items():

@@ -145,7 +145,8 @@ def equality(node: Call, runs: list[Run]) -> tuple[Run, int]:
         return lambda frame: one(frame) != other(frame), 1
 
     def run(frame: Frame) -> bool:
-        value, match = one(frame), other(frame)
+        value = one(frame)
+        match = other(frame)
         spend = spender(frame)
         spend(ceil(min(_size(value), _size(match)) * TRAVERSAL))
         return schematic.same(kind, value, match, spend) is is_equal
@@ -169,14 +170,16 @@ def membership(node: Call, runs: list[Run], *, constant: bool) -> tuple[Run, int
     if of_same and value.kind == "string":
 
         def listed(frame: Frame) -> bool:
-            needle, container = one(frame), other(frame)
+            needle = one(frame)
+            container = other(frame)
             spender(frame)(len(container))
             return needle in container
 
         return listed, 0
 
     def run(frame: Frame) -> bool:
-        needle, container = one(frame), other(frame)
+        needle = one(frame)
+        container = other(frame)
         spend = spender(frame)
         if type(container) is not list:
             spend(1)

@@ -163,7 +163,8 @@ class _Checker:
         if target is not None and (prefix := self.dotted(target)):
             qualified = f"{prefix}.{node.function}"
             if self.scope.overloads.get(qualified):
-                node.function, node.member = qualified, False
+                node.function = qualified
+                node.member = False
                 del node.arguments[0]
         self.lenient += node.function in _MIXED
         for argument in self.spine(node):
@@ -301,7 +302,8 @@ class _Checker:
 
     def within(self, names: Mapping[str, CelType], node: Node, expected: CelType | None) -> CelType:
         """Check a node with additional local variables in scope."""
-        outer, self.locals = self.locals, {**self.locals, **names}
+        outer = self.locals
+        self.locals = {**self.locals, **names}
         try:
             if expected is not None:
                 self.expect(node, expected)

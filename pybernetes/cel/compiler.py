@@ -118,7 +118,8 @@ class _Compiler:
             return code
         if (read := access.reader(node.type)) is None:
             return code
-        run, convert = code.run, read
+        run = code.run
+        convert = read
         return code._replace(run=lambda frame: convert(run(frame)))
 
     def name(self, node: Name) -> Code:
@@ -132,8 +133,11 @@ class _Compiler:
     def select(self, node: Select) -> Code:
         if not node.field and isinstance(node.operand, Name):
             return self.name(node.operand)
-        of, kind, key = self.compile(node.operand), node.operand.type, node.key
-        inner, run = kind.parameters[0] if kind.kind == "optional" else kind, of.run
+        of = self.compile(node.operand)
+        kind = node.operand.type
+        key = node.key
+        inner = kind.parameters[0] if kind.kind == "optional" else kind
+        run = of.run
         if node.test:
             of_object = inner.kind == "object"
             return Code(lambda frame: access.has(run(frame), key, of_object=of_object), of.cost)
@@ -175,7 +179,9 @@ class _Compiler:
 
     def index(self, node: Call) -> Code:
         of, at = (self.compile(one) for one in node.arguments)
-        run, index, kind = of.run, at.run, node.arguments[0].type
+        run = of.run
+        index = at.run
+        kind = node.arguments[0].type
         cost = of.cost + at.cost + (1 if of.path else 2) - at.path
         if node.function == "_[?_]":
             return Code(
@@ -202,7 +208,9 @@ class _Compiler:
         return Code(logic(terms, end=node.either, known=all_bool), codes[0].cost)
 
     def choice(self, node: Choice) -> Code:
-        test, yes, no = self.compile(node.test), self.value(node.yes), self.value(node.no)
+        test = self.compile(node.test)
+        yes = self.value(node.yes)
+        no = self.value(node.no)
         branches = [(code.run, code.cost - code.path) for code in (yes, no)]
         run, more = choice(test.run, *branches, known=node.test.type.kind == "bool")
         return Code(run, test.cost + more)
@@ -262,7 +270,8 @@ class _Compiler:
 
     def within(self, slots: dict[str, int], node: Node) -> Code:
         """Compile a node with additional local variables in scope."""
-        outer, self.locals = self.locals, self.locals | slots
+        outer = self.locals
+        self.locals = self.locals | slots
         code = self.value(node)
         self.locals = outer
         return code
@@ -295,9 +304,11 @@ class _Compiler:
         return Code(loops.listing(each, filter_by, step.run, step_cost), cost)
 
     def bind(self, node: Bind) -> Code:
-        value, slot = self.compile(node.value), self.slot()
+        value = self.compile(node.value)
+        slot = self.slot()
         body = self.within({node.name: slot}, node.body)
-        run_value, run = value.run, body.run
+        run_value = value.run
+        run = body.run
         if not node.optional:
 
             def bound(frame: Frame) -> Any:
@@ -305,7 +316,8 @@ class _Compiler:
                 return run(frame)
 
             return Code(bound, value.cost + body.cost)
-        flat, more = node.flat, value.cost + body.cost + (1 if node.flat else 2)
+        flat = node.flat
+        more = value.cost + body.cost + (1 if node.flat else 2)
 
         def mapped(frame: Frame) -> Optional:
             option = run_value(frame)
@@ -377,7 +389,8 @@ def _optional_field(run: Run, key: str, of: CelType, kind: CelType) -> Run:
 
 def _fallback(first: Run, other: Code, *, bare: bool) -> Run:
     """Compile `a.or(b)`, or `a.orValue(b)` if `bare`; b is evaluated lazily."""
-    run, cost = other.run, other.cost
+    run = other.run
+    cost = other.cost
 
     def either(frame: Frame) -> Any:
         option = first(frame)
@@ -403,7 +416,8 @@ def _present(frame: Frame, runs: list[Run], optional: list[bool]) -> list[Any]:
 def _map(frame: Frame, parts: list[tuple[Run, Run, bool]]) -> dict[Any, Any]:
     result: dict[Any, Any] = {}
     for key_of, value_of, optional in parts:
-        key, value = key_of(frame), value_of(frame)
+        key = key_of(frame)
+        value = value_of(frame)
         if optional:
             if not value.present:
                 continue

@@ -82,7 +82,8 @@ def selects(expression: str, device: Any) -> bool:
 
 def device_variable(driver: str, device: Any) -> dict[str, Any]:
     """Return the `device` variable for a driver's device. Raises EvaluationError."""
-    attributes, capacity = _Domains(), _Domains()
+    attributes = _Domains()
+    capacity = _Domains()
     for name, attribute in device.attributes.items():
         domain, _, identifier = name.rpartition("/")
         try:

@@ -21,7 +21,8 @@ Spend = Callable[[int], None]
 
 def equal(one: Any, other: Any, spend: Spend) -> bool:
     """Return whether two values are equal, comparing numbers across types."""
-    kind, kind_of_other = type(one), type(other)
+    kind = type(one)
+    kind_of_other = type(other)
     if kind is kind_of_other:
         if kind in _PLAIN:
             return bool(one == other)

@@ -175,7 +175,8 @@ class _Estimator:
             )
         if node.function in ("_[_]", "_[?_]"):
             return self.index(node, arguments, arguments_cost)
-        costs, size = [], None
+        costs = []
+        size = None
         for overload in node.overloads:
             call_estimate = self.overload(overload, arguments)
             costs.append(call_estimate.cost)
@@ -209,7 +210,9 @@ class _Estimator:
         return Estimate(overload.cost if isinstance(overload.cost, int) else 1)
 
     def choice(self, node: Choice) -> NodeEstimate:
-        test, yes, no = self.of(node.test), self.of(node.yes), self.of(node.no)
+        test = self.of(node.test)
+        yes = self.of(node.yes)
+        no = self.of(node.no)
         inner = _union(yes.inner, no.inner) if yes.inner and no.inner else None
         cost = bounded(test.cost + max(yes.cost, no.cost))
         return NodeEstimate(node.type, cost, yes.size.union(no.size), None, inner)
@@ -241,7 +244,8 @@ class _Estimator:
         return NodeEstimate(DYN, 1, None if path is not None else known, path)
 
     def loop(self, node: Loop) -> NodeEstimate:
-        over, outer = self.of(node.range), self.locals
+        over = self.of(node.range)
+        outer = self.locals
         if len(node.names) == 1:
             index = 0 if node.range.type.kind == "map" else -1
             names = {node.names[0]: self.variable(over, index)}
@@ -261,7 +265,8 @@ class _Estimator:
         return NodeEstimate(node.type, cost, size, None, inner)
 
     def bind(self, node: Bind) -> NodeEstimate:
-        value, outer = self.of(node.value), self.locals
+        value = self.of(node.value)
+        outer = self.locals
         inside = node.optional
         bound = NodeEstimate(
             DYN, 1, None if inside else value.measured, None if inside else value.path, value.inner

@@ -55,14 +55,16 @@ def _two(left: Run, right: Run, cost: int, *, end: bool) -> Run:
 
 def choice(test: Run, yes: tuple[Run, int], no: tuple[Run, int], *, known: bool) -> tuple[Run, int]:
     """Compile `test ? yes : no`; return its closure and its minimum cost."""
-    run_yes, run_no = yes[0], no[0]
+    run_yes = yes[0]
+    run_no = no[0]
     if not known:
         run_test = test
         test = lambda frame: truth(run_test(frame))  # noqa: E731
     least = min(yes[1], no[1])
     if yes[1] == no[1]:
         return lambda frame: run_yes(frame) if test(frame) else run_no(frame), least
-    more_yes, more_no = yes[1] - least, no[1] - least
+    more_yes = yes[1] - least
+    more_no = no[1] - least
 
     def run(frame: Frame) -> Any:
         if test(frame):

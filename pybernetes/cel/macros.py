@@ -30,7 +30,8 @@ def expand(
             issues.report(tested.at, "invalid argument to has() macro")
             return tested
         return Select(at=at, operand=tested.operand, field=tested.field, test=True)
-    target, operands = arguments[0], arguments[1:]
+    target = arguments[0]
+    operands = arguments[1:]
     match function, operands:
         case "bind", [name, value, body] if binds and isinstance(target, Name):
             if target.name != "cel":

@@ -281,7 +281,8 @@ class _Parser:
     def name(self, token: Token) -> Node:
         dot = ""
         if token.kind == ".":
-            dot, token = ".", self.expect("IDENTIFIER", "IDENTIFIER")
+            dot = "."
+            token = self.expect("IDENTIFIER", "IDENTIFIER")
         is_call = self.next.kind == "("
         if token.text in _RESERVED:
             self.issues.report(token.at, f"reserved identifier: {token.text}")

@@ -88,7 +88,8 @@ def _zone(name: str) -> tzinfo:
     """Return the time zone for a name such as `Europe/Berlin` or `+02:00`."""
     if offset := _OFFSET.fullmatch(name):
         sign = -1 if offset[1] == "-" else 1
-        hours, minutes = int(offset[2]), int(offset[3])
+        hours = int(offset[2])
+        minutes = int(offset[3])
         if hours < 24 and minutes < 60:
             return timezone(sign * timedelta(hours=hours, minutes=minutes))
     try:

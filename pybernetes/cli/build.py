@@ -197,8 +197,10 @@ def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
     for text in texts:
         with _explained("--secret"):
             options = parse_options(text)
-        id, kind = options.pop("id", ""), options.pop("type", "")
-        source, variable = options.pop("source", ""), options.pop("env", "")
+        id = options.pop("id", "")
+        kind = options.pop("type", "")
+        source = options.pop("source", "")
+        variable = options.pop("env", "")
         if options or not id or kind not in ("", "env", "file") or (source and variable):
             raise ClusterError("--secret: expected id=ID,src=FILE or id=ID,env=VARIABLE")
         if kind == "env" or not (kind or source or id not in os.environ):

@@ -57,7 +57,8 @@ def _create(
             result: object
             result, reservations = copying.create(directory, name, overrides, location)
         except (ClusterError, OSError, KeyboardInterrupt) as error:
-            result, reservations = error, []
+            result = error
+            reservations = []
         with suppress(BrokenPipeError):  # the parent was interrupted
             socket.send_fds(theirs, [b"\0"], [each.fileno() for each in reservations])
             theirs.sendall(pickle.dumps(result))

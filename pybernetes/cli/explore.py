@@ -113,7 +113,8 @@ def _explore(arguments: argparse.Namespace) -> int:
     from pybernetes.testbed import junit
     from pybernetes.testbed.explore.scenario import ExploreError
 
-    name, file = arguments.scenario, arguments.junit
+    name = arguments.scenario
+    file = arguments.junit
     try:
         if file:  # fails before the work is done, and replaces an older report
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -201,7 +202,8 @@ def _command(words: Sequence[str], parsed: Sequence[str]) -> Sequence[str]:
 
 def replay_command(words: Sequence[str], plan: str) -> str:
     """Return the command line of an exploration, but for one plan and without a JUnit file."""
-    dropped, end = argparse.ArgumentParser(add_help=False), words.index("--")
+    dropped = argparse.ArgumentParser(add_help=False)
+    end = words.index("--")
     for flag in ("--plan", "--shard", "--junit"):
         dropped.add_argument(flag)
     kept = dropped.parse_known_args(words[:end])[1]
@@ -223,7 +225,8 @@ class Display:
             if title not in self._titles:
                 self._titles.add(title)
                 self._write(f"{_ERASE_LINE if self._is_terminal else ''}Found: {title}\n")
-        done, total = progress.done, progress.total
+        done = progress.done
+        total = progress.total
         text = "Running the scenario without faults"
         if total:
             text = f"{done}/{total} plans, findings: {progress.findings}"

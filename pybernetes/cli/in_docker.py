@@ -34,7 +34,8 @@ NO_FORWARDER = "The cluster's ports are not forwarded to this machine; run `pybe
 
 def run(argv: Sequence[str], arguments: argparse.Namespace) -> int:
     """Run the command that was parsed from `argv`; return its exit code. Raises ClusterError."""
-    name, directory = argv[0], data_dir(arguments)
+    name = argv[0]
+    directory = data_dir(arguments)
     if not data_dirs.is_in_docker(directory) and load(directory) is not None:
         raise ClusterError(
             f"--in-docker: the cluster in {directory} does not run in Docker; create another with"
@@ -78,7 +79,8 @@ def _status(container: Container, arguments: argparse.Namespace, command: list[s
     if not container.is_running():
         print("The cluster is down.")
         return 1
-    output, code = "", 0
+    output = ""
+    code = 0
     try:
         for line in container.lines(command):
             output += line

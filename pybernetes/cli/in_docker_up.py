@@ -83,8 +83,10 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     """Create, upgrade or start a cluster. Raises ClusterError, Failed."""
     if arguments.archive is not None:
         raise ClusterError("--from is not supported for a cluster in Docker")
-    started_s, directory = time.monotonic(), container.directory
-    overrides, saved = given_fields(arguments), data_dirs.mirrored(directory)
+    started_s = time.monotonic()
+    directory = container.directory
+    overrides = given_fields(arguments)
+    saved = data_dirs.mirrored(directory)
     # validate before the slow image build
     validate(replace(saved or ClusterSpec(directory), **with_split_ranges(overrides)))
     engine.require()
@@ -131,8 +133,10 @@ def _copy_files(
 
 def restore(container: Container, arguments: argparse.Namespace) -> None:
     """Restore a backup into a stopped cluster, and start it. Raises ClusterError, Failed."""
-    started_s, directory = time.monotonic(), container.directory
-    overrides, location = given_fields(arguments), locations.parse(arguments.archive)
+    started_s = time.monotonic()
+    directory = container.directory
+    overrides = given_fields(arguments)
+    location = locations.parse(arguments.archive)
     if location.startswith(locations.S3):
         raise ClusterError("a cluster in Docker cannot read from S3; download the archive first")
     engine.require()

@@ -44,7 +44,8 @@ def _install(arguments: argparse.Namespace) -> int:
     require_systemd("install")
     service.require_root_only(data_dir(arguments))
     spec = existing(arguments)
-    directory, record = spec.data_dir, launch.read(spec)
+    directory = spec.data_dir
+    record = launch.read(spec)
     if (directory / "cluster.json").stat().st_uid != 0:
         raise ClusterError(f"{directory} is another user's cluster; the service would run as root")
     if record.living_owner is not None:
@@ -57,7 +58,8 @@ def _install(arguments: argparse.Namespace) -> int:
     if unsafe := service.writable_by_others(Path(sys.executable).parent):
         text = f"another user can write to {unsafe}, and so replace {sys.executable}"
         print(f"Warning: {text}, which the service runs as root", file=sys.stderr)
-    supervisor, running = run_dir.locked_by(spec.run), {}
+    supervisor = run_dir.locked_by(spec.run)
+    running = {}
     if supervisor is not None:
         launch.refuse_other_settings(spec, os.environ)
         variables = (read_proc_file(supervisor, "environ") or "").split("\0")

@@ -67,7 +67,8 @@ def _server(text: str) -> tuple[str, int]:
 
 
 def _join(arguments: argparse.Namespace) -> int:
-    started_s, directory = time.monotonic(), data_dir(arguments)
+    started_s = time.monotonic()
+    directory = data_dir(arguments)
     text = arguments.token_file.read_text() if arguments.token_file else arguments.token
     token = None if text is None else token_text.parse(text)
     overrides = {
@@ -119,7 +120,8 @@ def _spec_to_register(
     is_new: bool,
 ) -> ClusterSpec:
     """Return the spec with which to register. Raises ClusterError."""
-    directory, (host, _) = data_dir(arguments), arguments.server
+    directory = data_dir(arguments)
+    host, _ = arguments.server
     if saved is not None and not saved.machine:
         raise ClusterError(
             f"{directory} holds a single-machine cluster; use another --data-dir, or delete that"
@@ -181,7 +183,8 @@ def _save_identity(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
 
 def _apply_changes(before: ClusterSpec) -> None:
     """Stop the supervisor of a machine that has rejoined with different settings."""
-    supervisor, after = run_dir.locked_by(before.run), load(before.data_dir)
+    supervisor = run_dir.locked_by(before.run)
+    after = load(before.data_dir)
     if after is None or after == before:
         return
     if after.node_cidr(1) != before.node_cidr(1):

@@ -227,7 +227,8 @@ def _create(arguments: Arguments) -> None:
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise ClusterError(f"failed to create cluster: {file}: {reason}") from error
-    name, target = _name(arguments, cluster.name), kubeconfigs.target(arguments.kubeconfig)
+    name = _name(arguments, cluster.name)
+    target = kubeconfigs.target(arguments.kubeconfig)
     config.node_names(name, cluster)  # checks the name
     directory = arguments.data_dir = data_dirs.directory_of(PREFIX + name)
     if directory.exists():

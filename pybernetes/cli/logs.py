@@ -54,7 +54,8 @@ def show(directory: Path, service: str, tail: int | None, *, follow: bool) -> No
             f"there is no service {service!r}; choose from {', '.join(known)}. For a pod, use"
             " `kubectl logs`"
         )
-    width, is_terminal = max(map(len, names)), sys.stdout.isatty()
+    width = max(map(len, names))
+    is_terminal = sys.stdout.isatty()
     with closing(logs.batches(directory, service, tail, follow=follow)) as batches:
         for lines in batches:
             for line in lines:

@@ -176,7 +176,8 @@ def build_parser(names: Sequence[str] = COMMANDS) -> Parser:
 
             commands.add(name, _kind, "", parents=[kind.build_parser()], add_help=False)
     if names == COMMANDS:
-        parser.overview, parser.examples = _root_parser(), EXAMPLES
+        parser.overview = _root_parser()
+        parser.examples = EXAMPLES
         for title, members in GROUPS.items():
             group = parser.overview.add_argument_group(title)
             for name in members:

@@ -35,7 +35,8 @@ def _monitoring(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.monitoring.configuration import CA, TOKEN
     from pybernetes.operations.monitoring.directory import Directory, check_path
 
-    spec, port = control_plane(arguments), arguments.prometheus_port
+    spec = control_plane(arguments)
+    port = arguments.prometheus_port
     if not 0 < port <= PORT_MAX:
         raise ClusterError(f"--prometheus-port: Invalid value: {port}: must be 1 to {PORT_MAX}")
     if not arguments.directory:

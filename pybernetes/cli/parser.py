@@ -53,7 +53,8 @@ def did_you_mean(word: str, choices: Iterable[str]) -> str:
     """Return the end of an error message, which names the closest choice; empty if none is."""
     from difflib import get_close_matches
 
-    by_name, word = {each.lstrip("-"): each for each in choices}, word.lstrip("-").lower()
+    by_name = {each.lstrip("-"): each for each in choices}
+    word = word.lstrip("-").lower()
     if SYNONYMS.get(word) in by_name:
         word = SYNONYMS[word]
     closest = get_close_matches(word, by_name, 1, SIMILARITY_MIN)

@@ -35,7 +35,8 @@ def _write(directory: Path) -> int:
         raise ClusterError(f"{SOURCES[0]} is missing; install the package again")
     files = sorted(source.rglob("*.proto"))
     for file in files:
-        target, content = directory / file.relative_to(source), file.read_bytes()
+        target = directory / file.relative_to(source)
+        content = file.read_bytes()
         try:
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_bytes(content)

@@ -33,7 +33,10 @@ def _status(arguments: argparse.Namespace) -> int:
         return 1
     rotation = rotation_state.load(spec)
     backups = history.read(spec)
-    expiry, urls, reports, machines = renewal.expiry(spec), status.urls(spec), {}, {}
+    expiry = renewal.expiry(spec)
+    urls = status.urls(spec)
+    reports = {}
+    machines = {}
     grpc = {} if spec.worker else plan.grpc_access(spec)
     if arguments.verbose:
         from pybernetes.operations import details

@@ -88,7 +88,8 @@ def _list(arguments: argparse.Namespace) -> int:
 def _revoke(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.machines import tokens
 
-    spec, id = require_multi_machine(control_plane(arguments)), arguments.id.partition(".")[0]
+    spec = require_multi_machine(control_plane(arguments))
+    id = arguments.id.partition(".")[0]
     _as_admin(spec, lambda client: tokens.revoke(client, id))
     print(f"Revoked the token {id}.")
     return 0

@@ -282,7 +282,8 @@ def _up(arguments: argparse.Namespace) -> int:
     etcd_files = {name: path for name in external_etcd.FLAGS if (path := getattr(arguments, name))}
     try:
         if arguments.archive is None:
-            timeout_s, owner = arguments.timeout, arguments.owner
+            timeout_s = arguments.timeout
+            owner = arguments.owner
             spec = bring_up(
                 directory, name, overrides, timeout_s, owner, etcd_files, force=arguments.force
             )

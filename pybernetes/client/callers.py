@@ -142,7 +142,8 @@ class Callers:
     async def admit(self, request: Request) -> None:
         """Authorize a request for a path. Raises ApiError: Unauthorized, Forbidden."""
         user = await self.identify(request)
-        verb, path = request.method.lower(), request.path
+        verb = request.method.lower()
+        path = request.path
         if not await self.may(user, Access(verb, path)):
             raise Forbidden(f'forbidden: User "{user.name}" cannot {verb} path "{path}"')
 
@@ -160,10 +161,8 @@ class Callers:
         if peer.certificate is None:
             return None
         try:
-            names, (not_before, not_after) = (
-                names_of(peer.certificate),
-                validity_of(peer.certificate),
-            )
+            names = names_of(peer.certificate)
+            not_before, not_after = validity_of(peer.certificate)
         except ValueError as error:
             raise Unauthorized(str(error)) from error
         if not names.common_name or not not_before <= self._clock.now() <= not_after:

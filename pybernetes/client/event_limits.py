@@ -72,7 +72,8 @@ class SpamFilter:
     def takes(self, key: Hashable, now: datetime) -> bool:
         """Take a token for one event, if one is left."""
         bucket = self._entries.pop(key, None) or _Bucket(BURST, now)
-        bucket.left, bucket.since = bucket.left_at(now), now
+        bucket.left = bucket.left_at(now)
+        bucket.since = now
         self._entries[key] = bucket
         if len(self._entries) > OBJECTS_MAX:
             self._entries.popitem(last=False)

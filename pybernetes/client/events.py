@@ -116,7 +116,8 @@ class EventRecorder:
         self._pending: OrderedDict[_Subject, _Occurrences] = OrderedDict()
         self._sent: OrderedDict[int, _SentEvent] = OrderedDict()
         """By the subject's hash, which takes far less memory than its strings."""
-        self._similar, self._budget = EventAggregator(), SpamFilter()
+        self._similar = EventAggregator()
+        self._budget = SpamFilter()
         self._expired_at = clock.now()
         self._sending: tuple[_Subject, ...] = ()
         self._recorded = asyncio.Event()
@@ -151,7 +152,8 @@ class EventRecorder:
         `field_path` names a part of the object, such as `spec.containers{web}`. `component`
         overrides the recorder's source component.
         """
-        meta, now = obj.metadata, self._clock.now()
+        meta = obj.metadata
+        now = self._clock.now()
         if now - self._expired_at > EXPIRE_EVERY:
             self._expire(now)
         object_key = (
@@ -163,7 +165,8 @@ class EventRecorder:
         )
         key = message = message[:MESSAGE_CHARACTERS_MAX]
         if self._similar.is_too_much((*object_key, type_, reason), message, now):
-            key, message = COMBINED, f"{COMBINED}{message}"[:MESSAGE_CHARACTERS_MAX]
+            key = COMBINED
+            message = f"{COMBINED}{message}"[:MESSAGE_CHARACTERS_MAX]
         if not self._budget.takes((*object_key, type_), now):
             return
         subject = _Subject(
@@ -171,7 +174,8 @@ class EventRecorder:
         )
         waiting = self._pending.get(subject)
         if waiting is not None:
-            waiting.last, waiting.message = now, message
+            waiting.last = now
+            waiting.message = message
             waiting.count += 1
             return
         if len(self._pending) >= self._pending_max:
@@ -242,7 +246,8 @@ class EventRecorder:
                 await self._client.patch(Event, sent.name, patch, _namespace(subject))
             except errors.NotFound:  # the Event has expired
                 self._sent.pop(key, None)
-                occurrences.name, occurrences.first = sent.name, sent.first
+                occurrences.name = sent.name
+                occurrences.first = sent.first
                 occurrences.count += sent.count
             else:
                 sent.count += occurrences.count

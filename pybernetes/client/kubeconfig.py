@@ -149,7 +149,8 @@ def _token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
 def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
     """Like `load`, for a kubeconfig whose user has a bearer token."""
     context_entry, cluster, user = _resolve_context(path, _tree(path), context)
-    server, token = _server(path, context_entry, cluster), user.get("token")
+    server = _server(path, context_entry, cluster)
+    token = user.get("token")
     if server.scheme != "https":
         raise KubeconfigError(f"{path}: a token requires an https server")
     if not token:
@@ -296,7 +297,8 @@ def _tls(
 def _file(path: Path, scratch: Path, entry: Mapping[str, Any], key: str) -> Path:
     """Return the file that an entry references, or write its inline data to a scratch file."""
     if entry.get(f"{key}-data"):
-        scratch_file, data = scratch / key, content(path, entry, key)
+        scratch_file = scratch / key
+        data = content(path, entry, key)
         scratch_file.touch(mode=0o600)
         scratch_file.write_bytes(data)
         return scratch_file

@@ -96,10 +96,8 @@ class Elected:
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield the leader election metric: whether this replica is the leader."""
-        name, help = (
-            "leader_election_master_status",
-            "1 if this replica is the leader, 0 if it is on standby.",
-        )
+        name = "leader_election_master_status"
+        help = "1 if this replica is the leader, 0 if it is on standby."
         yield labelled(name, help, ("name",), [((self._lease,), float(self.is_leader))])
 
     async def run(self, lead: Lead) -> None:
@@ -173,7 +171,8 @@ class Elected:
             return _Outcome.UNKNOWN
 
     async def _acquire_or_renew(self) -> _Outcome:
-        written, self._written = self._written, None
+        written = self._written
+        self._written = None
         if self.is_leader and written is not None:  # one request, not two, for a busy API server
             with suppress(errors.Conflict, errors.NotFound):
                 self._written = await self._write(written, self._spec(written))

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
 LIMITS_S: Final = (0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0)
-OK, CREATED = 200, 201
+OK = 200
+CREATED = 201
 
 _METHODS: Final[dict[type, str]] = {
     pb.CreateRequest: "POST",

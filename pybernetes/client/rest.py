@@ -147,7 +147,8 @@ class Rest:
                 yield response
 
     def _options(self, query: Query, headers: dict[str, str]) -> dict[str, Any]:
-        token, name = self._access.token, self._access.server_name
+        token = self._access.token
+        name = self._access.server_name
         return {
             "params": query,
             "headers": headers | ({"Authorization": token.header()} if token else {}),
@@ -165,7 +166,8 @@ class Rest:
         version = self._context.version() if isinstance(self._context, ReloadingContext) else None
         if not self._sessions or version != self._version:
             connector = aiohttp.TCPConnector(ssl=self._context or False, limit=0)
-            jar, self._version = aiohttp.DummyCookieJar(), version
+            jar = aiohttp.DummyCookieJar()
+            self._version = version
             self._sessions.append(aiohttp.ClientSession(connector=connector, cookie_jar=jar))
         return self._sessions[-1]
 

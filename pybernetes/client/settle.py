@@ -89,7 +89,8 @@ class Components:
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
         while True:
-            before, self._last = self._last, await self._round(deadline_s, ignore_blocked)
+            before = self._last
+            self._last = await self._round(deadline_s, ignore_blocked)
             busy = self._last.busy_since(before)
             if not busy:
                 return

@@ -106,7 +106,8 @@ class _Part:
 
     def age(self) -> None:
         """Evict the entries that were not used since the previous call."""
-        self._old, self._new = self._new, {}
+        self._old = self._new
+        self._new = {}
 
     def value(self, raw: msgspec.Raw) -> Any:
         """Decode JSON, reusing the cached object for equal bytes."""
@@ -146,7 +147,8 @@ def _inline(type_: Any, parts: _Parts, *, is_whole: bool = False) -> tuple[Any, 
 def _member(
     field: msgspec.structs.FieldInfo, parts: _Parts, *, is_whole: bool
 ) -> tuple[Any, Make | None]:
-    type_, inner = field.type, _without_none(field.type)
+    type_ = field.type
+    inner = _without_none(field.type)
     if inner in (int, bool, float):
         return type_, None
     if type_ is str:

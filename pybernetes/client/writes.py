@@ -50,7 +50,9 @@ class Writes(Generic[K]):
     def deleted(self, key: K, cache: Cache, gone: Kind) -> None:
         """Record that `gone` was deleted, or marked for deletion."""
         meta = gone.metadata
-        namespace, name, uid = meta.namespace, meta.name, meta.uid
+        namespace = meta.namespace
+        name = meta.name
+        uid = meta.uid
 
         def is_observed() -> bool:
             cached = cache.get(namespace, name)

@@ -103,7 +103,8 @@ class RealNodes:
 
     def groups(self) -> Sequence[NodeGroup]:
         """Return the group; none until node-1, whose size new nodes share, has registered."""
-        spec, first = self._spec, self._nodes.get("", self._spec.node_name(1))
+        spec = self._spec
+        first = self._nodes.get("", self._spec.node_name(1))
         if first is None or not first.status.allocatable:
             return ()
         members = {*range(1, spec.nodes + 1), *marked_nodes(self._directory)}
@@ -151,7 +152,8 @@ class RealNodes:
 
     def _adopt(self) -> None:
         """Match the markers to the Nodes, after a restore or a change of --nodes."""
-        spec, removed = self._spec, self._removed()
+        spec = self._spec
+        removed = self._removed()
         for number in range(1, spec.max_nodes + 1):
             marker = self._directory / f"node-{number}"
             node = self._nodes.get("", marker.name)
@@ -163,7 +165,9 @@ class RealNodes:
 
     async def _clean(self, number: int) -> None:
         """Remove a stopped node from the host and the API. Raises ApiError, OSError."""
-        spec, config, client = self._spec, self._config(number), self._client
+        spec = self._spec
+        config = self._config(number)
+        client = self._client
         name = config.node_name
         if config.data_dir.exists():
             await cleanup(config, cluster_clock())

@@ -55,7 +55,9 @@ class Child(Supervised):
 
     def start(self, pid: int, now_s: float) -> None:
         """Record that the process has started."""
-        self.state, self.pid, self.started_s = "starting", pid, now_s
+        self.state = "starting"
+        self.pid = pid
+        self.started_s = now_s
 
     def end(self, detail: str, now_s: float, *, was_killed: bool = False) -> None:
         """Record that the process has exited, and schedule its restart."""

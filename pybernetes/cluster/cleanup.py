@@ -8,7 +8,8 @@ from .children import STOP_BEFORE_PODS
 from .plan import Process, node_flags, proxy_flags
 from .spec import NODES_MAX, ClusterError, ClusterSpec
 
-REMOVE, STOP = "--cleanup=true", "--stop-pods=true"
+REMOVE = "--cleanup=true"
+STOP = "--stop-pods=true"
 KEEP_ADDRESS = "--keep-address=true"
 
 
@@ -35,11 +36,14 @@ def clean(
     numbers = range(1, NODES_MAX + 1)
     agents = _agents(spec, numbers, flag)
     if flag == REMOVE:  # a killed pod needs nothing
-        first, last = [], agents
+        first = []
+        last = agents
     elif spec.privileged and len(agents) > 1:  # all pods reach the API server at node 1's IP
-        first, last = _agents(spec, numbers, KEEP_ADDRESS, flag), agents
+        first = _agents(spec, numbers, KEEP_ADDRESS, flag)
+        last = agents
     else:
-        first, last = agents, []
+        first = agents
+        last = []
     try:
         _undo(spec, first, close_inherited)
     finally:

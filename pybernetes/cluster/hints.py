@@ -33,7 +33,8 @@ _COMMAND = (
 def flag_for(directory: Path) -> str:
     """Return the shell words that select a cluster; empty for the default cluster."""
     with suppress(ClusterError):  # the user has no home directory
-        home, real = data_dirs.home(), data_dirs.resolve(directory)
+        home = data_dirs.home()
+        real = data_dirs.resolve(directory)
         if real == data_dirs.resolve(home):
             return ""
         if real.parent == data_dirs.resolve(home / CLUSTERS):

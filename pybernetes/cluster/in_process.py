@@ -262,10 +262,12 @@ class _Services:
 
             from .autoscaler import providers
 
-            config, start = app.Config, partial(app.start, partial(providers, self._spec, self))
+            config = app.Config
+            start = partial(app.start, partial(providers, self._spec, self))
         else:
             program = importlib.import_module(MODULES[plan.program])
-            config, start = program.Config, program.start
+            config = program.Config
+            start = program.start
         service = self._all[plan.name] = _Service(plan, self._spec.logs / f"{plan.name}.log")
         service.context.run(service.prepare_context, sockets)
         service.context.run(use_cluster_clock, cluster_clock())  # inherited from the caller

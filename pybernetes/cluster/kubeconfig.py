@@ -96,7 +96,8 @@ def _tree(spec: ClusterSpec, name: str, user: Mapping[str, str]) -> Json:
 
 def _trusted(spec: ClusterSpec) -> bytes:
     """Return the CAs for a kubeconfig; a newly issued kubeconfig must not trust a replaced CA."""
-    bundle, state = (spec.pki / "ca.crt").read_text(), rotation_state.load(spec)
+    bundle = (spec.pki / "ca.crt").read_text()
+    state = rotation_state.load(spec)
     is_replaced = state.phase == phases.SIGN and phases.CA in state.keys
     return (phases.blocks(bundle)[0] if is_replaced else bundle).encode()
 

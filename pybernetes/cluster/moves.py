@@ -20,7 +20,8 @@ class DisplacedError(ClusterError):
         self.is_duplicate = _have_one_ca(directory, recorded) and not run_dir.locked_by(
             directory / "run"
         )
-        new, old = shlex.quote(str(directory)), shlex.quote(str(recorded))
+        new = shlex.quote(str(directory))
+        old = shlex.quote(str(recorded))
         if self.is_duplicate:
             super().__init__(
                 f"{directory} is a duplicate of {recorded}, made {cause}. To copy a cluster, run"

@@ -62,7 +62,8 @@ def _request_handover(spec: ClusterSpec, connection: socket.socket, living: set[
 
 def _wait_for_response(connection: socket.socket, pid: int) -> None:
     """Raise TimeoutError if the proxy is hung."""
-    poll, idle_checks = select.poll(), 0
+    poll = select.poll()
+    idle_checks = 0
     poll.register(connection, select.POLLIN)
     for _ in range(BUSY_CHECKS):
         if poll.poll(CHECK_INTERVAL_S * 1000):

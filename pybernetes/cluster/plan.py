@@ -330,7 +330,8 @@ def _stores(spec: ClusterSpec) -> Iterator[Process]:
 
 def _apiserver(spec: ClusterSpec) -> Process:
     components = [f"{k}={_address(spec, v)}" for k, v in COMPONENTS.items() if v in spec.ports]
-    endpoint, workers = spec.api_endpoint, spec.apiserver_workers
+    endpoint = spec.api_endpoint
+    workers = spec.apiserver_workers
     flags = (
         f"--listen={spec.api_address}:{spec.api_port}",
         f"--grpc-listen={_address(spec, 'apiserver-grpc')}",
@@ -411,7 +412,8 @@ def node_process(spec: ClusterSpec, i: int) -> Process:
 
 def _simulated(spec: ClusterSpec) -> Iterator[Process]:
     if spec.has_simulated:
-        count, file = spec.simulated_nodes, spec.simulated_config
+        count = spec.simulated_nodes
+        file = spec.simulated_config
         flags = (
             *(() if count is None else (f"--nodes={count}",)),
             *((f"--config={file}",) if file else ()),

@@ -40,7 +40,8 @@ def choose(
     Stores and the Machines service always keep theirs, because peers know them. Nodes use the
     kubelet's port if it is free on their address. With `claims`, see `take`.
     """
-    new_ports, assigned = {}, {spec.api_port, *spec.ports.values()}
+    new_ports = {}
+    assigned = {spec.api_port, *spec.ports.values()}
     for name in listeners(spec):
         port = spec.ports.get(name, 0)
         if not port and name in listening and name.endswith(METRICS_SUFFIX):

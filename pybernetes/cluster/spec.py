@@ -457,7 +457,8 @@ def reconcile(
         return desired
     fixed = ("stores", "pod_cidr", "service_cidr", "service_cidr_ipv6")
     for name in (*fixed, *(("nodes",) if saved.machine else ())):
-        old, new = getattr(saved, name), getattr(desired, name)
+        old = getattr(saved, name)
+        new = getattr(desired, name)
         if name in explicit_fields and new != old:
             flag = name.removesuffix("_ipv6").replace("_", "-")
             advice = "delete the cluster with `pybernetes down --purge`"

@@ -109,7 +109,8 @@ class Supervisor:
         # The slowest step runs while the other programs load: the stores' election, or with a
         # single store the API server's bootstrap.
         count = max(self._spec.stores, 2)
-        early, rest = others[:count], others[count:]
+        early = others[:count]
+        rest = others[count:]
         for group, loaded in ((early, early), (rest, self._processes.children.values())):
             preload.load(child.plan.program for child in loaded)
             issuing.wait_for_services()
@@ -283,7 +284,8 @@ class Supervisor:
                 os.kill(child.pid, signal.SIGKILL)
 
     def _run_child(self, child: Child, handoff: Activation) -> int:
-        spec, plan = self._spec, child.plan
+        spec = self._spec
+        plan = child.plan
         try:  # while this fork still shares the lock, so the next supervisor finds every process
             run_dir.write_pid(spec.run, plan.name, os.getpid())
         except OSError as error:
@@ -333,7 +335,9 @@ class Supervisor:
         self._processes.nodes_ready.discard(name)
         if child.is_leaving or self._processes.stopping:
             run_dir.forget(self._spec.run, name)
-            child.pid, child.state, child.is_paused = 0, "stopped", False
+            child.pid = 0
+            child.state = "stopped"
+            child.is_paused = False
             return
         code = os.waitstatus_to_exitcode(status)
         reason = programs.exit_reason(self._spec.logs / f"{name}.log", code)
@@ -361,7 +365,8 @@ class Supervisor:
         if spec is None:
             return
         self._spec = spec
-        children, desired = self._processes.children, {each.name: each for each in processes(spec)}
+        children = self._processes.children
+        desired = {each.name: each for each in processes(spec)}
         changed = [
             each for name, each in children.items() if desired.get(name, each.plan) != each.plan
         ]

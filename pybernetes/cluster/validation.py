@@ -173,7 +173,8 @@ def _validate_api_access(spec: ClusterSpec) -> None:
             raise ValueError(f"must be 1 to {names.PORT_MAX}")
     if not spec.context:
         raise ClusterError("--context: Required value")
-    least, most = CERTIFICATE_LIFETIME_MIN_S, CERTIFICATE_LIFETIME_MAX_S
+    least = CERTIFICATE_LIFETIME_MIN_S
+    most = CERTIFICATE_LIFETIME_MAX_S
     with _checking("--certificate-lifetime", spec.certificate_lifetime):
         if not least <= spec.certificate_lifetime_s <= most:
             raise ValueError(f"must be {least}s to {most // 3600}h")

@@ -87,7 +87,8 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
         if text is None and set_variables:
             if len({environ[name] for name in set_variables}) > 1:
                 raise ConfigError(f"{' and '.join(set_variables)} are the same setting, but differ")
-            text, source = environ[set_variables[0]], set_variables[0]
+            text = environ[set_variables[0]]
+            source = set_variables[0]
         if text is not None:
             values[field.name] = _convert(field.type, text, source)
             _check_range(values[field.name], field.metadata["range"], source)
@@ -133,7 +134,8 @@ def overlaid(config: C, program: str, overrides: Mapping[str, str]) -> C:
     names = {name.replace("-", "_"): name for name in overrides}
     shared_names = [field.name for field in dataclasses.fields(kind) if field.name in names]
     flags = [f"--{names[name]}={overrides[names[name]]}" for name in shared_names]
-    parsed, defaults = parse(kind, program, flags, {}), kind()
+    parsed = parse(kind, program, flags, {})
+    defaults = kind()
     changes = {
         name: getattr(parsed, name)
         for name in shared_names

@@ -24,7 +24,8 @@ class HistogramFamily(Metric):
         self, label_values: Iterable[str], buckets: Sequence[tuple[str, float]], total: float
     ) -> None:
         """Add the series with these label values; `buckets` are cumulative and end with +Inf."""
-        name, pairs = self.name, sorted(zip(self._labels, label_values, strict=True))
+        name = self.name
+        pairs = sorted(zip(self._labels, label_values, strict=True))
         texts = {label: f'{label}="{escape_label(value)}"' for label, value in pairs}
         before = "".join(f"{text}," for label, text in texts.items() if label < "le")
         after = "".join(f",{text}" for label, text in texts.items() if label > "le")

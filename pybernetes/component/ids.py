@@ -48,7 +48,8 @@ class SequentialIds:
     def suffix(self, length: int = 5) -> str:
         """Return the next number, encoded in the suffix alphabet."""
         self._count += 1
-        number, digits = self._count, ""
+        number = self._count
+        digits = ""
         while len(digits) < length:
             number, rest = divmod(number, len(SUFFIX_ALPHABET))
             digits = SUFFIX_ALPHABET[rest] + digits

@@ -74,7 +74,8 @@ class PeerTls:
         class Connection(ssl.SSLObject):
             def do_handshake(self) -> None:
                 super().do_handshake()
-                leaf, host = self.getpeercert(binary_form=True), self.server_hostname
+                leaf = self.getpeercert(binary_form=True)
+                host = self.server_hostname
                 verify(leaf or b"", bundle, host or "", SystemClock().now())
 
         inner = self._prepared(insecure_context())

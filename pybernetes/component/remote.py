@@ -91,7 +91,8 @@ class Remote:
             )
         if body is not None:
             headers = {"Content-Type": "application/json", **headers}
-        session, self._tls = self._session, self._tls or PeerTls()
+        session = self._session
+        self._tls = self._tls or PeerTls()
 
         async def attempt(tls: ssl.SSLContext) -> aiohttp.ClientResponse:
             return await session.request(

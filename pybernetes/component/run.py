@@ -98,7 +98,8 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
     log = logs.get_logger("run")
     log.info("starting", pid=os.getpid(), **configuration.describe(settings))
 
-    started, stop = asyncio.Event(), asyncio.Event()
+    started = asyncio.Event()
+    stop = asyncio.Event()
 
     async def starting(config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
         abort_task = tasks.create_task(_abort_start(stop), name="abort-start")

@@ -64,7 +64,8 @@ def _parse(pem: bytes) -> Certificate | None:
     """Return None for a certificate that is malformed or weak, or that we cannot evaluate."""
     try:
         certificate = x509.load_pem_x509_certificate(pem)
-        key, extensions = certificate.public_key(), certificate.extensions
+        key = certificate.public_key()
+        extensions = certificate.extensions
     except _MALFORMED:
         return None
     is_strong = isinstance(key, ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey) or (
@@ -131,5 +132,6 @@ def _extension(certificate: Certificate, kind: type[E]) -> E | None:
 
 def _refusal(code: int, text: str) -> ssl.SSLCertVerificationError:
     error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, f"certificate verify failed: {text}")
-    error.verify_code, error.verify_message = code, text
+    error.verify_code = code
+    error.verify_message = text
     return error

@@ -51,7 +51,9 @@ class Supervised:
 
     def heartbeat(self) -> None:
         """Record a heartbeat from the process's event loop."""
-        self.silent_checks, self.idle_checks, self.is_paused = 0, 0, False
+        self.silent_checks = 0
+        self.idle_checks = 0
+        self.is_paused = False
 
     def check(self, thread_states: set[str], *, is_held: bool = False) -> None:
         """Count one liveness check. `is_held` says that a user has stopped the process."""

@@ -80,7 +80,8 @@ class _MovableTimer:
     def schedule(self) -> None:
         self.cancel()
         self._pending[self] = None
-        delay_s, loop = max(0.0, self.due_s - self._clock.time()), asyncio.get_running_loop()
+        delay_s = max(0.0, self.due_s - self._clock.time())
+        loop = asyncio.get_running_loop()
         self._handle = loop.call_later(delay_s, self._fire, context=self._context)
 
     def cancel(self) -> None:

@@ -61,7 +61,8 @@ def trusting(pem: bytes, *, only_cas: bool = False) -> tuple[ssl.SSLContext, lis
     As in Go, malformed certificates are skipped. Raises SSLError if none is left. With `only_cas`,
     the context leaves out those that only OpenSSL takes for CAs.
     """
-    context, loaded = _verifying_context(), []
+    context = _verifying_context()
+    loaded = []
     for certificate in dict.fromkeys(certificates_in(pem)):
         with suppress(ssl.SSLError, ValueError):
             text = certificate.decode("ascii")
@@ -94,7 +95,8 @@ def _host_cas() -> bytes:
     python = ssl.get_default_verify_paths()
     bundle = os.environ.get("SSL_CERT_FILE") or next(filter(os.path.isfile, HOST_BUNDLES), "")
     directories = (os.environ.get("SSL_CERT_DIR") or HOST_DIRECTORIES).split(":")
-    files, contents = [bundle, python.cafile or ""], []
+    files = [bundle, python.cafile or ""]
+    contents = []
     for directory in {os.path.realpath(each) for each in (*directories, python.capath) if each}:
         with suppress(OSError):
             files += [os.path.join(directory, name) for name in os.listdir(directory)]

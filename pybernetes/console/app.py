@@ -70,7 +70,8 @@ def _listen(ports: tuple[int, ...]) -> socket.socket:
 
 
 async def _serve(listener: socket.socket, options: Options, echo: Callable[[str], None]) -> None:
-    loop, main = asyncio.get_running_loop(), asyncio.current_task()
+    loop = asyncio.get_running_loop()
+    main = asyncio.current_task()
     assert main is not None
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
@@ -104,7 +105,8 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
 def _offer_links(
     new_link: Callable[[], str], options: Options, echo: Callable[[str], None]
 ) -> None:
-    loop, link = asyncio.get_running_loop(), new_link()
+    loop = asyncio.get_running_loop()
+    link = new_link()
     echo(f"Log in with this link. It works once, within {LOGIN_LIFETIME_S // 60} minutes:")
     echo(f"  {link}")
     if terminal.on_enter(lambda: loop.call_soon_threadsafe(lambda: echo(f"  {new_link()}"))):

@@ -74,7 +74,8 @@ class ConnectionState:
         if problem and self.connected:
             while self._guarded:
                 self._guarded.pop().reschedule(0)
-        self.connected, self.message = not problem, problem
+        self.connected = not problem
+        self.message = problem
         self._changes.notify()
 
     async def retrying(self, read: Callable[[], Awaitable[T]]) -> T:

@@ -20,7 +20,8 @@ RETRY_S = 2.0
 
 async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
     """Cordon a node, evict its pods, and yield the progress until they are gone."""
-    path, kind = await node_path(cluster, params), await cluster.kind("pods")
+    path = await node_path(cluster, params)
+    kind = await cluster.kind("pods")
     selection = Selection(kind, fields=(("spec.nodeName", params.name),))
     with cluster.mirrors.private(selection, Objects()) as before:
         # Differs: kubectl leaves the node cordoned when it refuses to drain it.

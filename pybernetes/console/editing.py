@@ -17,7 +17,8 @@ ATTEMPTS_MAX = 10
 async def source(cluster: Cluster, ref: Ref) -> Json:
     """Return the YAML to edit."""
     kind, path = await cluster.locate(ref)
-    obj, with_status = await cluster.rest.get(path), "status" not in kind.subresources
+    obj = await cluster.rest.get(path)
+    with_status = "status" not in kind.subresources
     return {"yaml": await asyncio.to_thread(edits.source, obj, with_status=with_status)}
 
 

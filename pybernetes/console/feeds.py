@@ -103,7 +103,8 @@ class Reader(Informer[Any]):
 
     def _set_access(self, *, is_readable: bool, is_refused: bool) -> None:
         if (is_readable, is_refused) != (self.is_readable, self.is_refused):
-            self.is_readable, self.is_refused = is_readable, is_refused
+            self.is_readable = is_readable
+            self.is_refused = is_refused
             self._on_access()
 
     def _report(self, error: errors.ApiError) -> None:

@@ -64,13 +64,15 @@ async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json, None]
 
 async def _follow_usage(cluster: Cluster, selection: Selection, mirror: Mirror[Rows]) -> None:
     """Poll the metrics of a list's pods or nodes, less often if they are many."""
-    path, rows = path_of(usage.LISTED[selection.kind.name], selection.namespace), mirror.store
+    path = path_of(usage.LISTED[selection.kind.name], selection.namespace)
+    rows = mirror.store
     while not mirror.is_complete:
         await mirror.changes.after(mirror.changes.version)
     while True:
         items: list[Json] = []
         try:
-            items, rows.note = (await cluster.rest.get(path)).get("items") or [], ""
+            items = (await cluster.rest.get(path)).get("items") or []
+            rows.note = ""
             rows.set_usage(usage.cells(items))
         except (ApiError, ValueError) as error:
             rows.note = f"CPU and memory are not available: {error}"

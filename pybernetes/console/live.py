@@ -67,7 +67,8 @@ class Watcher:
 
     async def run(self) -> None:
         """Run until cancelled. A failure ends the views instead of the console."""
-        access, components = self._sources.clients.access, self._sources.components
+        access = self._sources.clients.access
+        components = self._sources.components
         try:
             async with TaskGroup() as tasks:
                 for kind in KINDS:

@@ -71,7 +71,8 @@ class Diagnoses:
 
     def of(self, namespace: str) -> Diagnosis:
         """Return the findings of one namespace or of all. They may be of an earlier version."""
-        now_s, version = self._clock.monotonic_s(), self._changes.version
+        now_s = self._clock.monotonic_s()
+        version = self._changes.version
         self._cached = {
             key: diagnosis for key, diagnosis in self._cached.items() if now_s < diagnosis.expires_s
         }
@@ -94,10 +95,12 @@ async def follow_reports(
 ) -> None:
     """Keep the proxy's routes and the controllers' errors current, as far as they are readable."""
     while True:
-        read, start_s = Snapshot(), time.thread_time()
+        read = Snapshot()
+        start_s = time.thread_time()
         await evidence.read_reports(read, access, addresses)
         if (read.routes, read.sync_errors) != (snapshot.routes, snapshot.sync_errors):
-            snapshot.routes, snapshot.sync_errors = read.routes, read.sync_errors
+            snapshot.routes = read.routes
+            snapshot.sync_errors = read.sync_errors
             changes.notify()
         await asyncio.sleep(max(REPORTS_TICK_S, _tick_s(time.thread_time() - start_s)))
 
@@ -105,7 +108,8 @@ async def follow_reports(
 async def follow_secrets(snapshot: Snapshot, changes: Changes, client: ObjectsClient) -> None:
     """Poll the Secrets that Ingresses refer to; a watch would need access to all Secrets."""
     while True:
-        before, start_s = (snapshot.secrets, snapshot.unread_secrets), time.thread_time()
+        before = (snapshot.secrets, snapshot.unread_secrets)
+        start_s = time.thread_time()
         await read_secrets(client, snapshot, ingress_problems.secrets_used(snapshot))
         if (snapshot.secrets, snapshot.unread_secrets) != before:
             changes.notify()
@@ -145,11 +149,13 @@ class LogTails:
     def _lines(self, request: LogRequest) -> tuple[str, ...]:
         pod = self._snapshot.get(Pod, request.namespace, request.pod)
         if request.sealed:
-            key, run = (request.sealed, f"{request.namespace}/{request.pod}"), (0, True)
+            key = (request.sealed, f"{request.namespace}/{request.pod}")
+            run = (0, True)
         elif pod is None:
             return ()
         else:
-            key, run = (pod.metadata.uid, request.container), _run(pod, request)
+            key = (pod.metadata.uid, request.container)
+            run = _run(pod, request)
         tail = self._tails.get(key)
         is_due = tail is None or tail.run != run or tail.expires_s <= time.monotonic()
         if is_due and key not in self._reading and len(self._reading) < evidence.LOGS_MAX:
@@ -161,7 +167,8 @@ class LogTails:
         try:
             lines, is_final = await evidence.log_tail(self._rest, request), run[1]
         except ApiError:  # the finding is shown without its log
-            lines, is_final = (), False
+            lines = ()
+            is_final = False
         self._reading.remove(key)
         self._tails.pop(key, None)
         self._tails[key] = _Tail(run, lines, inf if is_final else time.monotonic() + LOG_REFRESH_S)

@@ -46,8 +46,10 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
     async with AsyncExitStack() as stack:
         watcher = await stack.enter_async_context(cluster.live.watch(namespace))
         await watcher.settled()
-        snapshot, typed = watcher.model.snapshot, BY_RESOURCE.get(ref.resource)
-        other, mirror = _Other(typed, watcher.changes), None
+        snapshot = watcher.model.snapshot
+        typed = BY_RESOURCE.get(ref.resource)
+        other = _Other(typed, watcher.changes)
+        mirror = None
         if typed is None or typed in FIELD_SELECTORS or not snapshot.has_read(typed, ref.namespace):
             selection = Selection(kind, ref.namespace, ref.name)
             mirror = stack.enter_context(cluster.mirrors.private(selection, other))
@@ -61,7 +63,8 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
         async for _, findings in watcher.updates(namespace, has_own_findings=explain):
             if mirror is not None and mirror.error:
                 raise mirror.error
-            cards, obj = Cards(watcher.model, findings), snapshot.find(ref) or other.typed()
+            cards = Cards(watcher.model, findings)
+            obj = snapshot.find(ref) or other.typed()
             shown = reworded(watcher.logs.added_to(explain()), cluster.hint)
             yield relations(cards, ref, obj, shown)
 

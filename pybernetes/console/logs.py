@@ -35,7 +35,8 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         while True:
             run = log.run_of((await mirror.current()).only())
-            version, message = mirror.changes.version, "" if params.previous else run.message
+            version = mirror.changes.version
+            message = "" if params.previous else run.message
             retries = run.is_running and not params.previous
             if not run.has_log:
                 message = run.message
@@ -65,7 +66,9 @@ class _Log:
         self._resets = True
 
     def value(self, lines: list[str], message: str) -> Json:
-        resets, self._resets, self.message = self._resets, False, message
+        resets = self._resets
+        self._resets = False
+        self.message = message
         return {"lines": lines, "reset": resets, "message": message}
 
     def run_of(self, pod: Json | None) -> Run:
@@ -86,7 +89,8 @@ class _Log:
                 self._cluster.rest.request, "GET", self._path, query | {"tailLines": "0"}
             )
             await self._cluster.connection.retrying(check)
-            self._shown, self._resets = run, is_new
+            self._shown = run
+            self._resets = is_new
         query |= {"tailLines": str(TAIL_LINES), "follow": str(not self._params.previous).lower()}
         if self._resets or self.message:
             yield self.value([], "")
@@ -97,7 +101,8 @@ class _Log:
                     if lines is None:
                         self.message = SKIPPED
                         break
-                    self._resets, is_first = is_first, False
+                    self._resets = is_first
+                    is_first = False
                     is_truncated = len(lines) > MESSAGE_LINES_MAX
                     message = SKIPPED if is_truncated else self.message or ""
                     yield self.value(lines[-MESSAGE_LINES_MAX:], message)
@@ -106,7 +111,9 @@ class _Log:
 
     async def _lines(self, query: dict[str, str]) -> AsyncGenerator[list[str] | None, None]:
         """Yield the lines of one connection, and None if they come too fast."""
-        splitter, count, full_chunks = Lines(), 0, 0
+        splitter = Lines()
+        count = 0
+        full_chunks = 0
         async with aclosing(self._cluster.rest.stream(self._path, query)) as chunks:
             while True:
                 async with self._cluster.connection.guard():
@@ -116,6 +123,7 @@ class _Log:
                 if chunk is None:
                     return
                 is_full = count > TAIL_LINES and len(chunk) >= FULL_CHUNK_BYTES
-                count, full_chunks = count + len(lines), full_chunks + 1 if is_full else 0
+                count = count + len(lines)
+                full_chunks = full_chunks + 1 if is_full else 0
                 if full_chunks >= FULL_CHUNKS_MAX:
                     yield None

@@ -128,7 +128,8 @@ class Mirror(Generic[S]):
         self._finish(stale)
 
     async def _get(self) -> None:
-        stale, of = self.store.keys(), self._of
+        stale = self.store.keys()
+        of = self._of
         with suppress(NotFound):
             path = path_of(of.kind.resource, of.namespace, of.name)
             table = await self._read(path, {}, is_list=False)

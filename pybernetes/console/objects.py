@@ -34,7 +34,8 @@ async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         allowed = await retrying(partial(_allowed_actions, cluster, kind, ref))
         async for update in mirror.updates():
-            obj, cells = update.only(), update.cells.get((ref.namespace, ref.name), ())
+            obj = update.only()
+            cells = update.cells.get((ref.namespace, ref.name), ())
             facts = details.table_facts(update.columns, cells)
             value = await asyncio.to_thread(details.describe, kind, ref, obj, allowed)
             value["facts"] = facts + value["facts"]
@@ -92,7 +93,8 @@ async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
     """Yield the samples of CPU and memory usage since the view was opened."""
     kind, _ = await cluster.locate(ref)
     samples: deque[tuple[float, float, int]] = deque(maxlen=SAMPLES_MAX)
-    cpu_limit, memory_limit = 0.0, 0
+    cpu_limit = 0.0
+    memory_limit = 0
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         while True:
             usage_entries: list[Json] = []

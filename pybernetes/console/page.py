@@ -104,14 +104,16 @@ class Page:
     async def _view(self, id: int, view: View, arguments: Any) -> None:
         sent = b""
         async with aclosing(view.run(self._cluster, arguments)) as values:
-            start_s, start_cpu_s = time.monotonic(), time.process_time()
+            start_s = time.monotonic()
+            start_cpu_s = time.process_time()
             async for value in values:
                 encoded = msgspec.json.encode(value)
                 if view.is_incremental or encoded != sent:
                     await self._send({"id": id, "data": msgspec.Raw(sent := encoded)})
                 due_s = start_s + (time.process_time() - start_cpu_s) / CPU_SHARE
                 await asyncio.sleep(min(max(due_s - time.monotonic(), PAUSE_MIN_S), PAUSE_MAX_S))
-                start_s, start_cpu_s = time.monotonic(), time.process_time()
+                start_s = time.monotonic()
+                start_cpu_s = time.process_time()
 
     async def _send(self, reply: Json) -> None:
         encoded = msgspec.json.encode(reply)

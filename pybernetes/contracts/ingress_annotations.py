@@ -183,7 +183,8 @@ def source_ranges(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
 
 def checked(key: str, value: str) -> str:
     """Return a supported annotation's value, stripped. Raises ValueError if its form is wrong."""
-    name, text = key.partition("/")[2], value.strip()
+    name = key.partition("/")[2]
+    text = value.strip()
     if name.endswith("-source-range") and (text or not name.startswith("deny")):
         source_ranges(text)
     for names, (pattern, description) in _FORMS.items():

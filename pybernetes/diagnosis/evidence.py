@@ -124,7 +124,8 @@ async def read_reports(
         except errors.ApiError as error:
             gaps.append(Gap.of(name, error))
 
-    snapshot.sync_errors, snapshot.routes = (), {}
+    snapshot.sync_errors = ()
+    snapshot.routes = {}
     async with TaskGroup() as tasks:
         tasks.create_task(read("controller", controller))
         if "proxy" in addresses or not addresses:  # a cluster on macOS has none

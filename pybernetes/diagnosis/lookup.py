@@ -51,7 +51,8 @@ class Lookups:
 
     async def diagnose(self, run: Callable[[], list[Finding]]) -> list[Finding]:
         """Run the rules until they ask for nothing new. Raises ApiError."""
-        lookups, findings = self._snapshot.lookups, run()
+        lookups = self._snapshot.lookups
+        findings = run()
         while pending := [each for each, result in lookups.items() if result is None]:
             if not self._served:
                 served = await self._client.preferred_resources()
@@ -82,7 +83,8 @@ class Lookups:
         self._snapshot.lookups[lookup] = dict(sorted(found.items()))
 
     async def _read(self, resource: Resource, lookup: Lookup) -> Sequence[Json]:
-        client, ref = self._client, Ref.to(resource, lookup.ref.namespace, lookup.ref.name)
+        client = self._client
+        ref = Ref.to(resource, lookup.ref.namespace, lookup.ref.name)
         if lookup.dependents_of:
             return [
                 await client.get_raw(resource, each.metadata.name, ref.namespace)
@@ -125,7 +127,9 @@ async def find(
     for each in await client.preferred_resources():
         if {"get", "watch"} <= {*each.verbs}:  # the others are views, such as PodMetrics
             resources.setdefault(Ref.to(each.resource, namespace, name), each.resource)
-    objects, gaps, forbidden = {}, [], []
+    objects = {}
+    gaps = []
+    forbidden = []
 
     async def read(ref: Ref) -> None:
         try:
@@ -172,7 +176,8 @@ async def with_namesakes(client: ObjectsClient, findings: Sequence[Finding]) -> 
     result = list(findings)
     missing = [(index, each) for index, each in enumerate(findings) if each.reason in _REFERENCED]
     for index, finding in missing[:NAMESAKES_MAX]:
-        root, resource = finding.chain[-1], _REFERENCED[finding.reason]
+        root = finding.chain[-1]
+        resource = _REFERENCED[finding.reason]
         if root.kind != resource.kind:
             continue
         if others := {*await namespaces_with(client, root.name, [resource])} - {root.namespace}:

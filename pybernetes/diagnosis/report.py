@@ -40,7 +40,8 @@ class Report(NamedTuple):
 
 async def of_cluster(connection: Connection, addresses: Addresses, namespace: str = "") -> Report:
     """Diagnose one namespace, or all that the caller may read. Raises ApiError."""
-    reader, access = Reader(connection.client), connection.access
+    reader = Reader(connection.client)
+    access = connection.access
     await (reader.namespace(namespace) if namespace else reader.cluster(access.namespace))
     reader.require_any()
     snapshot = reader.snapshot
@@ -80,7 +81,8 @@ async def of_objects(
     if scope := max(x.name if x.resource == "namespaces" else x.namespace for x in objects):
         gaps += await evidence.read_reports(snapshot, connection.access, addresses, scope)
     snapshot.webhook_failures = await read_failures(connection.client)
-    lookups, now = Lookups(connection.client, snapshot), cluster_clock().now()
+    lookups = Lookups(connection.client, snapshot)
+    now = cluster_clock().now()
     findings = await lookups.diagnose(lambda: diagnose.explain_all(snapshot, objects, now))
     checked = diagnose.examined(snapshot, objects, now)
     if any(each.resource == "namespaces" for each in objects):

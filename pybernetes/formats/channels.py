@@ -16,10 +16,18 @@ import orjson
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
-STDIN, STDOUT, STDERR, OUTCOME, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
+STDIN = 0
+STDOUT = 1
+STDERR = 2
+OUTCOME = 3
+RESIZE = 4
+CLOSE = 255
 
-V5, V4, V4_BASE64 = "v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io"
-V1, V1_BASE64 = "channel.k8s.io", "base64.channel.k8s.io"
+V5 = "v5.channel.k8s.io"
+V4 = "v4.channel.k8s.io"
+V4_BASE64 = "v4.base64.channel.k8s.io"
+V1 = "channel.k8s.io"
+V1_BASE64 = "base64.channel.k8s.io"
 
 WEBSOCKET_PROTOCOLS = (V5, V4, V4_BASE64, V1, V1_BASE64)
 """Supported subprotocols in order of preference. The default is V1."""

@@ -228,7 +228,8 @@ def _renamer(kind: str, old: str, new: str) -> Callable[[str], str | None]:
         return {_name(old): _name(new)}.get
     if kind == "regex":
         return _regex_renamer(old, _absolute(new))
-    old, new = _absolute(old), _absolute(new)
+    old = _absolute(old)
+    new = _absolute(new)
     if kind == "prefix":
         return lambda name: new + name.removeprefix(old) if name.startswith(old) else None
     if kind == "suffix":

@@ -110,7 +110,8 @@ def _range(text: str, bounds: _Bounds) -> range:
     ends, *steps = text.split("/")
     first, *last = ends.split("-")
     if first in ("*", "?"):
-        start, end = bounds.low, bounds.high
+        start = bounds.low
+        end = bounds.high
     else:
         start = _number_or_name(first, bounds)
         if len(last) > 1:

@@ -5,7 +5,8 @@ Source: Kubernetes, staging/src/k8s.io/apiserver/pkg/server/healthz/healthz.go.
 
 from collections.abc import Mapping, Sequence
 
-OK, FAILED = 200, 500
+OK = 200
+FAILED = 500
 
 
 def format_checks(

@@ -22,7 +22,8 @@ METHOD_BYTES_MAX: Final = 256
 """Maximum size of a method, with the empty lines before it."""
 
 BODILESS: Final = (204, 304)
-CONTINUE, SWITCHING_PROTOCOLS = 100, 101
+CONTINUE = 100
+SWITCHING_PROTOCOLS = 101
 FRAMING: Final = frozenset((b"connection", b"content-length", b"transfer-encoding"))
 _KEEP_ALIVE: Final = frozenset((b"keep-alive",))
 _NO_OPTIONS: Final = frozenset[bytes]()
@@ -80,8 +81,10 @@ class _Chunks:
         """Return the body bytes in `data`, and what follows the body. Raises HttpError."""
         start = 0
         while start < len(data) and not self.is_complete:
-            end, chunks_before = _cut(self._tail, data, start), len(self._pieces)
-            chunk, start = data[start:end], end
+            end = _cut(self._tail, data, start)
+            chunks_before = len(self._pieces)
+            chunk = data[start:end]
+            start = end
             self._tail = (self._tail + chunk[-3:])[-3:]
             try:
                 self._parser.feed_data(chunk)
@@ -150,11 +153,13 @@ class Reader:
 
     def read_body(self) -> bytes:
         """Return the body bytes that have arrived. Raises HttpError."""
-        data, chunks = self.pending, self._chunks
+        data = self.pending
+        chunks = self._chunks
         if chunks is not None:
             data, self.pending = chunks.decode(data)
             if chunks.is_complete:
-                self.is_complete, self._chunks = True, None
+                self.is_complete = True
+                self._chunks = None
                 self.trailers = chunks.trailers
             return data
         left = self._left
@@ -184,14 +189,17 @@ class Reader:
             except httptools.HttpParserError as error:
                 raise HttpError(400, f"malformed HTTP message: {error}") from None
             if self._has_head:
-                self._has_head, self.head_bytes, self._tail = False, 0, b""
+                self._has_head = False
+                self.head_bytes = 0
+                self._tail = b""
                 return True
             self._tail = (self._tail + data[-3:])[-3:]
         return False
 
     def _take_headers(self) -> bool:
         """Set the attributes of a head; return whether its body is chunked. Raises HttpError."""
-        self.headers, self._headers = self._headers, []
+        self.headers = self._headers
+        self._headers = []
         self.consumed = consumed = self._consumed
         self._consumed = {}
         self.trailers = []
@@ -203,9 +211,11 @@ class Reader:
             raise HttpError(505, "unsupported HTTP version")
         connection = consumed.get(b"connection")
         if connection is None:
-            self.options, self.keeps_alive = _NO_OPTIONS, version == "1.1"
+            self.options = _NO_OPTIONS
+            self.keeps_alive = version == "1.1"
         elif connection == b"keep-alive":
-            self.options, self.keeps_alive = _KEEP_ALIVE, True
+            self.options = _KEEP_ALIVE
+            self.keeps_alive = True
         else:
             self.options = options = frozenset(tokens(connection))
             self.keeps_alive = b"close" not in options and (
@@ -266,8 +276,10 @@ class RequestReader(Reader):
             return False
         if not self._parse_head():
             return False
-        self.target, self._target = self._target, b""
-        self.method, self._method = self._method or self._parser.get_method(), b""
+        self.target = self._target
+        self._target = b""
+        self.method = self._method or self._parser.get_method()
+        self._method = b""
         if self._take_headers():
             self._chunks = _Chunks(self._head_bytes_max)
         if b"host" not in self.consumed and not self.is_http_10:
@@ -294,7 +306,9 @@ class RequestReader(Reader):
             return False
         if match[1] and match[1] not in _SPECIAL_METHODS:
             self._method, data = match[1], b"GET" + data[match.end() :]
-        self._incomplete_method, self.pending, self.head_bytes = b"", data, 0
+        self._incomplete_method = b""
+        self.pending = data
+        self.head_bytes = 0
         return True
 
     def on_url(self, chunk: bytes) -> None:
@@ -328,7 +342,8 @@ class ResponseReader(Reader):
         elif is_chunked:
             self._chunks = _Chunks(self._head_bytes_max)
         else:
-            self._left, self.keeps_alive = _UNTIL_CLOSED, False
+            self._left = _UNTIL_CLOSED
+            self.keeps_alive = False
         self.is_complete = self.length == 0
         return status
 

@@ -201,12 +201,15 @@ def _value(data: bytes, at: int, end: int) -> _Value:
     """Parse the DER value at offset `at`, which must not extend past `end`. Raises ValueError."""
     if at + 2 > end:
         raise ValueError(f"malformed certificate: truncated at byte {end}")
-    tag, length, start = data[at], data[at + 1], at + 2
+    tag = data[at]
+    length = data[at + 1]
+    start = at + 2
     if length & 0x80:
         count = length & 0x7F
         if not 0 < count <= _LENGTH_BYTES_MAX or start + count > end:
             raise ValueError(f"malformed certificate: invalid length at byte {at + 1}")
-        length, start = int.from_bytes(data[start : start + count], "big"), start + count
+        length = int.from_bytes(data[start : start + count], "big")
+        start = start + count
     if start + length > end:
         raise ValueError(f"malformed certificate: the value at byte {at} is longer than the rest")
     return _Value(data, tag, start, start + length)

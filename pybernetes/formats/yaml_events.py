@@ -69,7 +69,9 @@ _PATTERNS: Final = {
     tag: pattern for entries in _Loader.yaml_implicit_resolvers.values() for tag, pattern in entries
 }
 _CONSTRUCTED: Final = frozenset(f"{_TAG}{name}" for name in ("bool", "float", "int", "null"))
-_STR, _INT, _MERGE_TAG = f"{_TAG}str", f"{_TAG}int", f"{_TAG}merge"
+_STR = f"{_TAG}str"
+_INT = f"{_TAG}int"
+_MERGE_TAG = f"{_TAG}merge"
 _MERGE: Final = object()
 """The key `<<`."""
 _DIRECTIVE: Final = re.compile(rb"[\r\n\x85\xa8\xa9]%TAG[ \t]")
@@ -188,7 +190,8 @@ class _Builder:
         return value
 
     def _scalar(self, event: Any, is_key: bool) -> Any:
-        tag, text = event.tag, event.value
+        tag = event.tag
+        text = event.value
         if tag is None or tag == "!":
             tag = _resolved(text) if event.implicit[0] else _STR
         if tag == _STR:

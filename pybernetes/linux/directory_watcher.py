@@ -9,7 +9,10 @@ from typing import Final
 from . import IS_LINUX
 from .libc import checked, libc
 
-IN_CLOSE_WRITE, IN_CREATE, IN_DELETE, IN_MOVED = 0x8, 0x100, 0x200, 0xC0
+IN_CLOSE_WRITE = 0x8
+IN_CREATE = 0x100
+IN_DELETE = 0x200
+IN_MOVED = 0xC0
 EVENTS_BYTES: Final = 64 << 10
 POLL_INTERVAL_S: Final = 0.5
 

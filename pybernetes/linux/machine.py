@@ -29,7 +29,8 @@ def cpu_stat() -> str:
         return read_kernel_file(Path("/proc/stat"))
     import psutil
 
-    cpu, per_s = psutil.cpu_times(), os.sysconf("SC_CLK_TCK")
+    cpu = psutil.cpu_times()
+    per_s = os.sysconf("SC_CLK_TCK")
     ticks = " ".join(f"{each * per_s:.0f}" for each in (cpu.user, cpu.nice, cpu.system, cpu.idle))
     return f"cpu {ticks} 0\nbtime {psutil.boot_time():.0f}\n"
 

@@ -14,29 +14,61 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from typing import Final, NamedTuple, Self
 
-NLMSG_ERROR, NLMSG_DONE = 2, 3
-RTM_NEWLINK, RTM_DELLINK, RTM_GETLINK = 16, 17, 18
-RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 20, 21, 22
+NLMSG_ERROR = 2
+NLMSG_DONE = 3
+RTM_NEWLINK = 16
+RTM_DELLINK = 17
+RTM_GETLINK = 18
+RTM_NEWADDR = 20
+RTM_DELADDR = 21
+RTM_GETADDR = 22
 RTM_NEWROUTE, RTM_DELROUTE, RTM_GETROUTE = 24, 25, 26
 """Message types."""
-NLM_F_REQUEST, NLM_F_ACK, NLM_F_DUMP = 1, 4, 0x300
-NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE = 0x100, 0x200, 0x400
+NLM_F_REQUEST = 1
+NLM_F_ACK = 4
+NLM_F_DUMP = 0x300
+NLM_F_REPLACE = 0x100
+NLM_F_EXCL = 0x200
+NLM_F_CREATE = 0x400
 CREATE_EXCLUSIVE: Final = NLM_F_CREATE | NLM_F_EXCL
 
-IFLA_ADDRESS, IFLA_IFNAME, IFLA_MASTER, IFLA_LINKINFO, IFLA_NET_NS_FD = 1, 3, 10, 18, 28
-IFLA_MTU, IFLA_INFO_KIND, IFLA_INFO_DATA = 4, 1, 2
-IFLA_AF_SPEC, IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE = 26, 8, b"\1"
-VETH_INFO_PEER, IFLA_BR_NF_CALL_IPTABLES = 1, 36
-IFA_ADDRESS, IFA_LOCAL = 1, 2
-RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PRIORITY, RTA_METRICS, RTAX_MTU = 1, 4, 5, 6, 8, 2
+IFLA_ADDRESS = 1
+IFLA_IFNAME = 3
+IFLA_MASTER = 10
+IFLA_LINKINFO = 18
+IFLA_NET_NS_FD = 28
+IFLA_MTU = 4
+IFLA_INFO_KIND = 1
+IFLA_INFO_DATA = 2
+IFLA_AF_SPEC = 26
+IFLA_INET6_ADDR_GEN_MODE = 8
+IN6_ADDR_GEN_MODE_NONE = b"\1"
+VETH_INFO_PEER = 1
+IFLA_BR_NF_CALL_IPTABLES = 36
+IFA_ADDRESS = 1
+IFA_LOCAL = 2
+RTA_DST = 1
+RTA_OIF = 4
+RTA_GATEWAY = 5
+RTA_PRIORITY = 6
+RTA_METRICS = 8
+RTAX_MTU = 2
 RTA_TABLE = 15
 """Attributes."""
-IFF_UP, RTNH_F_ONLINK, RTPROT_KERNEL = 1, 4, 2
-RT_TABLE_MAIN, RT_TABLE_LOCAL = 254, 255
+IFF_UP = 1
+RTNH_F_ONLINK = 4
+RTPROT_KERNEL = 2
+RT_TABLE_MAIN = 254
+RT_TABLE_LOCAL = 255
 RTPROT_STATIC, RTPROT_OURS = 4, 112
 """Route protocols; 112 is unassigned in /etc/iproute2/rt_protos."""
-RT_SCOPE_UNIVERSE, RT_SCOPE_LINK, RT_SCOPE_HOST = 0, 253, 254
-RTN_UNICAST, RTN_LOCAL, RTN_BROADCAST, RTN_THROW = 1, 2, 3, 9
+RT_SCOPE_UNIVERSE = 0
+RT_SCOPE_LINK = 253
+RT_SCOPE_HOST = 254
+RTN_UNICAST = 1
+RTN_LOCAL = 2
+RTN_BROADCAST = 3
+RTN_THROW = 9
 PREFIX_BITS_MIN: Final = 8
 """A broader route is part of a default route, which VPNs split: 0.0.0.0/1 and 128.0.0.0/1."""
 
@@ -288,7 +320,8 @@ class Netlink:
             if prefix >= PREFIX_BITS_MIN and kind not in (RTN_LOCAL, RTN_BROADCAST, RTN_THROW):
                 attributes = attributes_in(response[RTMSG.size :])
                 network = IPv4Network((attributes[RTA_DST], prefix))
-                table, link = number_in(attributes, RTA_TABLE), number_in(attributes, RTA_OIF)
+                table = number_in(attributes, RTA_TABLE)
+                link = number_in(attributes, RTA_OIF)
                 route_list.append(Route(network, table, link, protocol == RTPROT_OURS))
         return route_list
 

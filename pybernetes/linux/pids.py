@@ -135,7 +135,8 @@ def _watch_in_thread(pid: int) -> int:
 
     def watch() -> None:
         if not _wait_for_child(pid):
-            closed, wait_ms = select.poll(), 1
+            closed = select.poll()
+            wait_ms = 1
             closed.register(write_end, select.POLLERR)
             while is_running() and not closed.poll(wait_ms):
                 wait_ms = min(2 * wait_ms, POLL_INTERVAL_MS_MAX)

@@ -85,7 +85,8 @@ class RootlessNetwork:
             settings = orjson.loads((directory / SETTINGS).read_bytes())
         except FileNotFoundError:
             settings = {"pods": pods, "has_agents": False}
-        pods, has_agents = settings["pods"], settings["has_agents"]
+        pods = settings["pods"]
+        has_agents = settings["has_agents"]
         return cls(directory, IPv4Network(pods), IPv4Network(services), has_agents)
 
     def has(self, host: str) -> bool:

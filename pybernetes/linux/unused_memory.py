@@ -56,11 +56,13 @@ def _drop_pages() -> None:
     Writable mappings stay, as do read-only ones that were modified when they were loaded.
     """
     with open("/proc/self/smaps") as smaps:  # read line by line, because the file is large
-        addresses, is_constant = "", False
+        addresses = ""
+        is_constant = False
         for line in smaps:
             name, value, *rest = line.split(maxsplit=5)
             if not name.endswith(":"):
-                addresses, is_constant = name, "w" not in value and rest[-1].startswith("/")
+                addresses = name
+                is_constant = "w" not in value and rest[-1].startswith("/")
             elif name == "Anonymous:" and value == "0" and is_constant:
                 start, end = (int(each, 16) for each in addresses.split("-"))
                 libc.madvise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), _MADV_DONTNEED)

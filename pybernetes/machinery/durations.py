@@ -34,7 +34,8 @@ def parse(text: str) -> int:
     sign, rest = (-1, text[1:]) if text[:1] == "-" else (1, text.removeprefix("+"))
     if rest == "0":
         return 0
-    total, at = Decimal(0), 0
+    total = Decimal(0)
+    at = 0
     while 0 < len(rest) <= _TEXT_LENGTH_MAX and (part := _PART.match(rest, at)) is not None:
         number, unit = part.groups()
         if not unit:

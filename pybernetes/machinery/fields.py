@@ -54,7 +54,9 @@ def parse(text: str) -> FieldSelector:
 
 
 def _split(text: str) -> list[str]:
-    parts, start, at = [], 0, 0
+    parts = []
+    start = 0
+    at = 0
     while at < len(text):
         if text[at] == "\\":
             at += 1
@@ -75,7 +77,8 @@ def _term(part: str, text: str) -> Term:
 
 
 def _unescape(value: str) -> str:
-    out, characters = [], iter(value)
+    out = []
+    characters = iter(value)
     for character in characters:
         if character == "\\":
             escaped = next(characters, "")

@@ -234,7 +234,8 @@ class _Parser:
 
 def _tokens(text: str) -> list[str]:
     """Tokenize a selector; an empty token marks the end."""
-    tokens, position = [], 0
+    tokens = []
+    position = 0
     while match := _TOKEN.match(text, position):
         tokens.append(match["symbol"] or match["word"])
         position = match.end()

@@ -126,7 +126,8 @@ def _pointer(operation: Mapping[str, Any], member: str) -> list[str]:
 
 def _edit(node: Any, path: Sequence[str], op: str, value: Any) -> Any:
     """Return an edited copy of `node`; only the nodes on the path are copied."""
-    key, rest = path[0], path[1:]
+    key = path[0]
+    rest = path[1:]
     if isinstance(node, Mapping):
         if key not in node and (rest or op == "remove"):
             raise not_applicable()

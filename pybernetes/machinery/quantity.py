@@ -97,13 +97,16 @@ def _parse(text: str) -> tuple[Decimal, int]:
     sign, whole, fraction, suffix = _split(text)
     number = Decimal(f"{sign}{whole or 0}.{fraction}")
     if suffix in _BINARY:
-        amount, form = _EXACT.multiply(number, Decimal(2 ** _BINARY[suffix])), _FORM_BINARY
+        amount = _EXACT.multiply(number, Decimal(2 ** _BINARY[suffix]))
+        form = _FORM_BINARY
         if abs(amount) > _BINARY_LIMIT:
             amount = _BINARY_LIMIT.copy_sign(amount)
     elif suffix in _DECIMAL:
-        amount, form = number.scaleb(_DECIMAL[suffix], _EXACT), _FORM_DECIMAL
+        amount = number.scaleb(_DECIMAL[suffix], _EXACT)
+        form = _FORM_DECIMAL
     else:
-        amount, form = number.scaleb(int(suffix[1:]), _EXACT), _FORM_EXPONENT
+        amount = number.scaleb(int(suffix[1:]), _EXACT)
+        form = _FORM_EXPONENT
     away_from_zero = ROUND_FLOOR if amount < 0 else ROUND_CEILING
     return amount.quantize(_NANO, rounding=away_from_zero, context=_EXACT), form
 
@@ -134,7 +137,8 @@ def _passes_as_canonical(text: str) -> bool:
         digits_max = _BINARY_DIGITS_MAX - _BINARY[suffix] * 3 // 10
         return not fraction and len(whole) <= digits_max and int(whole or 0) % 8 != 0
     exponent = _DECIMAL[suffix] if suffix in _DECIMAL else int(suffix[1:])
-    digits, scale = whole + fraction, exponent - len(fraction)
+    digits = whole + fraction
+    scale = exponent - len(fraction)
     return (
         whole != ""
         and len(digits) <= _DIGITS_MAX
@@ -156,7 +160,8 @@ def _format(amount: Decimal, form: int) -> str:
         mantissa //= 10
         exponent += 1
     shift = exponent % 3
-    mantissa, exponent = mantissa * 10**shift, exponent - shift
+    mantissa = mantissa * 10**shift
+    exponent = exponent - shift
     if form == _FORM_EXPONENT:
         suffix = f"e{exponent}" if exponent else ""
     else:

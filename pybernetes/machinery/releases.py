@@ -49,7 +49,8 @@ class Release:
     @cached_property
     def missing(self) -> "tuple[Feature, ...]":
         """The features that are off or have not yet arrived."""
-        table, switched = _table(), dict(self.switched)
+        table = _table()
+        switched = dict(self.switched)
         features = (*table.releases, *table.gates.values())
         off = {one.name for one in features if not switched.get(one.name, one.is_on(self.minor))}
         return tuple(
@@ -58,7 +59,8 @@ class Release:
 
     @cached_property
     def _is_missing(self) -> dict[str, bool]:
-        table, missing = _table(), {feature.name for feature in self.missing}
+        table = _table()
+        missing = {feature.name for feature in self.missing}
         return {one.name: one.name in missing for one in (*table.releases, *table.gates.values())}
 
     def without(self, key: str) -> list[str]:
@@ -107,7 +109,8 @@ def nearest(version: str) -> tuple[int, bool]:
 
 def gate_problem(minor: int, gate: str, enabled: bool) -> str:
     """Why a feature gate cannot have this value in a release; empty if it can."""
-    table, subject = _table(), f"feature gate {gate}"
+    table = _table()
+    subject = f"feature gate {gate}"
     if gate in table.unimplemented and enabled:
         return f"{subject} is not implemented"
     if fixed := table.fixed.get(gate):
@@ -126,7 +129,8 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
         return f"{subject} does not exist in Kubernetes 1.{minor}"
     if feature.state(minor) == "!":
         return f"{subject} is locked to true in Kubernetes 1.{minor}"
-    release, resources = Release(minor, ((gate, enabled),)), feature.lists.get("resources", ())
+    release = Release(minor, ((gate, enabled),))
+    resources = feature.lists.get("resources", ())
     if enabled and (release.disables(gate) or {*release.without("resources")} & {*resources}):
         return f"{subject} needs an alpha or beta API in Kubernetes 1.{minor}, which is not served"
     return ""
@@ -134,7 +138,8 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
 
 def parse(version: str = "", feature_gates: Sequence[str] = ()) -> Release:
     """Parse a version and feature gates such as `ImageVolume=true`. Raises ValueError."""
-    minor, wanted = minor_of(version), {}
+    minor = minor_of(version)
+    wanted = {}
     for entry in feature_gates:
         gate, _, value = (part.strip() for part in entry.partition("="))
         if value.lower() not in ("true", "false"):

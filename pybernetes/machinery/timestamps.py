@@ -101,7 +101,8 @@ def _read(text: str, fraction: tuple[str, re.Pattern[str]]) -> datetime:
             refuse(f" as {quoted(layout)}: {rest}")
         return match[0]
 
-    at, numbers = 0, []
+    at = 0
+    numbers = []
     for element, pattern, name, low, high in _DATE_AND_TIME:
         token = take(at, element, pattern)
         at += len(token)

@@ -60,12 +60,14 @@ async def create_bootstrap_kubeconfig(spec: ClusterSpec) -> str:
 
     The kubeconfig also has the node's addresses. Raises ApiError, ClusterError.
     """
-    token_id, secret = random_text(TOKEN_ID_CHARACTERS), random_text(TOKEN_SECRET_CHARACTERS)
+    token_id = random_text(TOKEN_ID_CHARACTERS)
+    secret = random_text(TOKEN_SECRET_CHARACTERS)
     async with connect(spec.kubeconfig) as client:
         for name, (role, group) in BINDINGS.items():
             with suppress(AlreadyExists):
                 await client.create(ClusterRoleBinding, _binding(name, role, group))
-        nodes, token_secrets = await client.list(Node), await client.list(Secret, NAMESPACE)
+        nodes = await client.list(Node)
+        token_secrets = await client.list(Secret, NAMESPACE)
         reserved = [b64decode(each.data.get(POD_CIDR, "")).decode() for each in token_secrets.items]
         pod_cidr = free_cidr(spec, {*reserved, *(node.spec.pod_cidr for node in nodes.items)})
         data = {

@@ -42,7 +42,8 @@ def is_smaller(spec: ClusterSpec, saved: ClusterSpec) -> bool:
 
 def shortages(node: Node, pods: Iterable[Pod], capacity: Mapping[str, int]) -> Iterator[str]:
     """Describe each resource that would shrink below the requests of a node's pods."""
-    old, allocatable = amounts(node.status.capacity), amounts(node.status.allocatable)
+    old = amounts(node.status.capacity)
+    allocatable = amounts(node.status.allocatable)
     requests = {f"{p.metadata.namespace}/{p.metadata.name}": requested(p.spec) for p in pods}
     for name, amount in capacity.items():
         loss = old.get(name, 0) - amount

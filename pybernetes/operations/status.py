@@ -30,7 +30,8 @@ def observe(spec: ClusterSpec) -> Status | None:
     if status is not None:
         state = "running" if launch.read(spec).code == code_version.installed() else "outdated"
         return {**status, "supervisor": {"state": state, "pid": pid}}
-    pid, running = run_dir.locked_by(spec.run), run_dir.running_pids(spec.run)
+    pid = run_dir.locked_by(spec.run)
+    running = run_dir.running_pids(spec.run)
     if pid is None and not running:
         return None
     rows = [

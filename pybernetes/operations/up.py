@@ -150,7 +150,8 @@ def _change_backups(
 
 def _network_mode(spec: ClusterSpec) -> tuple[bool, ...]:
     """Return the settings that change the host's network in ways that only `down` undoes."""
-    is_default, is_isolated = spec.api_address == LOOPBACK, spec.api_address.startswith("127.")
+    is_default = spec.api_address == LOOPBACK
+    is_isolated = spec.api_address.startswith("127.")
     return spec.has_rootless_network, is_default, is_isolated, bool(spec.machine)
 
 
@@ -193,7 +194,8 @@ def _refuse_live_changes(spec: ClusterSpec, saved: ClusterSpec) -> None:
             "--multi-machine: run `pybernetes down`, then `pybernetes up` with this flag"
         )
     for name in CHANGEABLE:
-        old, new = getattr(saved, name), getattr(spec, name)
+        old = getattr(saved, name)
+        new = getattr(spec, name)
         is_ignored = name == "rootless_network" and spec.privileged
         if name not in ("nodes", *NODE_SIZE, *BACKUP_SCHEDULE) and new != old and not is_ignored:
             raise ClusterError(

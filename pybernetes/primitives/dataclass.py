@@ -55,7 +55,8 @@ class _LazyInit:
     __slots__ = ("_cls", "_frozen")
 
     def __init__(self, cls: Any, frozen: bool) -> None:
-        self._cls, self._frozen = cls, frozen
+        self._cls = cls
+        self._frozen = frozen
 
     def __get__(self, instance: object, owner: type | None = None) -> Any:
         init = self._cls.__init__ = _init(self._cls, frozen=self._frozen)

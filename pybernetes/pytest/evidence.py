@@ -23,7 +23,8 @@ OMITTED = frozenset({"events", "podmetrics"})
 
 def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
     """Save the artifacts; return the report text, omitting events already in `error_text`."""
-    reports, outputs = [], {}
+    reports = []
+    outputs = {}
     for number, each in enumerate(pyb.cluster.operators, 1):
         report = each.operator.report() if each.operator.pid else ""
         reports += [] if report in error_text else [report]

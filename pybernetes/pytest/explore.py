@@ -143,7 +143,8 @@ async def _steps(
         await is_over.wait()
 
     with temporary_directory(parent=parent.directory) as directory:
-        spec, life = target.spec, asyncio.ensure_future(live())
+        spec = target.spec
+        life = asyncio.ensure_future(live())
         cluster = type(parent)(spec.kubeconfig, directory, parent._background, spec=spec, life=life)
         cluster._access = Access(target.connection)  # whose deadline outlasts a webhook's
         cluster.settled = settled  # which also waits for this run's operator

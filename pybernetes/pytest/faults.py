@@ -105,7 +105,8 @@ class ActiveFault(_View):
         """Remove it and release what it holds back. Raises AssertionError if it never fired."""
         __tracebackhide__ = True
         self.discard()
-        state, requests = self._state, self._log.requests
+        state = self._state
+        requests = self._log.requests
         if not state.hits and not state.picked:
             raise AssertionError(self._on_loop(lambda: state.why_not_fired(requests)))
 
@@ -228,7 +229,8 @@ class Faults(_View):
 
         async def add() -> SetFault:
             target = await self._target(resource, may_come_later=True)
-            fault, revision = Fault(action, verb, target, *rest, **options), 0
+            fault = Fault(action, verb, target, *rest, **options)
+            revision = 0
             if action == "stale_list":
                 rest_client = (await self._cluster.access()).connection.rest
                 listed = await rest_client.get("/api/v1/namespaces", {"limit": "1"})

@@ -55,7 +55,8 @@ async def load(self: Namespace[Any], image: str | os.PathLike[str]) -> None:
 
     The test needs `pytest.mark.pybernetes(full=True)`. Raises ClusterError.
     """
-    cluster, source = self.cluster, os.fspath(image)
+    cluster = self.cluster
+    source = os.fspath(image)
     _require_images(cluster, "load")
     if cluster.container:
         data_dir = f"--data-dir={cluster.kubeconfig.parent}"

@@ -46,7 +46,9 @@ class CommandError(AssertionError):
 
     def __init__(self, command: str, code: int, stdout: str, stderr: str) -> None:
         super().__init__(f"{command}: exit {code}\n{stdout}{stderr}".rstrip())
-        self.code, self.stdout, self.stderr = code, stdout, stderr
+        self.code = code
+        self.stdout = stdout
+        self.stderr = stderr
 
 
 class _Cluster(teardown.Cluster, Protocol):
@@ -138,7 +140,8 @@ class Namespace(Generic[C]):
 
     async def list(self, kind: Any, selector: forms.Selector = "") -> Any:
         """Return the objects of one or more kinds or categories that match a label selector."""
-        text, client = forms.selector_of(selector), (await self.cluster.access()).client
+        text = forms.selector_of(selector)
+        client = (await self.cluster.access()).client
         kinds = map(str.strip, kind.split(",")) if isinstance(kind, str) else [kind]
         resources = [resource for each in kinds for resource in await self._resources(each)]
         return [
@@ -257,7 +260,8 @@ class Namespace(Generic[C]):
         `container` selects one of several containers. With `previous`, the log is that of the
         container's previous instance.
         """
-        access, pod = await self.cluster.access(), await self.pod_name(pod)
+        access = await self.cluster.access()
+        pod = await self.pod_name(pod)
         query = {"container": container, "previous": str(previous).lower()}
         body = await access.read(f"/api/v1/namespaces/{self.name}/pods/{pod}/log", query)
         return body.decode(errors="replace")
@@ -271,7 +275,8 @@ class Namespace(Generic[C]):
         CommandError if the command fails.
         """
         words = forms.command_of(command, stdin)
-        access, pod = await self.cluster.access(), await self.pod_name(pod)
+        access = await self.cluster.access()
+        pod = await self.pod_name(pod)
         query = [("command", word) for word in words]
         query += [("stdout", "true"), ("stderr", "true"), ("container", container)]
         query += [("stdin", "true")] if stdin is not None else []
@@ -364,7 +369,8 @@ class Namespace(Generic[C]):
         container = self.cluster.container
         if self.cluster.spec is not None or container:
             await self.cluster.settled(WAIT_S)  # wait until the proxy has the endpoints
-        host, number = spec["clusterIP"], ports[0]["port"]
+        host = spec["clusterIP"]
+        number = ports[0]["port"]
         if container:
             return self._listeners.enter_context(in_docker.forwarding(container, host, number))
         cluster_spec = self.cluster.spec
@@ -439,7 +445,8 @@ class Namespace(Generic[C]):
         return resource, forms.name_of(resource, name), client
 
     async def _find(self, kind: Any) -> tuple[Resource, ObjectsClient]:
-        access, found = await self.cluster.access(), forms.kind_of(kind)
+        access = await self.cluster.access()
+        found = forms.kind_of(kind)
         return await access.resource(found) if isinstance(found, str) else found, access.client
 
     def _namespace_for(self, resource: Resource, namespace: str = "") -> str:
@@ -447,7 +454,8 @@ class Namespace(Generic[C]):
 
 
 def _health(pod: Json) -> tuple[bool, ...]:
-    is_ready, phase = waiting.predicate_for("Ready")(pod), pod["status"].get("phase")
+    is_ready = waiting.predicate_for("Ready")(pod)
+    phase = pod["status"].get("phase")
     return (
         "deletionTimestamp" not in pod["metadata"],
         is_ready,

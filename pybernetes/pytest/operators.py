@@ -129,7 +129,8 @@ async def operator(
     """
     from pybernetes.testbed.launch import Settings  # slow to import
 
-    cluster, project = self.cluster, None
+    cluster = self.cluster
+    project = None
     if deploy is not None:
         from pybernetes.testbed.deploy import read
 
@@ -164,7 +165,8 @@ async def _launched(
 ) -> Started:
     from pybernetes.testbed.launch import launch
 
-    cluster, held = namespace.cluster, AsyncExitStack()
+    cluster = namespace.cluster
+    held = AsyncExitStack()
     if settings.deploy:  # unlike `install`, this records what the teardown must delete
         await namespace.apply(*settings.deploy.objects, force=True)
     faults, log = faults_and_log(namespace)

@@ -106,7 +106,8 @@ async def _exit(namespace: Namespace[Any], name: str, code: int, container: str)
     running = {each.name: each.restart_count for each in candidates if each.state.running}
     if not running:
         raise ValueError(f"pods.exit: pod {name} has no running container {container}".rstrip())
-    uid, ending = pod.metadata.uid, {"lasts": "0s", "exits": code}
+    uid = pod.metadata.uid
+    ending = {"lasts": "0s", "exits": code}
     added = [{"uid": uid, "container": k, "restarts": v, **ending} for k, v in running.items()]
 
     def has_exited(obj: Json | None) -> bool:

@@ -244,7 +244,8 @@ class Cluster:
             self._exit_stack.push_async_callback(each.held.aclose)
         await self._exit_stack.aclose()
         if self._end is not None:
-            end, self._end = self._end, None
+            end = self._end
+            self._end = None
             await end()
 
     def __enter__(self) -> Self:

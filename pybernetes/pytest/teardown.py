@@ -191,7 +191,8 @@ class _Teardown:
             await self._cluster.all_settled(FINALIZE_S)
 
     async def _gone(self, names: Sequence[Name], timeout_s: float) -> None:
-        loop, is_deleted = asyncio.get_running_loop(), waiting.predicate_for("delete")
+        loop = asyncio.get_running_loop()
+        is_deleted = waiting.predicate_for("delete")
         deadline_s = loop.time() + timeout_s
         for each in names:
             with suppress(errors.NotFound):  # its CRD is gone too
@@ -232,5 +233,6 @@ def _stored(crd: Json) -> Resource:
     spec = crd["spec"]
     versions = sorted(spec["versions"], key=lambda each: rank(each["name"]))
     version = max(versions, key=lambda each: (each["served"], each["storage"]))["name"]
-    names, is_namespaced = spec["names"], spec["scope"] == "Namespaced"
+    names = spec["names"]
+    is_namespaced = spec["scope"] == "Namespaced"
     return Resource(spec["group"], version, names["kind"], names["plural"], is_namespaced)

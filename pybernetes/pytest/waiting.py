@@ -56,7 +56,8 @@ def goal_of(until: object) -> Goal:
     text = text.removeprefix("condition=")
     if text.startswith("jsonpath") or not (match := _CONDITION.fullmatch(text)):
         raise invalid("until", until, f"must be like {FORMS}")
-    name, status = match[1], match[2] or "True"
+    name = match[1]
+    status = match[2] or "True"
     return Goal(
         text,
         lambda obj: obj is not None and _has_condition(obj, name, status),

@@ -108,7 +108,8 @@ def limited(spec: PodSpec, *, partly: bool = False) -> Amounts:
     """
     all_containers = (*spec.containers, *spec.init_containers)
     limits = [amounts(each.resources.limits) for each in all_containers]
-    regular, init = limits[: len(spec.containers)], limits[len(spec.containers) :]
+    regular = limits[: len(spec.containers)]
+    init = limits[len(spec.containers) :]
     sidecars = map(is_sidecar, spec.init_containers)
     total = _peak(regular, list(zip(init, sidecars, strict=True)))
     if not partly:

@@ -104,7 +104,8 @@ def is_running(pod: Json, now: datetime) -> bool:
 def overdue_at(pod: Json) -> datetime | None:
     """Return when a terminating pod stops counting against quota, even if it is stuck."""
     meta = pod["metadata"]
-    since, grace_s = meta.get("deletionTimestamp"), meta.get("deletionGracePeriodSeconds")
+    since = meta.get("deletionTimestamp")
+    grace_s = meta.get("deletionGracePeriodSeconds")
     if since is None or grace_s is None:
         return None
     start_time = since if isinstance(since, datetime) else timestamps.parse(since)
@@ -288,7 +289,8 @@ def pod_total(pod: Json, kind: str) -> Amounts:
 
     While a running container is being resized, the larger of the two sizes counts.
     """
-    spec, status = pod["spec"], pod.get("status") or {}
+    spec = pod["spec"]
+    status = pod.get("status") or {}
     is_infeasible = any(
         condition.get("type") == "PodResizePending" and condition.get("reason") == "Infeasible"
         for condition in status.get("conditions") or ()

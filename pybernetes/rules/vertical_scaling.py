@@ -37,7 +37,8 @@ def is_scaled(policy: Json) -> bool:
 
 def clamp(amounts: Mapping[str, str], policy: Json) -> dict[str, str]:
     """Return the controlled resources of `amounts`, clamped to minAllowed and maxAllowed."""
-    minimum, maximum = policy.get("minAllowed") or {}, policy.get("maxAllowed") or {}
+    minimum = policy.get("minAllowed") or {}
+    maximum = policy.get("maxAllowed") or {}
     controlled = policy.get("controlledResources") or CONTROLLED
     controlled_amounts = {name: amount for name, amount in amounts.items() if name in controlled}
     for name in controlled_amounts:
@@ -63,7 +64,8 @@ def resources_of(container: Json, vpa: Json, ranges: Iterable[Json] = ()) -> Jso
     if recommended is None or not is_scaled(policy):
         return None
     current = container.get("resources") or {}
-    requests, limits = dict(current.get("requests") or {}), dict(current.get("limits") or {})
+    requests = dict(current.get("requests") or {})
+    limits = dict(current.get("limits") or {})
     for resource, amount in clamp(recommended, policy).items():
         if resource in limits:
             limit = limits[resource]
@@ -101,7 +103,8 @@ def _bounds(ranges: Iterable[Json]) -> Iterator[Json]:
 
 def _fit(requests: dict[str, str], limits: dict[str, str], resource: str, bounds: Json) -> None:
     """Clamp a request to a LimitRange, and scale its limit proportionally."""
-    request, limit = requests.get(resource), limits.get(resource)
+    request = requests.get(resource)
+    limit = limits.get(resource)
     if request is None:
         return
     maximum, minimum = ((bounds.get(key) or {}).get(resource) for key in ("max", "min"))

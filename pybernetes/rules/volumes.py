@@ -114,7 +114,8 @@ def waits_for_consumer(claim: Any, storage_class: Any) -> bool:
 
 def is_for(volume: Any, claim: Any) -> bool:
     """Whether a PV is bound or pre-bound to a PVC."""
-    ref, meta = volume.spec.claim_ref, claim.metadata
+    ref = volume.spec.claim_ref
+    meta = claim.metadata
     if ref is None or (ref.namespace, ref.name) != (meta.namespace, meta.name):
         return False
     return ref.uid in ("", meta.uid)

@@ -74,7 +74,8 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
     """
     changed: Fields = {}
     removed: Fields = {}
-    items, children = shape.items, shape.children
+    items = shape.items
+    children = shape.children
     before = _indexed(shape, old) if items else members(old)
     after = _indexed(shape, new) if items else members(new)
     if nulls and shape.type and (unset := own_nulls(shape.type)):
@@ -82,7 +83,8 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
         after = after if new is None else unset | after
     names = {**before, **after}
     for name in sorted_steps(names) if items else sorted(names):
-        old_value, new_value = before.get(name, _MISSING), after.get(name, _MISSING)
+        old_value = before.get(name, _MISSING)
+        new_value = after.get(name, _MISSING)
         if old_value is new_value or (old_value is not _MISSING and equal(old_value, new_value)):
             continue
         step, below = (name, items) if items else children.get(name) or shape.child(name)
@@ -181,7 +183,8 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
     An item that is duplicated in the live list is replaced, since its merge would be ambiguous.
     """
     assert shape.items is not None
-    left, right = steps(shape, live), steps(shape, config)
+    left = steps(shape, live)
+    right = steps(shape, config)
     live_items: dict[str, Any] = {}
     for step, item in left:
         live_items[step] = None if step in live_items else item

@@ -15,7 +15,8 @@ from pybernetes.primitives.memo import memoized
 from . import fieldsets
 from .fieldsets import Fields
 
-UPDATE, APPLY = "Update", "Apply"
+UPDATE = "Update"
+APPLY = "Apply"
 ANCIENT: Final = "ancient-changes"
 UPDATERS_MAX: Final = 10
 """Maximum Update entries; beyond it, the oldest are merged into one per version."""
@@ -72,7 +73,8 @@ def read(entries: Any, *, is_stored: bool = False) -> Managers:
     """
     by_manager: dict[str, tuple[Manager, Owned]] = {}
     for entry in entries or ():
-        operation, fields = entry.get("operation"), entry.get("fieldsV1") or {}
+        operation = entry.get("operation")
+        fields = entry.get("fieldsV1") or {}
         key = Manager(
             entry.get("manager") or "",
             operation or "",

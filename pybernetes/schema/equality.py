@@ -39,7 +39,8 @@ def _members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
     result: Json | None = None
     for field in fields:
         name = field.json
-        old_value, new_value = old.get(name), new.get(name)
+        old_value = old.get(name)
+        new_value = new.get(name)
         if old_value == new_value and (name in old) == (name in new):
             continue
         if not field.single and not old_value and not new_value:

@@ -177,16 +177,20 @@ class _Versions:
         self, old: Json, new: Json, version: str, *, adds_nulls: bool = True
     ) -> Differences | None:
         """Return the differences between two objects in a version."""
-        before, after = self.in_version(old, version), self.in_version(new, version)
+        before = self.in_version(old, version)
+        after = self.in_version(new, version)
         if before is None or after is None:
             return None
-        type_, old, new = after[0], without_managers(before[1]), without_managers(after[1])
+        type_ = after[0]
+        old = without_managers(before[1])
+        new = without_managers(after[1])
         if self._ignored.get("f:spec") == LEAF and "spec" in old:  # for speed
             new = {**new, "spec": old["spec"]}
         nulls = adds_nulls and has_nulls(type_)
         if nulls and (not old or b":[]" in orjson.dumps((old, new))):  # stored, that list is null
             old = with_nulls(type_, old, is_stored=True) if old else old
-            new, nulls = with_nulls(type_, new), False
+            new = with_nulls(type_, new)
+            nulls = False
         comparison = apply.compare(of_type(type_), old, new, nulls=nulls)
         if not self._ignored:
             return comparison
@@ -283,7 +287,8 @@ def _add_back_owned(
     versions: _Versions, merged: Json, pruned: Json, version: str, fields: Fields
 ) -> Json:
     """Add back to a pruned object the fields that the managers of a version own."""
-    full, rest = versions.in_version(merged, version), versions.in_version(pruned, version)
+    full = versions.in_version(merged, version)
+    rest = versions.in_version(pruned, version)
     if full is None or rest is None:
         return pruned
     type_, tree = full

@@ -142,13 +142,16 @@ def _order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
     if current is None and items is None:
         return ""
     if items is None:
-        both, before = current or [], current or []
+        both = current or []
+        before = current or []
     elif current is None:
-        both, before = _without_directives(items), []
+        both = _without_directives(items)
+        before = []
     elif _MERGE in field.patch:
         both, before = _merge_list(field, current, items)
     else:
-        both, before = items, current
+        both = items
+        before = current
     ordered_items, others = merge_key.split(both, order)
     kind_of(current or [], items or [])
     merged[name] = interleaved(merge_key, ordered_items, others, order, before)
@@ -179,7 +182,8 @@ def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[lis
     )
     if any(item.get(_PATCH) == _REPLACE for item in patch):
         return interleaved(merge_key, [], items, [], items), remaining
-    merged, positions = list(remaining), merge_key.places(remaining)
+    merged = list(remaining)
+    positions = merge_key.places(remaining)
     for item in items:
         at = positions.setdefault(merge_key.key(item), len(merged))
         if at == len(merged):

@@ -123,17 +123,13 @@ def interleaved(
     for item in (*order, *current):
         merge_key.key(item)
     positions = merge_key.places(current)
-    ordered_items, others = (
-        _sorted(merge_key, ordered_items, merge_key.places(order)),
-        _sorted(merge_key, others, positions),
-    )
+    ordered_items = _sorted(merge_key, ordered_items, merge_key.places(order))
+    others = _sorted(merge_key, others, positions)
     result: list[Any] = []
     left = right = 0
     while left < len(others) and right < len(ordered_items):
-        other_index, named_index = (
-            positions.get(merge_key.key(others[left])),
-            positions.get(merge_key.key(ordered_items[right])),
-        )
+        other_index = positions.get(merge_key.key(others[left]))
+        named_index = positions.get(merge_key.key(ordered_items[right]))
         if other_index is not None and named_index is not None and other_index < named_index:
             result.append(others[left])
             left += 1

@@ -32,7 +32,8 @@ def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Pr
     done = {name: tree[name] for name in unchanged}
     key = _SPECS.key(type_, tree.get("spec")) if type_.kind and "spec" not in done else None
     if key is not None and (cached := _SPECS.get(key)) is not None:
-        done["spec"], key = cached, None
+        done["spec"] = cached
+        key = None
     for name in done:
         tree[name] = {}
     _normaliser(type_)(tree, pending_problems)
@@ -136,7 +137,8 @@ def _normaliser(type_: Type) -> _Handler:
     fill: list[tuple[str, Any]] = []
     make: list[tuple[str, Callable[[], Any]]] = []
     ready = False
-    name, package = type_.short_name, type_.version or "v1"
+    name = type_.short_name
+    package = type_.version or "v1"
 
     def run(tree: Any, pending_problems: list[_PendingProblem]) -> Any:
         nonlocal ready
@@ -322,7 +324,8 @@ def _item_handler(field: Field) -> _Handler:
         return _integer(field.scalar)
     if field.scalar is Scalar.DOUBLE:
         return _double
-    python, go = _PYTHON[field.scalar], _GO[field.scalar]
+    python = _PYTHON[field.scalar]
+    go = _GO[field.scalar]
 
     def check(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not python:
@@ -334,7 +337,8 @@ def _item_handler(field: Field) -> _Handler:
 
 def _integer(scalar: Scalar) -> _Handler:
     high = 1 << _BITS[scalar]
-    low, go = -high, _GO[scalar]
+    low = -high
+    go = _GO[scalar]
 
     def check(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not int:
@@ -419,7 +423,9 @@ def _list_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go
 
 
 def _map_handler(field: Field, item: _Handler) -> _Handler:
-    zero, keeps_empty, go = _zero_maker(field), field.keep, _go_name(field)
+    zero = _zero_maker(field)
+    keeps_empty = field.keep
+    go = _go_name(field)
     plain = _PYTHON.get(field.scalar)  # values of this class need no change
 
     def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:

@@ -111,7 +111,8 @@ class _Resource:
 
     def paths(self) -> Iterator[Path]:
         """Yield the paths; some may be without operations."""
-        verbs, scope = self._served.verbs, self._in_scope
+        verbs = self._served.verbs
+        scope = self._in_scope
         collection = self._path(self._collection, *scope)
         one = self._path(self._collection + "/{name}", parameters.NAME, *scope)
         for verb in verbs:

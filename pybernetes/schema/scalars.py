@@ -99,7 +99,8 @@ def _illegal_at(text: str) -> int:
     """The offset at which Go's decoder fails: an illegal character or an incomplete group."""
     valid = _BASE64.match(text)
     end = valid.end() if valid is not None else 0
-    rest, group = text[end:], end % 4
+    rest = text[end:]
+    group = end % 4
     if not rest:
         return end - group
     if rest[0] != "=" or group < 2:

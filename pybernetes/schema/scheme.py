@@ -73,7 +73,8 @@ class Scheme:
         """Return a scheme that serves only these resources, with these additional kinds."""
         subset = object.__new__(Scheme)
         subset.types = self.types
-        subset._by_plural, subset._by_kind = {}, {}
+        subset._by_plural = {}
+        subset._by_kind = {}
         for resource_type in resources:
             resource = resource_type.resource
             subset._by_plural[resource.group, resource.version, resource.plural] = resource_type

@@ -47,7 +47,8 @@ class TypedMethod:
 
 def service_name(served: ResourceType) -> str:
     """Return the full name of a resource's service: `kube.apps.v1.Deployments`."""
-    kind, plural = served.resource.kind, served.resource.plural
+    kind = served.resource.kind
+    plural = served.resource.plural
     shared = max(end for end in range(len(kind) + 1) if plural.startswith(kind[:end].lower()))
     name = kind[:shared] + plural[shared:]
     if name == kind:  # Endpoints: the message already has this name

@@ -183,7 +183,8 @@ class Type:
     @cached_property
     def own_fields(self) -> tuple[Field, ...]:
         """The fields as declared; an inlined message counts as one field."""
-        fields, omitted = self._types.fields_of(self._file, self._proto), self._types.omitted
+        fields = self._types.fields_of(self._file, self._proto)
+        omitted = self._types.omitted
         return tuple(
             each for each in fields if not omitted or f"{self.name}.{each.json}" not in omitted
         )

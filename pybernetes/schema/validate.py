@@ -36,7 +36,8 @@ def validate_update(type_: Type, new: Json, old: Json) -> list[Cause]:
     """Return the errors for immutable fields that an update changes."""
     causes = []
     for path in _immutable_paths(type_) if type_.handling is None else ():
-        before, after = _at(old, path), _at(new, path)
+        before = _at(old, path)
+        after = _at(new, path)
         if before is not None and not equal(before, after):
             message = f"Invalid value: {_json_text(after)}: field is immutable"
             causes.append(Cause(".".join(path), "FieldValueInvalid", message))

@@ -81,7 +81,8 @@ def _decoder(type_: Type, level: int) -> _Decoder:
                 if size > 0x7F:
                     size, at = read_varint(data, at - 1)
                 if size:
-                    start, at = at, at + size
+                    start = at
+                    at = at + size
                     tree[name] = data[start:at].decode()
                 elif name in keep_empty:
                     tree[name] = ""
@@ -130,7 +131,8 @@ def _fill(
 
 
 def _number(field: Field) -> _Handler:
-    name, is_bool = field.json, field.scalar is Scalar.BOOL
+    name = field.json
+    is_bool = field.scalar is Scalar.BOOL
     drops_zero = not field.keep and not field.presence
     read, _ = reader(field)
 
@@ -194,7 +196,8 @@ def _packed(field: Field, read: Reader) -> _Handler:
 
 def _message(field: Field, parent: Type, level: int) -> _Handler:
     assert field.type is not None
-    name, type_ = field.json, field.type
+    name = field.json
+    type_ = field.type
     if type_.json:
         return _form(field, parent, level)
     run_inner = _inner(type_, parent, level)
@@ -232,7 +235,8 @@ def _message(field: Field, parent: Type, level: int) -> _Handler:
 
 
 def _form(field: Field, parent: Type, level: int) -> _Handler:
-    name, is_list = field.json, field.repeated
+    name = field.json
+    is_list = field.repeated
     read = _form_reader(field, parent, level)
 
     def run(tree: Json, data: bytes, at: int) -> int:
@@ -295,7 +299,8 @@ def _reachable(type_: Type) -> frozenset[Type]:
 
 
 def _map(field: Field, parent: Type, level: int) -> _Handler:
-    name, entry = field.json, _entry_reader(field, parent, level)
+    name = field.json
+    entry = _entry_reader(field, parent, level)
     is_of_strings = field.scalar is Scalar.STRING
 
     def run(tree: Json, data: bytes, at: int) -> int:
@@ -328,13 +333,17 @@ def _entry_reader(field: Field, parent: Type, level: int) -> _Handler:
         read, wire_type = reader(field)
         empty = bytes(1 if field.scalar is not Scalar.DOUBLE else 8)
     else:
-        read, wire_type, empty = _message_reader(field, parent, level), BYTES, b"\0"
+        read = _message_reader(field, parent, level)
+        wire_type = BYTES
+        empty = b"\0"
     value_tag = 2 << 3 | wire_type
 
     def run(items: Json, data: bytes, at: int) -> int:
         size, at = read_varint(data, at)
         end = at + size
-        key, value, has_value = "", None, False
+        key = ""
+        value = None
+        has_value = False
         while at < end:
             tag, at = read_varint(data, at)
             if tag == _KEY_TAG:

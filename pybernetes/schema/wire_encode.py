@@ -182,7 +182,8 @@ def _item(field: Field, number: int) -> _Encoder:
         case Scalar.BYTES:
             return lambda value: head + delimited(base64.b64decode(value))
         case Scalar.BOOL:
-            true, false = tag(number, VARINT) + b"\1", tag(number, VARINT) + b"\0"
+            true = tag(number, VARINT) + b"\1"
+            false = tag(number, VARINT) + b"\0"
             return lambda value: true if value else false
         case Scalar.INT32 | Scalar.INT64:
             number_head = tag(number, VARINT)
@@ -204,7 +205,8 @@ def _double(head: bytes) -> _Encoder:
 
 
 def _message(number: int, encode: _Encoder) -> _Encoder:
-    head, heads = tag(number, BYTES), _heads(number)
+    head = tag(number, BYTES)
+    heads = _heads(number)
 
     def run(value: Any) -> bytes:
         raw = encode(value)

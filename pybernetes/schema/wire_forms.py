@@ -82,7 +82,8 @@ def _moment(raw: bytes) -> datetime | None:
     if not raw:
         return None
     wire_fields = parts(raw)
-    seconds, nanos = signed(_number(wire_fields, 1)), signed(_number(wire_fields, 2))
+    seconds = signed(_number(wire_fields, 1))
+    nanos = signed(_number(wire_fields, 2))
     try:
         return _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
     except OverflowError:
@@ -127,7 +128,8 @@ def _decode_raw(raw: bytes) -> Any:
 
 def _decode_strings(raw: bytes) -> list[str]:
     strings: list[str] = []
-    at, end = 0, len(raw)
+    at = 0
+    end = len(raw)
     while at < end:
         tag, at = read_varint(raw, at)
         if tag == 1 << 3 | BYTES:

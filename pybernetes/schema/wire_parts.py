@@ -107,7 +107,8 @@ def _skip_group(data: bytes, at: int, tag: int, end: int, depth: int) -> int:
 def parts(data: bytes) -> dict[int, int | bytes]:
     """Return a small message's fields by number, the last of each; varints and bytes only."""
     wire_fields: dict[int, int | bytes] = {}
-    at, end = 0, len(data)
+    at = 0
+    end = len(data)
     while at < end:
         tag, at = read_varint(data, at)
         if tag & 7 == VARINT:

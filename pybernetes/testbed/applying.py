@@ -36,7 +36,8 @@ async def apply(connection: Connection, tree: Json, namespace: str) -> Json:
 
 
 async def _established(client: ObjectsClient, crds: Resource, crd: Json) -> None:
-    selector, since = f"metadata.name={crd['metadata']['name']}", crd["metadata"]["resourceVersion"]
+    selector = f"metadata.name={crd['metadata']['name']}"
+    since = crd["metadata"]["resourceVersion"]
     events = client.watch_raw(
         crds, resource_version=since, field_selector=selector, bookmarks=False
     )

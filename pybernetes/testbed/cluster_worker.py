@@ -72,7 +72,8 @@ def main() -> None:
     for name in IMPORTED_LATE:
         import_module(f"pybernetes.{name}")
     gc.freeze()
-    directory, workers = Path(mkdtemp(prefix="pybernetes-clusters-")), list[int]()
+    directory = Path(mkdtemp(prefix="pybernetes-clusters-"))
+    workers = list[int]()
     try:
         if WORKER in sys.argv:
             sys.exit(_work(os.dup(sys.stdin.fileno()), directory))

@@ -74,7 +74,8 @@ class Channel:
     """
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
 
     def send(self, message: object) -> None:
         """Send a message, unless the other end is closed."""
@@ -172,7 +173,8 @@ class ClusterPool:
         worker = self._idle.pop() if self._idle else await self._new_worker()
         spec = await _request(worker, origin, START_S)
         try:
-            old, self._directories[worker] = self._directories.get(worker), spec.data_dir
+            old = self._directories.get(worker)
+            self._directories[worker] = spec.data_dir
             if old != spec.data_dir and old in self._components:
                 await self._components.pop(old)[1].aclose()
             yield spec

@@ -86,7 +86,8 @@ def _render(path: Path, namespace: str) -> list[Json]:
 
 def _upgraded(source: Path, root: Path) -> Path:
     """Copy a kustomization and its bases below `root`, with their patches in today's form."""
-    directories, texts = [source], {}
+    directories = [source]
+    texts = {}
     for directory in directories:  # grows by the bases of each
         copy = root / directory.relative_to("/")
         shutil.copytree(directory, copy, dirs_exist_ok=True, copy_function=shutil.copyfile)
@@ -158,7 +159,8 @@ async def inputs_of(
     deploy: Deploy, client: ObjectsClient, overrides: Mapping[str, str]
 ) -> containers.Inputs:
     """Resolve the container's references in a cluster. Raises ValueError."""
-    pod, namespace = deploy.pod, deploy.pod.metadata.namespace
+    pod = deploy.pod
+    namespace = deploy.pod.metadata.namespace
     found: dict[str, dict[str, Any]] = {"ConfigMap": {}, "Secret": {}}
     for kind, name in {each[:2] for each in pod_configuration.references(pod.spec)}:
         view: Any = Secret if kind == "Secret" else ConfigMap

@@ -81,15 +81,18 @@ class Host:
         """Return a new cluster once it is ready. Raises ClusterError."""
         keys = self._directory / "keys"
         if isinstance(origin, Snapshot):
-            template, restore = origin.spec, partial(snapshot.restore, origin)
+            template = origin.spec
+            restore = partial(snapshot.restore, origin)
             keys = snapshot.key_cache(origin, keys)
         else:
-            template, restore = origin, None
+            template = origin
+            restore = None
         template = replace(template, data_dir=self._directory / f"in-process-{next(self._numbers)}")
         node_flags = self._fake_flags if template.runtime == "fake" else ()
         loop = asyncio.get_running_loop()
         up: asyncio.Future[ClusterSpec] = loop.create_future()
-        clock, stopping = MovableClock(_clock_offset(origin)), asyncio.Event()
+        clock = MovableClock(_clock_offset(origin))
+        stopping = asyncio.Event()
 
         async def live() -> None:
             use_cluster_clock(clock)
@@ -108,7 +111,8 @@ class Host:
 
         Raises ClusterError.
         """
-        spare, self._spare = self._spare, None
+        spare = self._spare
+        self._spare = None
         if spare is not None:
             async with AsyncExitStack() as unless_rewound:
                 unless_rewound.push_async_callback(spare.stop)
@@ -131,7 +135,8 @@ class Host:
 
     async def close(self) -> None:
         """Stop the cluster that was kept. Raises ClusterError if it has crashed."""
-        spare, self._spare = self._spare, None
+        spare = self._spare
+        self._spare = None
         if spare is not None:
             await spare.stop()
 

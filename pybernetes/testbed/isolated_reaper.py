@@ -17,9 +17,15 @@ import sys
 import threading
 from contextlib import suppress
 
-CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x00020000, 0x10000000, 0x40000000
-MS_BIND, MS_REC, MS_UNBINDABLE, MS_SLAVE = 1 << 12, 1 << 14, 1 << 17, 1 << 19
-SIOCSIFFLAGS, IFF_UP = 0x8914, 1
+CLONE_NEWNS = 0x00020000
+CLONE_NEWUSER = 0x10000000
+CLONE_NEWNET = 0x40000000
+MS_BIND = 1 << 12
+MS_REC = 1 << 14
+MS_UNBINDABLE = 1 << 17
+MS_SLAVE = 1 << 19
+SIOCSIFFLAGS = 0x8914
+IFF_UP = 1
 FIRST_PORT = "/proc/sys/net/ipv4/ip_unprivileged_port_start"
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -36,7 +42,8 @@ def _mount(source: str, target: str, flags: int, kind: bytes | None = None) -> N
 
 
 def _unshare(kinds: int) -> None:
-    uid, gid = os.geteuid(), os.getegid()
+    uid = os.geteuid()
+    gid = os.getegid()
     if _libc.unshare(kinds) < 0:
         _check(_libc.unshare(kinds | CLONE_NEWUSER), "unshare")
         texts = {"setgroups": "deny", "uid_map": f"{uid} {uid} 1", "gid_map": f"{gid} {gid} 1"}
@@ -78,7 +85,8 @@ def _lay_over(files: str, view: str, directory: str) -> None:
 
 
 def _enter_view(directory: str) -> None:
-    cwd, view = os.getcwd(), f"{directory}/view"
+    cwd = os.getcwd()
+    view = f"{directory}/view"
     os.makedirs(view, exist_ok=True)
     _mount("", "/", MS_REC | MS_SLAVE)
     _mount("/", view, MS_BIND | MS_REC)
@@ -106,7 +114,8 @@ def _isolate(directory: str, descriptor: str, ports: str) -> None:
     _unshare(CLONE_NEWNS | (CLONE_NEWNET if ports else 0))
     _enter_view(directory)
     if ports:
-        any_socket, up = socket.socket(), struct.pack("16sH22x", b"lo", IFF_UP)
+        any_socket = socket.socket()
+        up = struct.pack("16sH22x", b"lo", IFF_UP)
         _check(_libc.ioctl(any_socket.fileno(), SIOCSIFFLAGS, up), "set lo up")
         # As container runtimes do; the setting is this network's own.
         if os.access(FIRST_PORT, os.W_OK, effective_ids=True):

@@ -84,7 +84,9 @@ async def launch(
     webhooks stay redirected; `Operator.webhooks` can undo that.
     """
     check_command(command)
-    deploy, account, client = settings.deploy, settings.service_account, connection.client
+    deploy = settings.deploy
+    account = settings.service_account
+    client = connection.client
     if deploy and not account:
         account = f"{deploy.pod.metadata.namespace}/{deploy.pod.spec.service_account_name}"
     async with AsyncExitStack() as stack:
@@ -93,7 +95,8 @@ async def launch(
         proxy = await stack.enter_async_context(FaultProxy(user, faults=faults, log=log))
         certificates = directory / "tmp" / CERTIFICATES
         _write({certificates / name: content for name, content in certificate().items()})
-        env, sandbox = {"TMPDIR": str(directory / "tmp")}, None
+        env = {"TMPDIR": str(directory / "tmp")}
+        sandbox = None
         targets = deploy.ports if deploy else {}
         targets = {service: settings.webhook_port or port for service, port in targets.items()}
         ports = sorted(set(targets.values()))
@@ -135,7 +138,8 @@ async def _pod(
     from .sandbox import Sandbox, can_isolate, place
 
     assert settings.deploy is not None
-    inputs, sandbox = await inputs_of(settings.deploy, client, settings.env or {}), None
+    inputs = await inputs_of(settings.deploy, client, settings.env or {})
+    sandbox = None
     places = {path: place(directory, path) for path in inputs.files}
     _write({places[path]: content for path, content in inputs.files.items()})
     if can_isolate():

@@ -55,7 +55,9 @@ STOP_S = 5.0
 LAST_ROUND_S = 5.0
 """The least time for the cluster to settle, so that it is not blamed for a busy operator."""
 OUTPUT_BYTES_MAX = 1 << 20
-LINES_SHOWN, LINE_CHARS_MAX, REQUESTS_SHOWN = 40, 500, 10
+LINES_SHOWN = 40
+LINE_CHARS_MAX = 500
+REQUESTS_SHOWN = 10
 
 Command = Sequence[str | os.PathLike[str]]
 
@@ -98,7 +100,8 @@ class Operator:
         """Those that have been sent to it."""
         self.notes: Sequence[str] = ()
         """Further lines for its report."""
-        self._sandbox, self._ports = sandbox, ports
+        self._sandbox = sandbox
+        self._ports = ports
         self._env = {"PYTHONUNBUFFERED": "1", **os.environ, "KUBECONFIG": str(proxy.kubeconfig)}
         for name in ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"):
             self._env.pop(name, None)  # in a pod, clients would prefer that pod's cluster
@@ -152,11 +155,13 @@ class Operator:
         if admin is not None:
             await self.release_leadership(admin)
         ports = list(self._ports)
-        self._started_at, self._is_starting = time.monotonic(), True
+        self._started_at = time.monotonic()
+        self._is_starting = True
         try:
             with self._sandbox.reaper() if self._sandbox else nullcontext(ON_THE_HOST) as reaper:
                 process = Process(self.command, self._env, self._cwd, self._append, reaper)
-            self._process, self._is_wanted = process, True
+            self._process = process
+            self._is_wanted = True
             await process.started()
         except OSError as error:
             self._is_wanted = False
@@ -189,7 +194,8 @@ class Operator:
 
         A new process would otherwise wait until the claim of its dead predecessor has expired.
         """
-        log, env = self.proxy.log, self._env
+        log = self.proxy.log
+        env = self._env
         names = (socket.gethostname(), env.get("HOSTNAME", ""), env.get("POD_NAME", ""))
         for claim in [each for each in log.claims.values() if each.is_heartbeat]:
             with suppress(errors.NotFound, LookupError):
@@ -254,7 +260,8 @@ class Operator:
         while self._is_starting and slept_s < FIRST_WATCH_S and not self._has_watched():
             slept_s += 0 if (await self._sample())[0] else SAMPLE_S
         self._is_starting = False
-        slept_s, ticks_before = 0.0, None
+        slept_s = 0.0
+        ticks_before = None
         busy_ticks = BUSY_TICKS * max(1, self.quiet_s / QUIET_S)
         sample_s = min(max(SAMPLE_S, self.quiet_s / SAMPLES), QUIET_S)
         while slept_s < self.quiet_s:
@@ -264,7 +271,8 @@ class Operator:
             if not self.is_running:
                 break
             if ticks_before is None or abs(ticks - ticks_before) >= busy_ticks:
-                slept_s, ticks_before = 0.0, ticks
+                slept_s = 0.0
+                ticks_before = ticks
             elif not has_work:
                 slept_s += sample_s
         return True

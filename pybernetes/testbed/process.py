@@ -50,7 +50,8 @@ class Process:
         """Negative for a signal."""
         self._on_output = on_output
         self._failure = ""
-        self._started, self._ended = asyncio.Event(), asyncio.Event()
+        self._started = asyncio.Event()
+        self._ended = asyncio.Event()
         self._reaper = subprocess.Popen(
             (*PYTHON, *parent.arguments, *command),
             pass_fds=parent.descriptors,
@@ -105,7 +106,8 @@ class Process:
         """
         if not IS_LINUX:
             return False, tree_cpu_ticks(self.pid)
-        has_work, ticks = False, 0
+        has_work = False
+        ticks = 0
         pids = [self._reaper.pid, self.pid]
         for pid in pids:  # grows by the children of each
             for thread in reaper.threads(pid):

@@ -81,7 +81,8 @@ class Rewinder:
         channel = await held.enter_async_context(dial(servers.addresses[0], servers.tls))
         rewinder = cls(pb_grpc.KVStub(channel), components)
         current = await rewinder._range(count_only=True)
-        rewinder._revision, rewinder._count = current.header.revision, current.count
+        rewinder._revision = current.header.revision
+        rewinder._count = current.count
         return rewinder
 
     async def rewind(self) -> bool:
@@ -94,7 +95,8 @@ class Rewinder:
                     return False
                 if number and not writes:
                     # older revisions get compacted
-                    self._revision, self._count = current.header.revision, current.count
+                    self._revision = current.header.revision
+                    self._count = current.count
                     return True
                 for start in range(0, len(writes), etcd.TXN_KEYS):
                     batch = pb.TxnRequest(success=writes[start : start + etcd.TXN_KEYS])

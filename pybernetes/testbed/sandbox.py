@@ -60,7 +60,9 @@ class Sandbox:
         self, directory: Path, kubeconfig: Path, ports: Collection[int], *, host_network: bool
     ) -> None:
         """`kubeconfig` is that of the fault proxy, and `ports` are known to be the operator's."""
-        self._directory, self._kubeconfig, self._host_network = directory, kubeconfig, host_network
+        self._directory = directory
+        self._kubeconfig = kubeconfig
+        self._host_network = host_network
         self._proxy_port = self._write_account()
         self._api_ports = {self._proxy_port, API_PORT}.difference(ports)
         self.variables = {
@@ -78,7 +80,8 @@ class Sandbox:
     def _write_account(self) -> int:
         """Write the ServiceAccount's files with the proxy's current token; return its port."""
         tree: Any = yaml_text.read(self._kubeconfig, strict=False)
-        cluster, account = tree["clusters"][0]["cluster"], place(self._directory, ACCOUNT)
+        cluster = tree["clusters"][0]["cluster"]
+        account = place(self._directory, ACCOUNT)
         account.mkdir(parents=True, exist_ok=True)
         (account / "ca.crt").write_bytes(base64.b64decode(cluster["certificate-authority-data"]))
         (account / "token").write_text(tree["users"][0]["user"]["token"], "utf-8")
@@ -169,7 +172,9 @@ async def _relay(client: socket.socket, connect: Connect) -> None:
 
 async def _receive(channel: socket.socket) -> socket.socket:
     """Return the next socket that a reaper sends. Raises ConnectionError if it has ended."""
-    loop, is_readable, number = asyncio.get_running_loop(), asyncio.Event(), channel.fileno()
+    loop = asyncio.get_running_loop()
+    is_readable = asyncio.Event()
+    number = channel.fileno()
     loop.add_reader(number, is_readable.set)
     try:
         await is_readable.wait()

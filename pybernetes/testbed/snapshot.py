@@ -64,7 +64,9 @@ async def take(spec: ClusterSpec, namespace: str = "default", file: Path | None 
     else:
         platforms.require_linux("a snapshot with volumes")
         backup = await asyncio.to_thread(_save, spec, file)
-        stored, leases, revision = backup.keys, backup.leases, backup.manifest.revision
+        stored = backup.keys
+        leases = backup.leases
+        revision = backup.manifest.revision
     records = tuple(
         key_value(e.key, e.value, e.create_revision, e.mod_revision, e.version, e.lease)
         for e in stored

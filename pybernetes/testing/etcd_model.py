@@ -73,7 +73,8 @@ class World:
         if not events:
             raise Inconsistent(f"nothing happened at revision {revision}")
         for event in events:
-            key, before = event.kv.key, self.get(event.kv.key, revision)
+            key = event.kv.key
+            before = self.get(event.kv.key, revision)
             if event.type == Event.DELETE:
                 if before is None:
                     raise Inconsistent(f"{key!r} was deleted at {revision}, but was not there")
@@ -92,7 +93,8 @@ class World:
                     f"at {revision} {_text(event.kv)} came, {_text(expected)} was due"
                 )
             self._key(key).set(revision, event.kv)
-        self.revision, self.events[revision] = revision, events
+        self.revision = revision
+        self.events[revision] = events
 
     def _key(self, key: bytes) -> _Key:
         return self._keys.setdefault(key, _Key())
@@ -224,7 +226,8 @@ class Evaluation:
             pb.Compare.VALUE: "value",
             pb.Compare.LEASE: "lease",
         }[compare.target]
-        actual, expected = getattr(record, field), getattr(compare, field)
+        actual = getattr(record, field)
+        expected = getattr(compare, field)
         if compare.result == pb.Compare.EQUAL:
             return bool(actual == expected)
         if compare.result == pb.Compare.NOT_EQUAL:

@@ -57,7 +57,8 @@ class Signer:
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._id = f"{x509.random_serial_number():040x}"[-8:]
         self._subject = subject_of(f"sample CA {self._id}")
-        key, start = self._key.public_key(), self._start()
+        key = self._key.public_key()
+        start = self._start()
         self._ca = self._signed(self._builder(self._subject, key, start, CA_LIFETIME, is_ca=True))
 
     def bundle(self) -> Json:
@@ -69,11 +70,13 @@ class Signer:
 
     def answer(self, request: PodCertificateRequest) -> Json:
         """Return a request's status. The API server has checked the identity that it claims."""
-        spec, namespace = request.spec, request.metadata.namespace
+        spec = request.spec
+        namespace = request.metadata.namespace
         if spec.unverified_user_annotations:  # a signer should deny what it does not understand
             return self._status("Denied", "InvalidUnverifiedUserAnnotations", "none are supported")
         key = x509.load_der_x509_csr(base64.b64decode(spec.stub_pkcs10_request)).public_key()
-        start, account = self._start(), spec.service_account_name
+        start = self._start()
+        account = spec.service_account_name
         lifetime = timedelta(seconds=min(spec.max_expiration_seconds or 0, LIFETIME_MAX_S))
         names = (
             x509.UniformResourceIdentifier(f"spiffe://cluster.local/ns/{namespace}/sa/{account}"),
@@ -123,7 +126,8 @@ class Signer:
                     queue.done(key)
 
     async def _write(self, client: ObjectsClient, request: PodCertificateRequest) -> None:
-        meta, status = request.metadata, self.answer(request)
+        meta = request.metadata
+        status = self.answer(request)
         patch = {"metadata": {"resourceVersion": meta.resource_version}, "status": status}
         with suppress(NotFound):
             await client.patch(

@@ -14,7 +14,8 @@ from typing import Final
 PREFACE_BYTES: Final = 24
 FRAME_HEADER_BYTES: Final = 9
 HEADERS: Final = 1
-PADDED, PRIORITY = 0x8, 0x20
+PADDED = 0x8
+PRIORITY = 0x20
 FRAME_BYTES_MAX: Final = 16 << 10
 """The maximum frame size that we advertise; a longer frame is left to libnghttp2."""
 
@@ -95,7 +96,9 @@ def _repaired(frame: bytes) -> bytes:
 
 def _authority(frame: bytes) -> tuple[int, int, bool] | None:
     """Find the literal `:authority` value; return its bounds and whether it is Huffman-coded."""
-    flags, at, end = frame[4], FRAME_HEADER_BYTES, len(frame)
+    flags = frame[4]
+    at = FRAME_HEADER_BYTES
+    end = len(frame)
     if flags & PADDED:
         end -= frame[at]
         at += 1
@@ -140,7 +143,8 @@ def _integer(data: bytes, at: int, prefix_bits: int) -> tuple[int, int]:
 def _without_slashes(value: bytes, *, is_huffman: bool) -> bytes:
     if not is_huffman:
         return value.replace(b"/", b"-")
-    bits, remaining_bits = int.from_bytes(value, "big"), len(value) * 8
+    bits = int.from_bytes(value, "big")
+    remaining_bits = len(value) * 8
     while remaining_bits >= LAST_CODES[0][0]:
         for length, last in LAST_CODES:
             code = (

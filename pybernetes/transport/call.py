@@ -211,7 +211,8 @@ class Call:
             stream.reset(ErrorCode.CANCEL)
         self._wake_observers()
         self.finished()
-        callbacks, self._callbacks = self._callbacks, None
+        callbacks = self._callbacks
+        self._callbacks = None
         for callback in callbacks or ():
             self._route.loop.call_soon(callback, self)
 
@@ -369,7 +370,8 @@ class OneResponse(Call):
     def ended(self, code: grpc.StatusCode, details: str) -> None:
         """Treat an OK status without a response as an INTERNAL error."""
         if code is OK and self._raw is None:
-            code, details = grpc.StatusCode.INTERNAL, "Server sent a status and no response"
+            code = grpc.StatusCode.INTERNAL
+            details = "Server sent a status and no response"
         super().ended(code, details)
 
     def finished(self) -> None:

@@ -28,7 +28,8 @@ CACHE_TTL_S: Final = 600.0
 
 _NO_CHECK_TIME: Final = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME: validity periods are checked beforehand."""
-_HANDSHAKE, _CERTIFICATE = 22, 11
+_HANDSHAKE = 22
+_CERTIFICATE = 11
 _RECORD_BYTES_MAX: Final = 1 << 14
 _FOR_ANY_USE: Final = bytes.fromhex("300830060604551d2500")
 """The trust data that OpenSSL appends to a certificate that is trusted for any usage."""
@@ -74,7 +75,8 @@ class ClientCertVerifier:
 
     def refusal(self, chain: Sequence[bytes]) -> str:
         """Return the verification error for a certificate chain (DER), or "" if it is valid."""
-        now_s, key = self._now_s(), tuple(chain)
+        now_s = self._now_s()
+        key = tuple(chain)
         verdict, until_s = self._verdicts.get(key, ("", now_s))
         if now_s < until_s:
             return verdict

@@ -190,7 +190,8 @@ class Connector:
                 self._connection = connection
                 self._targets.connected()
                 self._set_state(State.READY)
-                waiting, self._waiting = list(self._waiting), {}
+                waiting = list(self._waiting)
+                self._waiting = {}
                 for waiter in waiting:
                     waiter.begin(connection)
                 continue

@@ -104,7 +104,8 @@ class Context:
             raise too_large("SERVER", "Sent", size, self._send_max)
         if not self._has_responded:
             self._respond()
-        stream, head = self._stream, prefix(0, size)
+        stream = self._stream
+        head = prefix(0, size)
         if size <= SMALL_BYTES:
             stream.send(head + raw if chunks is not raw else b"".join((head, *chunks)))
             return
@@ -182,7 +183,8 @@ class Context:
         if self._inbox is not None:
             self._inbox.end()
         self._wake_writer()
-        callbacks, self._callbacks = self._callbacks, None
+        callbacks = self._callbacks
+        self._callbacks = None
         for callback in callbacks or ():
             self._loop.call_soon(callback, self)
 

@@ -213,7 +213,8 @@ class Http2Connection(asyncio.Protocol):
         self._is_scheduled = False
         if not self.is_open:
             return
-        engine, wrote = self.engine, False
+        engine = self.engine
+        wrote = False
         try:
             while not self._is_write_paused:
                 data = engine.data_to_send(WRITE_CHUNK_BYTES)

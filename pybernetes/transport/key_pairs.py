@@ -113,7 +113,8 @@ class ReloadingContext(ssl.SSLContext):
 
     def _current(self) -> "ReloadingContext":
         if self.bundle is not None and (ca := self.bundle.newest()) != self._trusted:
-            self._successor, self._trusted = self.successor(ca), ca
+            self._successor = self.successor(ca)
+            self._trusted = ca
             self._successor.set_alpn_protocols(self._protocols)
         current = self._successor or self
         current._reload()

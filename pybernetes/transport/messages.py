@@ -46,7 +46,9 @@ class MessageReader:
             self._chunks.clear()
             self._size = 0
         messages: list[bytes] = []
-        start, size, needed = 0, len(data), PREFIX_BYTES
+        start = 0
+        size = len(data)
+        needed = PREFIX_BYTES
         while size - start >= PREFIX_BYTES:
             length = int.from_bytes(data[start + 1 : start + PREFIX_BYTES], "big")
             if length > self._bytes_max:

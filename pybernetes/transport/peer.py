@@ -38,9 +38,11 @@ def peer_of(
     transport: asyncio.BaseTransport, authenticated: Callable[[], None] = lambda: None
 ) -> Peer:
     """Return the peer of a connection whose TLS handshake, if any, is complete."""
-    name, address = transport.get_extra_info("peername"), "unix:"
+    name = transport.get_extra_info("peername")
+    address = "unix:"
     if isinstance(name, tuple) and len(name) >= 2:
-        host, port = str(name[0]), name[1]
+        host = str(name[0])
+        port = name[1]
         address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     return Peer(
         address, *client_certificate_of(transport.get_extra_info("ssl_object")), authenticated

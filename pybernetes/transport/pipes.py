@@ -26,7 +26,8 @@ class StreamPipe:
     """A `Pipe` on asyncio's streams; it raises only Disconnected."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
+        self.reader = reader
+        self.writer = writer
 
     async def read(self) -> bytes:
         try:

@@ -151,7 +151,8 @@ class _End(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if self.abort_timer is not None:
             self.abort_timer.cancel()
-        other, self.other = self.other, None
+        other = self.other
+        self.other = None
         if other is not None:
             other.other = None
             other.transport.close()
@@ -201,7 +202,8 @@ class RelayedConnection(_End):
 
     def join(self, server: _End) -> None:
         """Start relaying."""
-        early, self._early = self._early, None
+        early = self._early
+        self._early = None
         if self.transport.is_closing():
             server.transport.close()
             return

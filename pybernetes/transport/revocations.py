@@ -29,7 +29,8 @@ class Revocations:
         if self._verifier is None or not self._verifier.refusal(chain):
             return False
         if (ca := self._bundle.newest()) != self._trusted:  # its CA may have been added since
-            self._verifier, self._trusted = ClientCertVerifier(ca, self._own), ca
+            self._verifier = ClientCertVerifier(ca, self._own)
+            self._trusted = ca
         return bool(self._verifier.refusal(chain))
 
     def close(self) -> None:
@@ -39,6 +40,8 @@ class Revocations:
     def _check(self) -> None:
         if (removals := self._bundle.removals()) != self._removals:
             ca = self._bundle.newest()
-            self._verifier, self._trusted, self.any = ClientCertVerifier(ca, self._own), ca, True
+            self._verifier = ClientCertVerifier(ca, self._own)
+            self._trusted = ca
+            self.any = True
             self._removals = removals
             self._on_removal()

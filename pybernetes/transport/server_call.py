@@ -243,12 +243,14 @@ class ServerCall(Context):
         if self._is_finished:
             return
         if isinstance(error, RpcStatus):
-            self._code, self._details = error.code, error.details
+            self._code = error.code
+            self._details = error.details
         else:
             code, details, trailing = self._owner.failure(error, self._method.name)
             if code is grpc.StatusCode.UNKNOWN and self._code is not None:
                 code = self._code
-            self._code, self._details = code, details
+            self._code = code
+            self._details = details
             if trailing:
                 self._trailing = tuple(trailing)
         self._end()
@@ -256,7 +258,8 @@ class ServerCall(Context):
     def _on_cancelled(self) -> None:
         """End a call whose handler was cancelled, or cancelled itself."""
         if not self._is_finished:
-            self._code, self._details = grpc.StatusCode.CANCELLED, "CANCELLED"
+            self._code = grpc.StatusCode.CANCELLED
+            self._details = "CANCELLED"
             self._end()
 
     def _reject(self, status: RpcStatus) -> None:
@@ -264,7 +267,8 @@ class ServerCall(Context):
         if self._is_finished:
             return
         self._is_cancelled = self._running is not None
-        self._code, self._details = status.code, status.details
+        self._code = status.code
+        self._details = status.details
         self._end()
         self._cancel()
 

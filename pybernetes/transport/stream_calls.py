@@ -40,7 +40,8 @@ class ManyResponses(Call):
     def ended(self, code: grpc.StatusCode, details: str) -> None:
         """Treat an OK status in the middle of a message as an INTERNAL error."""
         if code is OK and self._inbox.pending_bytes:
-            code, details = grpc.StatusCode.INTERNAL, "Incomplete gRPC frame"
+            code = grpc.StatusCode.INTERNAL
+            details = "Incomplete gRPC frame"
         super().ended(code, details)
 
     def finished(self) -> None:

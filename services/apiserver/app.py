@@ -107,12 +107,16 @@ async def start(
 ) -> Service:
     """Wait for the store, then serve. `join` connects this worker to the others."""
     tls, etcd_tls = _credentials(config)
-    clock, ids, rng, served = cluster_clock(), SystemIds(), random.Random(), _served(config)
+    clock = cluster_clock()
+    ids = SystemIds()
+    rng = random.Random()
+    served = _served(config)
     etcd, caches = _storage(config, etcd_tls, served, clock, ids, tasks)
     resources.push_async_callback(etcd.close)
     worker = join(caches)
     await _load(caches, tasks)
-    reader, watches = Reader(etcd, caches), Watches(caches, worker)
+    reader = Reader(etcd, caches)
+    watches = Watches(caches, worker)
     resources.push_async_callback((nodes := Nodes(served, reader, tls)).close)
     resources.push_async_callback((webhooks := Webhooks(caches.of, nodes, clock, rng)).close)
 

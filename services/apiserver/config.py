@@ -254,7 +254,8 @@ class Config(FlowControlOptions):
 
 def _check_advertised_address(config: Config) -> None:
     """Refuse an address that no endpoint may have. Differs: loopback is allowed."""
-    address, is_published = config.advertise_address, config.endpoint_reconciler_type != "none"
+    address = config.advertise_address
+    is_published = config.endpoint_reconciler_type != "none"
     if not address or not is_published or config.release.disables("1.37"):
         return
     if not ipaddress.ip_address(address).is_loopback:

@@ -184,7 +184,8 @@ class Operations:
         needs_name: bool = False,
     ) -> Written:
         """Create an object, or handle a create on a subresource such as binding or eviction."""
-        resource_type, plural = target.served, target.served.resource.plural
+        resource_type = target.served
+        plural = target.served.resource.plural
         check_verb(resource_type, target.subresource, "create")
         await self._pacing.wait(target.served.resource)
         if target.subresource == "binding" or plural == "bindings":

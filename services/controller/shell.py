@@ -117,7 +117,8 @@ class Controller(Generic[K, S]):
     def left(self) -> Iterator[str]:
         """Yield the pending keys, each with its last error."""
         for key in self.queue.left():
-            name, failure = _name(key), self.queue.failure(key)
+            name = _name(key)
+            failure = self.queue.failure(key)
             text = name if failure is None else f"{name} ({failure})"
             keeps_failing = self.queue.retries(key) > RACES_TOLERATED
             is_blocked = keeps_failing and not isinstance(failure, _RACES)

@@ -64,7 +64,10 @@ async def start(
     extension: Extension | None = None,
 ) -> Running:
     """Start the container runtime, the pod manager, the heartbeat and the kubelet API."""
-    clock, real, ids, progress = cluster_clock(), SystemClock(), SystemIds(), Progress()
+    clock = cluster_clock()
+    real = SystemClock()
+    ids = SystemIds()
+    progress = Progress()
     private_dirs.protect(config)
     config = (credentials := await credentials_of(config, real)).applied(config)
     channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
@@ -74,11 +77,15 @@ async def start(
     runtime = await choose(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
     recorder = EventRecorder(client, component="kubelet", clock=clock, ids=ids, host=name)
-    informers, freezer = Informers(client, tasks, managed_fields=False), _thawed(runtime, config)
+    informers = Informers(client, tasks, managed_fields=False)
+    freezer = _thawed(runtime, config)
     pods = informers.of(Pod, field_selector=f"spec.nodeName={name}")
-    services, local = informers.of(Service), LocalVolumes(client, informers, config, freezer)
-    addresses, sources = AddressPool(config.pod_cidr), Sources(informers)
-    tokens, allocatable = Tokens(client, real), allocatable_of(config, settings)
+    services = informers.of(Service)
+    local = LocalVolumes(client, informers, config, freezer)
+    addresses = AddressPool(config.pod_cidr)
+    sources = Sources(informers)
+    tokens = Tokens(client, real)
+    allocatable = allocatable_of(config, settings)
     actions = PodActions(
         config=config,
         runtime=runtime,
@@ -156,7 +163,8 @@ def _with_simulator(
         return actions
     from .pods.simulator import Simulator
 
-    config, runtime = actions.config, actions.runtime
+    config = actions.config
+    runtime = actions.runtime
     simulator = Simulator(config, runtime, client, informers, pods, actions.addresses)
     kind = InstantProber if config.skip_probe_delays else NoProber
     prober = kind(runtime, config.release, actions.prober.freezer)
@@ -172,7 +180,8 @@ def _follow_dependencies(
 ) -> None:
     """Have everything that a pod waits for call `on_change` with its UID."""
     sources.on_change = actions.volumes.on_change = actions.devices.on_change = on_change
-    config, references = actions.config, actions.references
+    config = actions.config
+    references = actions.references
     if not config.release.disables("ClusterTrustBundleProjection"):
         from .volumes.trust_bundles import TrustBundles
 
@@ -198,7 +207,8 @@ def _connect(
         for uid in tokens.follow(node, manager.running):
             manager.on_dependency_change(uid)
 
-    name, devices = heartbeat.node_ref.metadata.name, actions.devices
+    name = heartbeat.node_ref.metadata.name
+    devices = actions.devices
     own_node = informers.of(Node, field_selector=f"metadata.name={name}")
     heartbeat.watched_node = partial(own_node.get, "", name)
     heartbeat.has_csi_drivers = actions.volumes.drivers.has_any

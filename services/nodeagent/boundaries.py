@@ -21,7 +21,8 @@ Errors = tuple[type[Exception], ...]
 BUGS: Final = (*run.BUGS, ArithmeticError, ValueError)
 EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 """The errors of a process or host that is out of descriptors or memory."""
-RESTART_INITIAL_S, RESTART_MAX_S = 0.1, 10.0
+RESTART_INITIAL_S = 0.1
+RESTART_MAX_S = 10.0
 
 log = get_logger("errors")
 
@@ -93,7 +94,8 @@ async def restarted(
         with contained(what, on_error, passing=passing, **fields):
             results.append(await work())
 
-    loop, failures = asyncio.get_running_loop(), 0
+    loop = asyncio.get_running_loop()
+    failures = 0
     while True:
         started_s = loop.time()
         async with TaskGroup() as tasks:

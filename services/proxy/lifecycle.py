@@ -111,7 +111,8 @@ class Lifecycle:
         await self._status.drain(0)
 
     async def _retire(self) -> None:
-        engine, drain_s = self._proxy.engine, self._proxy.config.handover_drain_s
+        engine = self._proxy.engine
+        drain_s = self._proxy.config.handover_drain_s
         log.info("replaced; finishing open connections", sockets=engine.connections, max_s=drain_s)
         self._is_replaced = True
         if self._dns is not None:

@@ -42,7 +42,8 @@ class ProxyMetrics:
     def collect(self) -> "Iterator[Metric]":
         """Yield every metric."""
         yield from self._gateway()
-        syncs, prefix = self._syncs, "kubeproxy_sync_proxy_rules"
+        syncs = self._syncs
+        prefix = "kubeproxy_sync_proxy_rules"
         family, label = FAMILY
         yield labelled_histogram(
             f"{prefix}_duration_seconds",

@@ -36,7 +36,8 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
     while True:
         leaf = pair[0].decode().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
         der = ssl.PEM_cert_to_DER_cert(leaf)
-        user, (not_before, not_after) = names_of(der).common_name, validity_of(der)
+        user = names_of(der).common_name
+        not_before, not_after = validity_of(der)
         if not user.startswith(signers.PROXY_USER):
             log.warning(
                 "this certificate cannot be renewed; get a renewable one with `pybernetes token`",
@@ -72,7 +73,8 @@ def _request(user: str) -> tuple[Json, bytes]:
     from cryptography.hazmat.primitives import hashes, serialization
     from cryptography.hazmat.primitives.asymmetric import ec
 
-    key, pem = ec.generate_private_key(ec.SECP256R1()), serialization.Encoding.PEM
+    key = ec.generate_private_key(ec.SECP256R1())
+    pem = serialization.Encoding.PEM
     address, host = signers.PROXY_HOSTS
     names = [x509.IPAddress(ipaddress.ip_address(address)), x509.DNSName(host)]
     request = (

@@ -45,11 +45,15 @@ EVENTS_BATCH_MAX = 32
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     """Start the informers, the Event recorder, the status server and the scheduling loop."""
-    settings, cluster = read(config.config, config.release), Cluster(config.release)
-    profiles, extenders = profiles_of(config, settings, cluster), Extenders(settings.extenders)
+    settings = read(config.config, config.release)
+    cluster = Cluster(config.release)
+    profiles = profiles_of(config, settings, cluster)
+    extenders = Extenders(settings.extenders)
     resources.push_async_callback(extenders.close)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
-    clock, ids, rng = cluster_clock(), SystemIds(), random.Random()
+    clock = cluster_clock()
+    ids = SystemIds()
+    rng = random.Random()
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
     progress = Progress()
     client = ObjectsClient(channel, field_manager="kube-scheduler", rng=rng, progress=progress)

@@ -202,7 +202,8 @@ def _peer_tls(tls: TlsConfig | None, *, enable_https: bool) -> PeerTls | None:
     if tls is None and not enable_https:
         return None
     tls = tls or TlsConfig()
-    ca, cert = _content(tls.ca_data, tls.ca_file), _content(tls.cert_data, tls.cert_file)
+    ca = _content(tls.ca_data, tls.ca_file)
+    cert = _content(tls.cert_data, tls.cert_file)
     pair = (cert, _content(tls.key_data, tls.key_file)) if cert else None
     is_insecure = tls.insecure or (enable_https and not (tls.ca_data or tls.ca_file))
     return PeerTls(ca, pair, is_insecure=is_insecure)

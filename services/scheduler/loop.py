@@ -175,7 +175,8 @@ class Scheduler:
                     await self._wakeup.wait()
 
     def _schedule_one(self, queued: Queued, tasks: asyncio.TaskGroup) -> None:
-        pod, slots = queued.pod, self._slots
+        pod = queued.pod
+        slots = self._slots
         try:
             work = self._scheduling_cycle(pod, self._profile_of(pod.pod))
         except PluginError as error:
@@ -247,7 +248,8 @@ class Scheduler:
         queued = self.queue.find(pod.uid)
         if queued is None or queued.state is not State.IN_FLIGHT:
             return None
-        pod, context = queued.pod, (profile, self._cluster, self._nominations)
+        pod = queued.pod
+        context = (profile, self._cluster, self._nominations)
         node = best_still_feasible(pod, result.totals, *context, self._rng)
         if node is not None:
             return self._assume(pod, node, profile)

@@ -41,7 +41,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     resources.callback(reserve.close)
     disk = NoFsyncDisk(reserve) if config.unsafe_no_fsync else SystemDisk(reserve)
     replica = await open_replica(config, directory, disk, tls, SystemClock(), rng, space=reserve)
-    store, hub = replica.store, replica.hub
+    store = replica.store
+    hub = replica.hub
     rpc = RpcServer(config.listen, tls, send_max=RESPONSE_BYTES_MAX)
     tokens = Tokens(store, rng, config.auth_token_ttl)
     candidates = Candidates(store, hub, rng)

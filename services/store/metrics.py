@@ -37,7 +37,8 @@ class StoreMetrics:
         yield from call_metrics(self._rpc.methods())
 
     def _server(self) -> "Iterator[Metric]":
-        store, engine = self._store, self._store.node.engine
+        store = self._store
+        engine = self._store.node.engine
         yield gauge(
             "etcd_server_has_leader",
             "Whether a leader is known to this member.",
@@ -75,7 +76,8 @@ class StoreMetrics:
         return f"{self._store.header(0).member_id:x}"
 
     def _proposals(self) -> "Iterator[Metric]":
-        store, engine = self._store, self._store.node.engine
+        store = self._store
+        engine = self._store.node.engine
         yield gauge(
             "etcd_server_proposals_committed_total",
             "Committed Raft log entries.",

@@ -84,7 +84,8 @@ class StatusPages:
         return f"QGET ERROR:{error}" if error else ""
 
     async def _probe(self, request: Request, reply: Reply, checks: dict[str, Check]) -> None:
-        lines, is_healthy = [], True
+        lines = []
+        is_healthy = True
         for name, check in checks.items():
             error = await check()
             is_healthy = is_healthy and not error

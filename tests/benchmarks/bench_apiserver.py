@@ -166,7 +166,9 @@ class Watcher(asyncio.Protocol):
     """One watch, which reports the number of each event as it arrives."""
 
     def __init__(self, path: str, arrived: Callable[[int], None]) -> None:
-        self._path, self._arrived, self._count = path, arrived, 0
+        self._path = path
+        self._arrived = arrived
+        self._count = 0
         self.started: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -63,7 +63,8 @@ async def simulated(cluster: LocalCluster, file: Path, pods: int, *, is_compared
         await client.create(Deployment, deployment("web", pods), NAMESPACE)
         while (await client.get(Deployment, "web", NAMESPACE)).status.replicas < pods:  # noqa: ASYNC110
             await asyncio.sleep(5 * POLL_S)
-        before, started_s = CpuUsage.now(cluster), time.monotonic()
+        before = CpuUsage.now(cluster)
+        started_s = time.monotonic()
 
         def report(what: str) -> float:
             elapsed_s = time.monotonic() - started_s

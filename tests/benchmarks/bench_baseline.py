@@ -106,7 +106,8 @@ def rootless_pod_ms(programs: Path) -> float:
         user.program = programs / "pybernetes"
         user.up("--full")
         user.load(archive("app:1", busybox()))
-        pyb, times_s = clusters.existing(user.spec.kubeconfig).namespace(), []
+        pyb = clusters.existing(user.spec.kubeconfig).namespace()
+        times_s = []
         for number in range(ROOTLESS_PODS):
             times_s.append(duration_s(partial(run_pod, pyb, f"pod-{number}")))
             pyb.settle()

@@ -29,10 +29,13 @@ from tests.support.machines.kubernetes_machine import KubernetesMachine, program
 from tests.support.machines.lab import Machine
 from tests.support.requirements import BUILDKIT, remedy, unmet
 
-IMAGE, PORT = "shop:dev", 8000
+IMAGE = "shop:dev"
+PORT = 8000
 WATCH = f"{PODS}?watch=true&resourceVersion=0&timeoutSeconds=60"
 EDITS = 3
-REST_S, ANSWER_S, STOP_S = 2.0, 10.0, 60.0
+REST_S = 2.0
+ANSWER_S = 10.0
+STOP_S = 60.0
 DOCKERD = f"{BUILDKIT}/usr/sbin/dockerd"
 BUILDX = f"{BUILDKIT}/usr/libexec/docker/cli-plugins/docker-buildx"
 REQUIREMENTS = "flask==3.1.*\ngunicorn==23.*\nrequests==2.32.*\nsqlalchemy==2.0.*\n"
@@ -50,7 +53,8 @@ def index():
     with database.connect() as connection:
         return connection.scalar(sqlalchemy.text("select '{}'"))
 """
-FIRST, EDIT = "a first build with dependencies", "from an edit until its pod answers"
+FIRST = "a first build with dependencies"
+EDIT = "from an edit until its pod answers"
 PARTS = (
     "an edit: build and import",
     "an edit: until the pod has an IP",

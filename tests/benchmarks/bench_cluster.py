@@ -58,7 +58,8 @@ def main() -> None:
 
 
 def first_starts(title: str, clusters: list[LocalCluster]) -> None:
-    starts, memory = [], []
+    starts = []
+    memory = []
     for cluster in clusters:
         started_s = time.perf_counter()
         with running(cluster):
@@ -80,7 +81,8 @@ def physical_mib(cluster: LocalCluster) -> float:
 
 
 def measure(title: str, cluster: LocalCluster) -> None:
-    starts, stops = [], []
+    starts = []
+    stops = []
     for _ in range(STARTS):
         starts.append(duration_s(cluster.up))
         stops.append(duration_s(cluster.down))

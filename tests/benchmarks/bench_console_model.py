@@ -34,7 +34,9 @@ from tests.support import interpreter
 from tests.support.local_cluster import memory_mib
 from tests.support.objects import FakeObjects
 
-NODES, DEPLOYMENTS, REPLICAS = 5_000, 500, 100
+NODES = 5_000
+DEPLOYMENTS = 500
+REPLICAS = 100
 REPEATS = 5
 IDLE_TURN_S = 0.001
 """Loop iterations shorter than this count as idle: they only wait for the server."""
@@ -61,9 +63,12 @@ def api_server(parent: Connection) -> None:
 
 async def first_list(target: str) -> Model:
     """Fill a model, and print the cost."""
-    model, longest_s, before_mib = Model(), 0.0, memory_mib(os.getpid())
+    model = Model()
+    longest_s = 0.0
+    before_mib = memory_mib(os.getpid())
     async with dial(target, None) as channel, asyncio.TaskGroup() as tasks:
-        client, others = ObjectsClient(channel, field_manager="bench"), asyncio.all_tasks()
+        client = ObjectsClient(channel, field_manager="bench")
+        others = asyncio.all_tasks()
         feeds = [Feed(client, kind, model, tasks, lambda: None) for kind in KINDS]
         total_s = 0.0
         while not all(each.is_settled for each in feeds):
@@ -92,7 +97,8 @@ def cost_ms(work: Callable[[], object]) -> float:
 
 def pushes(model: Model) -> None:
     """Print the cost of the findings, and of each view's value with its JSON."""
-    now, snapshot = datetime.now(UTC), model.snapshot
+    now = datetime.now(UTC)
+    snapshot = model.snapshot
     findings = diagnose.everything(snapshot, now)
     ms = cost_ms(lambda: diagnose.everything(snapshot, now))
     print(f"  {len(findings)} findings: {ms:.0f} ms")

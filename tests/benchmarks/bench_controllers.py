@@ -50,12 +50,15 @@ from tests.support import interpreter
 from tests.support.local_cluster import memory_mib
 
 TURNS = 3
-PODS, PARALLELISM = 1_000, 50
+PODS = 1_000
+PARALLELISM = 50
 ORDINALS = 50
 CRONJOBS = 200
 NAMESPACES = int(os.environ.get("NAMESPACES", "300"))
-FEW, MANY = 100, 10_000
-CHANGES, CHANGE_TURNS = 500, 5
+FEW = 100
+MANY = 10_000
+CHANGES = 500
+CHANGE_TURNS = 5
 IDLE_S = 10.0
 SELECTOR = {"matchLabels": {"app": "bench"}}
 
@@ -150,7 +153,8 @@ async def run_cronjobs(env: BenchEnv, start: Start) -> tuple[float, float]:
                 if event.type == "ADDED":
                     owner_uids.add(event.object.metadata.owner_references[0].uid)
                     if not started_s:
-                        started_s, started_cpu_s = time.perf_counter(), cpu_s(pid)
+                        started_s = time.perf_counter()
+                        started_cpu_s = cpu_s(pid)
                 if len(owner_uids) == CRONJOBS:
                     return time.perf_counter() - started_s, cpu_s(pid) - started_cpu_s
     raise AssertionError("the watch ended")
@@ -239,7 +243,8 @@ async def change(scratch: Path, kind_name: str) -> None:
     """Print the controllers' CPU time per change, with few and with many objects of a kind."""
     kind, make = IDLE[kind_name]
     async with bench_env(scratch / kind_name) as env:
-        summary, count = [], 0
+        summary = []
+        count = 0
         for size in (FEW, MANY):
             names = [f"idle-{number}" for number in range(count, size)]
             await env.fill(kind, map(make, names))

@@ -51,7 +51,8 @@ def copy_s(user: RootlessUser, file: Path) -> float:
 def compare(user: RootlessUser, images: list[Path], file: Path, rounds: int) -> None:
     """`user` has the images already. Each start with an empty store has a new home."""
     for store in STORES:
-        copies_s, installs_s = [], []
+        copies_s = []
+        installs_s = []
         for _ in range(rounds):
             with ExitStack() as stack:
                 one, other = (
@@ -78,7 +79,8 @@ def user_memory_mib(user: RootlessUser) -> float:
 @contextmanager
 def peak_memory(user: RootlessUser, title: str) -> Iterator[None]:
     """Record by how much the block raises the memory of the user's processes, at most."""
-    before_mib, is_done = user_memory_mib(user), Event()
+    before_mib = user_memory_mib(user)
+    is_done = Event()
 
     def peak_mib() -> float:
         return max(user_memory_mib(user) for _ in iter(lambda: is_done.wait(SAMPLE_S), True))
@@ -120,7 +122,8 @@ def main() -> None:
     with rootless_user() as user, tempfile.TemporaryDirectory(dir="/tmp") as directory:
         os.chown(directory, NOBODY, NOBODY)
         os.environ["KUBECACHEDIR"] = f"{directory}/kubectl"
-        images, file = write_images(Path(directory)), Path(directory, "prepared.tar")
+        images = write_images(Path(directory))
+        file = Path(directory, "prepared.tar")
         with started(user, "original", "--full") as original:
             original.install(images)
             user.run("save", file, "--name=original")

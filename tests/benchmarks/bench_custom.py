@@ -74,7 +74,8 @@ class Bench:
 
     async def objects(self) -> None:
         """Create, read and list equal objects of both kinds."""
-        string, number = {"type": "string"}, {"type": "integer"}
+        string = {"type": "string"}
+        number = {"type": "integer"}
         fields = {f"field-{n:03}": number if n % 4 == 0 else string for n in range(FIELDS)}
         schema = {"type": "object", "properties": {"spec": _object(fields)}}
         path = define(self.server, "benches", version(schema=schema))
@@ -116,7 +117,9 @@ class Bench:
     async def definitions(self) -> None:
         """Create many large CRDs; measure the time until all are served, and their memory."""
         pid = self.server._running["apiserver"].pid
-        before, started, used = memory_mib(pid), time.perf_counter(), cpu_s(pid)
+        before = memory_mib(pid)
+        started = time.perf_counter()
+        used = cpu_s(pid)
 
         def make(number: int) -> Iterator[bytes]:
             for count in range(number, COUNT, CLIENTS):

@@ -177,7 +177,9 @@ async def measure(
     for client in clients:
         await loop.create_connection(lambda client=client: client, "127.0.0.1", server.port)
     await asyncio.sleep(PHASE_S / 5)
-    before, used_s, started_s = sum(c.count for c in clients), server.cpu_s(), time.perf_counter()
+    before = sum(c.count for c in clients)
+    used_s = server.cpu_s()
+    started_s = time.perf_counter()
     await asyncio.sleep(PHASE_S)
     elapsed_s = time.perf_counter() - started_s
     used_s = server.cpu_s() - used_s

@@ -32,7 +32,8 @@ from tests.support.api_session import MERGE
 from tests.support.local_cluster import LocalCluster, running
 from tests.support.waiting import until
 
-APPS, REPLICAS = 10, 3
+APPS = 10
+REPLICAS = 3
 WARM_UP_S = 30
 ROUND_S = 60
 """Long enough for the tasks that run once a minute. Go collects garbage once in two rounds."""
@@ -46,7 +47,8 @@ def manifests() -> str:
     """Return Deployments, each with a Service."""
     items: list[Any] = []
     for number in range(APPS):
-        labels, metadata = {"app": f"app-{number}"}, {"name": f"app-{number}"}
+        labels = {"app": f"app-{number}"}
+        metadata = {"name": f"app-{number}"}
         container = {"name": "main", "image": "none", "command": ["sleep", "86400"]}
         pod = {"terminationGracePeriodSeconds": 0, "containers": [container]}
         template = {"metadata": {"labels": labels}, "spec": pod}

@@ -117,7 +117,8 @@ def two_clusters(scratch: Path, path: Path) -> Iterator[tuple[str, float]]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    rounds, values = parser.parse_args().rounds, defaultdict(list)
+    rounds = parser.parse_args().rounds
+    values = defaultdict(list)
     print(f"# {interpreter.machine()}")
     with tempfile.TemporaryDirectory() as name, engine(scratch := Path(name)) as docker:
         write_archive(path := scratch / "image.tar")
@@ -130,7 +131,8 @@ def main() -> None:
         "first load of a 1 GB image", "s", values["first load"], values["docker"], peer=peer
     )
     for title, key in (("until its pod runs", "total"), ("load", "load")):
-        ours, theirs = values[f"second {key}"], values[f"first {key}"]
+        ours = values[f"second {key}"]
+        theirs = values[f"first {key}"]
         record_cluster(
             f"a second cluster with it: {title}", "s", ours, theirs, peer="the first cluster"
         )

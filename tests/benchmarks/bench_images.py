@@ -46,7 +46,8 @@ def layers() -> Iterator[bytes]:
     """Yield layers of approximately the requested sizes."""
     files = contents()
     for size in LAYERS_MB:
-        entries, missing = [], size * 10**6
+        entries = []
+        missing = size * 10**6
         while missing > 0:
             entries.append(next(files))
             missing -= len(entries[-1].content)

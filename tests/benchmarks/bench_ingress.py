@@ -205,7 +205,8 @@ def main() -> None:
     selected = arguments.rows or names
     print(time.strftime("%Y-%m-%d"), platform.release(), interpreter.machine())
     with lab() as running:
-        client, backend = running.pod("client"), running.pod("backend")
+        client = running.pod("client")
+        backend = running.pod("backend")
         running.file("large", "x" * 100_000)
         config = running.file("nginx.conf", NGINX.format(directory=running.directory))
         running.start("nginx", "-e", "stderr", "-c", config, pod=backend)

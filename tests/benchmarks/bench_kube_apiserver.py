@@ -101,7 +101,8 @@ async def updates(bench: Bench, change: Callable[[str, bytes], Callable[[int], b
     pods = [(f"{PODS_PATH}/unique-{number}", unique_pod(number)) for number in numbers]
     first = (apply(*pod)(0) for pod in pods)
     await bench.run(clients, lambda _: first)
-    changes, counter = [change(*pod) for pod in pods], itertools.count(1)
+    changes = [change(*pod) for pod in pods]
+    counter = itertools.count(1)
 
     def requests(client: int) -> Iterator[bytes]:
         for each in for_seconds(TURN_S, itertools.cycle(changes[client::clients])):
@@ -247,7 +248,8 @@ def main() -> None:
     elif shutil.which("etcd") is None:
         parser.exit(2, "etcd not found in PATH: install it (Debian: etcd-server)\n")
     else:
-        other, report = running(peer), partial(record, peer=f"kube-apiserver {version(peer)}")
+        other = running(peer)
+        report = partial(record, peer=f"kube-apiserver {version(peer)}")
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # a socket per watcher
     with running(workers=arguments.workers) as local, other as upstream:

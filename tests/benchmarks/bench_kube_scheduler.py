@@ -33,7 +33,8 @@ from tests.support import interpreter
 from tests.support.builders import node_tree, pod_tree
 from tests.support.local_cluster import memory_mib
 
-ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
+HOST = "kubernetes.io/hostname"
 ZONES = 3
 GROUP = 100
 """Pods per application."""

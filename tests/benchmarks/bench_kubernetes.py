@@ -19,7 +19,8 @@ from tests.support.machines.kubernetes_machine import KubernetesMachine, program
 from tests.support.machines.lab import Machine
 from tests.support.requirements import remedy, unmet
 
-SINGLES, REPLICAS = 5, 50
+SINGLES = 5
+REPLICAS = 50
 REST_S = 10.0
 SERVER = ("httpd", "-f", "-p", "8000")
 TIMEOUT_S = 300

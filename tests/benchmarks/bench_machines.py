@@ -39,11 +39,15 @@ WAIT_S = 60.0
 POLL_S = 0.01
 IDLE_S = 15.0
 JOINS = 3
-IPERF_S, IPERF_ROUNDS = 2, 5
+IPERF_S = 2
+IPERF_ROUNDS = 5
 NODE_PORT = 30_080
-REQUEST_INTERVAL_S, REQUEST_TIMEOUT_S = 0.02, 2.0
-WRITE_INTERVAL_S, WRITE_TIMEOUT_S = 0.05, 10.0
-BEFORE_KILL_S, AFTER_RESUMING_S = 1.0, 1.0
+REQUEST_INTERVAL_S = 0.02
+REQUEST_TIMEOUT_S = 2.0
+WRITE_INTERVAL_S = 0.05
+WRITE_TIMEOUT_S = 10.0
+BEFORE_KILL_S = 1.0
+AFTER_RESUMING_S = 1.0
 
 
 def spread(values: list[float], unit: str) -> str:
@@ -151,7 +155,8 @@ def gbit_per_s(client: End, server: End) -> float:
 
 
 def pod_on(machine: Machine, through: Machine) -> End:
-    name, overrides = f"iperf-{machine.name}", json.dumps({"spec": {"nodeName": machine.name}})
+    name = f"iperf-{machine.name}"
+    overrides = json.dumps({"spec": {"nodeName": machine.name}})
     image = f"--image={clusters.IMAGE}"
     through.kubectl("run", name, image, f"--overrides={overrides}", "--", "sleep", "86400")
     through.kubectl("wait", f"pod/{name}", "--for=condition=Ready")
@@ -189,7 +194,8 @@ def by_hand(machine: Machine, peer: Machine, own_index: int, other: int) -> tupl
 def vxlan(cluster: HaCluster) -> None:
     print("One TCP stream across the router")
     first, _, third = cluster.control_plane
-    a, b = cluster.lab.add("by-hand-0", 0), cluster.lab.add("by-hand-1", 1)
+    a = cluster.lab.add("by-hand-0", 0)
+    b = cluster.lab.add("by-hand-1", 1)
     bare, bridged = zip(by_hand(a, b, 1, 2), by_hand(b, a, 2, 1), strict=True)
     pods = pod_on(first, first), pod_on(third, first)
     paths = {"between pods": pods, "VXLAN by hand": bare, "VXLAN by hand, with bridges": bridged}
@@ -203,7 +209,8 @@ def vxlan(cluster: HaCluster) -> None:
         )
         compared = "" if name == "between pods" else f"; pods reach {ratio:.2f} of it"
         report(name, f"{statistics.median(samples):.1f} Gbit/s{compared}")
-    ours, bare_link = rates["between pods"], rates["VXLAN by hand"]
+    ours = rates["between pods"]
+    bare_link = rates["VXLAN by hand"]
     record_cluster(
         "TCP between pods on two machines", "Gbit/s", ours, bare_link, peer="a bare VXLAN link"
     )
@@ -235,7 +242,8 @@ def keep_requesting(
 
 def upgrade(cluster: HaCluster) -> None:
     print("A rolling upgrade of all machines, with requests to a Deployment of three replicas")
-    first, outside = cluster.machines[0], cluster.lab.add("outside")
+    first = cluster.machines[0]
+    outside = cluster.lab.add("outside")
     first.kubectl("create", "-f", "-", stdin=json.dumps(web()))
     ports = (f"--tcp=80:{WEB_PORT}", f"--node-port={NODE_PORT}")
     service = first.kubectl_json("create", "service", "nodeport", WEB, *ports)
@@ -248,7 +256,8 @@ def upgrade(cluster: HaCluster) -> None:
         until(lambda c=client, a=address: request(c.socket(), a) == "ok")
     installed = cluster.lab.directory / "upgraded"
     shutil.copytree(Path(pybernetes.__file__).parent, installed / "pybernetes")
-    stop, times_s = threading.Event(), []
+    stop = threading.Event()
+    times_s = []
     with ThreadPoolExecutor(2 * len(cluster.machines)) as pool, ExitStack() as stack:
         stack.callback(stop.set)
         clients = {
@@ -263,7 +272,8 @@ def upgrade(cluster: HaCluster) -> None:
     report("`pybernetes up` on a machine", spread(times_s, "s"))
     for name, group in clients.items():
         outcomes = sum((each.result() for each in group), Counter())
-        total, _ = outcomes.total(), outcomes.pop("ok", 0)
+        total = outcomes.total()
+        _ = outcomes.pop("ok", 0)
         report(f"failed requests, {name}", f"{outcomes.total()} of {total} {dict(outcomes) or ''}")
 
 
@@ -284,7 +294,8 @@ class Writer:
     """
 
     def __init__(self, api: Api, server: Machine) -> None:
-        self._api, self._server = api, server
+        self._api = api
+        self._server = server
         self.acknowledged: list[tuple[float, float]] = []
         """The (start, end) times of acknowledged writes, ordered by end time."""
         self.durations_s: list[float] = []
@@ -296,7 +307,8 @@ class Writer:
                 await asyncio.sleep(WRITE_INTERVAL_S)
 
     async def _write(self) -> None:
-        started_s, body = time.monotonic(), {"metadata": {"generateName": "write-"}}
+        started_s = time.monotonic()
+        body = {"metadata": {"generateName": "write-"}}
         try:
             async with asyncio.timeout(WRITE_TIMEOUT_S):
                 await self._api.request(self._server, "POST", CONFIGMAPS, body)

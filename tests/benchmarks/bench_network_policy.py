@@ -22,7 +22,10 @@ PODS_PER_NAMESPACE = 500
 """Few enough pods that their policies stay within the per-namespace quota."""
 POLICIES = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
 PODS = "/api/v1/namespaces/default/pods"
-POLICY_COUNT, FEW, MANY, CHANGES = 1_000, 50, 5_000, 40
+POLICY_COUNT = 1_000
+FEW = 50
+MANY = 5_000
+CHANGES = 40
 NGINX = """daemon off; master_process off; pid {directory}/nginx.pid; error_log stderr;
 events {{ worker_connections 1024; }}
 http {{
@@ -43,7 +46,8 @@ def settle(running: Lab) -> None:
 
 def spec(pods: Any, peer: Any, port: int) -> dict[str, Any]:
     ports = [{"port": port}]
-    ingress, egress = [{"from": [peer], "ports": ports}], [{"to": [peer], "ports": ports}]
+    ingress = [{"from": [peer], "ports": ports}]
+    egress = [{"to": [peer], "ports": ports}]
     return {"podSelector": pods, "ingress": ingress, "egress": egress}
 
 
@@ -58,10 +62,12 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
     """Benchmark new connections; every policy isolates the client or the server, and only one
     allows them.
     """
-    client, server = running.pod("client"), running.pod("server")
+    client = running.pod("client")
+    server = running.pod("server")
     config = running.file("nginx.conf", NGINX.format(directory=running.directory))
     nginx = running.start("nginx", "-e", "stderr", "-c", config, pod=server)
-    cluster_ip, has_policies = running.service("server", "server", 80), False
+    cluster_ip = running.service("server", "server", 80)
+    has_policies = False
     until(lambda: is_listening(cluster_ip, 80))
 
     def sample(address: str, wants_policies: bool) -> Sample:

@@ -35,9 +35,11 @@ from tests.benchmarks.results import record_cluster, version
 from tests.support import interpreter
 from tests.support.local_cluster import run
 
-HTTP_PORT, BULK_PORT = 80, 5201
+HTTP_PORT = 80
+BULK_PORT = 5201
 DNS_SERVICES = 1_000
-FEW, MANY = 50, 5_000
+FEW = 50
+MANY = 5_000
 CHANGES = 100
 IDLE_CPU_SHARE = 0.02
 SERVICES = "/api/v1/namespaces/default/services"
@@ -85,8 +87,10 @@ COREFILE = """.:53 {{
 class Bench:
     def __init__(self, bench: Lab, rounds: int, seconds: int) -> None:
         self.lab = bench
-        self.rounds, self.seconds = rounds, seconds
-        self.client, self.backend = bench.pod("client"), bench.pod("backend")
+        self.rounds = rounds
+        self.seconds = seconds
+        self.client = bench.pod("client")
+        self.backend = bench.pod("backend")
         self.cluster_ip = bench.service("backend", "backend", HTTP_PORT, BULK_PORT)
         self.peer_ip = str(IPv4Address(bench.spec.dns_address) + 1)
         self.services = 0
@@ -115,7 +119,8 @@ class Bench:
 
         The backend must see the client's IP through a Service, and the node's through HAProxy.
         """
-        _, haproxy = self.nginx, self.haproxy
+        _ = self.nginx
+        haproxy = self.haproxy
         addresses = (self.backend.address, self.cluster_ip, self.peer_ip)
         until(lambda: all(is_listening(each, HTTP_PORT) for each in addresses))
         source_ips = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.node_ip(1)}

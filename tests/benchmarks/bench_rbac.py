@@ -20,8 +20,10 @@ from bench_apiserver import cpu_s
 from tests.support import interpreter
 from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess, running_apiserver
 
-ROLES, BINDINGS = 500, 1_000
-ROUNDS, REQUESTS = 12, 500
+ROLES = 500
+BINDINGS = 1_000
+ROUNDS = 12
+REQUESTS = 500
 COST_MAX_US = 10.0
 GROUP = "/apis/rbac.authorization.k8s.io/v1"
 PATH = "/api/v1/namespaces/default/configmaps/asked"

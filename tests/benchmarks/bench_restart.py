@@ -94,7 +94,8 @@ def restart(plane: ControlPlane, paths: list[str]) -> dict[str, float]:
     plane.start_apiserver()
     plane.until("GET", "/readyz")
     ready_s = time.monotonic() - started_s
-    done, latencies_s = threading.Event(), [0.0]
+    done = threading.Event()
+    latencies_s = [0.0]
 
     def probe() -> None:
         while not done.wait(0.1):

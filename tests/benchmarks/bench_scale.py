@@ -70,12 +70,14 @@ async def measure(cluster: LocalCluster, pods: int, preloaded: int) -> None:
 async def work(cluster: LocalCluster, client: ObjectsClient, pods: int, size: str) -> None:
     """Create a Deployment and restart it with a rolling update."""
     transport = cluster.spec.transport
-    used, started_s = CpuUsage.now(cluster), time.perf_counter()
+    used = CpuUsage.now(cluster)
+    started_s = time.perf_counter()
     await client.create(Deployment, deployment("web", pods), NAMESPACE)
     await rolled_out(client, "web")
     record(f"start of {size}", "s", [time.perf_counter() - started_s], transport=transport)
     print(f"CPU for each: {CpuUsage.now(cluster).since(used, each=pods)}", flush=True)
-    used, started_s = CpuUsage.now(cluster), time.perf_counter()
+    used = CpuUsage.now(cluster)
+    started_s = time.perf_counter()
     await client.patch(Deployment, "web", restarted("now"), NAMESPACE)
     await rolled_out(client, "web")
     record(f"rolling update of {size}", "s", [time.perf_counter() - started_s], transport=transport)

@@ -24,8 +24,10 @@ from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable
 from tests.support import interpreter
 from tests.support.builders import node, pod
 
-HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
-PODS_PER_NODE, APPS = 30, 200
+HOST = "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
+PODS_PER_NODE = 30
+APPS = 200
 SMALL = {"cpu": "100m", "memory": "100Mi"}
 P99_MAX_MS = 20.0
 """The limit on the p99 latency of a decision."""
@@ -41,7 +43,8 @@ def world(nodes: int) -> Cluster:
         labels = {HOST: name, ZONE: "abcd"[number % 4]}
         cluster.set_node(node(name, labels=labels, cpu="32", memory="64Gi"))
     for number in range(nodes * PODS_PER_NODE):
-        app, node_name = f"app-{number % APPS}", f"node-{number % nodes}"
+        app = f"app-{number % APPS}"
+        node_name = f"node-{number % nodes}"
         cluster.set_pod(pod(f"old-{number}", labels={"app": app}, requests=SMALL, node=node_name))
     return cluster
 
@@ -112,8 +115,10 @@ def main() -> int:
     parser.add_argument("--nodes", type=int, default=5000)
     nodes = parser.parse_args().nodes
     print(f"# {interpreter.machine()}; {nodes} nodes, {nodes * PODS_PER_NODE} pods")
-    cluster, rng = world(nodes), random.Random(1)
-    profile, nominations = default_profile(cluster), Nominations(cluster)
+    cluster = world(nodes)
+    rng = random.Random(1)
+    profile = default_profile(cluster)
+    nominations = Nominations(cluster)
     preempting = PreemptionEvaluator(cluster, nominations, rng)
     worst = 0.0
     for name, count, spec in workloads():

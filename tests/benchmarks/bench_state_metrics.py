@@ -41,7 +41,8 @@ async def serve_objects(nodes: int, pods: int, parent: Connection) -> None:
         amounts = {"cpu": "100m", "memory": "128Mi"}
         for number in range(pods):
             owner = f"web-{number // PODS_PER_OWNER}-5d78c9869d"
-            name, node = f"{owner}-{number:05}", f"node-{number % nodes}"
+            name = f"{owner}-{number:05}"
+            node = f"node-{number % nodes}"
             tree = builders.pod_tree(name, uid=str(uuid4()), node=node, phase="Running")
             reference = {"kind": "ReplicaSet", "name": owner, "uid": owner, "controller": True}
             tree["metadata"]["ownerReferences"] = [reference]
@@ -88,7 +89,8 @@ async def measure(target: str) -> str:
     """Start a controller, and scrape it: to warm up, for CPU, for latency and for memory."""
     listen = f"127.0.0.1:{free_port()}"
     config = Config(listen=listen, apiserver=target, leader_elect=False, controllers=())
-    loop, url = asyncio.get_running_loop(), f"http://{listen}/metrics/state"
+    loop = asyncio.get_running_loop()
+    url = f"http://{listen}/metrics/state"
     with ProcessPoolExecutor(1, SPAWN) as client:
         async with AsyncExitStack() as resources, asyncio.TaskGroup() as tasks:
             others = asyncio.all_tasks()

@@ -144,7 +144,8 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds
             for server in servers:
                 runs[server.name].append(uvloop.run(section.measure(server, clients, quick)))
         best = {side: max(each, key=lambda run: run.rate) for side, each in runs.items()}
-        store, peer = best["ours"], best["etcd"]
+        store = best["ours"]
+        peer = best["etcd"]
         baseline = best.get("baseline")
         print(
             f"{members} {section.title:32} {clients:5}"
@@ -167,7 +168,8 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds
 def one_client(servers: list[Servers], rounds: int) -> None:
     """Record the ratio of one client's puts to etcd's in each round."""
     rates = [uvloop.run(load.alternating_puts(servers)) for _ in range(rounds)]
-    title, ours = "one client's puts on one member", [each["ours"] for each in rates]
+    title = "one client's puts on one member"
+    ours = [each["ours"] for each in rates]
     record(title, "/s", ours, [each["etcd"] for each in rates], peer=f"etcd {version('etcd')}")
     if "baseline" in rates[0]:
         compare_with_baseline(title, "/s", ours, [each["baseline"] for each in rates])

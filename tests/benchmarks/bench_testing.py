@@ -64,7 +64,8 @@ class Setups:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_setup(self, item: pytest.Function) -> Iterator[None]:
-        started_s, cpu_s = time.monotonic(), time.process_time()
+        started_s = time.monotonic()
+        cpu_s = time.process_time()
         yield
         cost = time.monotonic() - started_s, time.process_time() - cpu_s
         self.costs.setdefault(item.originalname, []).append(cost)
@@ -98,13 +99,15 @@ def exploration(junit: Path) -> None:
     """An operator's CPU time after its last sample counts as the explorer's."""
     command = [PYBERNETES, "explore", f"--junit={junit}", EXAMPLE / "scenario", "--", *OPERATOR]
     ticks: dict[int, int] = {}
-    before_s, started_s = children_cpu_s(), time.monotonic()
+    before_s = children_cpu_s()
+    started_s = time.monotonic()
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
         while process.returncode is None:
             ticks |= operator_ticks(process.pid)
             with suppress(subprocess.TimeoutExpired):
                 process.wait(SAMPLE_S)
-    wall_s, total_s = time.monotonic() - started_s, children_cpu_s() - before_s
+    wall_s = time.monotonic() - started_s
+    total_s = children_cpu_s() - before_s
     if process.returncode != 1:
         sys.exit(f"explore exited with {process.returncode}, but the example has bugs")
     operator_s = sum(ticks.values()) / os.sysconf("SC_CLK_TCK")

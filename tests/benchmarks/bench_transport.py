@@ -115,7 +115,9 @@ async def stream(channel: Any, pid: int, *, messages: int) -> Cost:
 
 async def measured(work: Any, pid: int, count: int) -> Cost:
     """Run `work` and return the cost per operation."""
-    server, client, started = cpu_s(pid), time.process_time(), time.perf_counter()
+    server = cpu_s(pid)
+    client = time.process_time()
+    started = time.perf_counter()
     await work
     elapsed = time.perf_counter() - started
     return Cost(
@@ -151,7 +153,8 @@ async def compare(scale: float) -> None:
             if kind == label:
                 figures = f"{cost.per_s:12,.0f}{cost.server_us:11.1f}{cost.client_us:11.1f}"
                 print(f"{label:20}{server:>8}{client:>8}{figures}")
-        grpcio, h2 = costs[label, "grpcio", "grpcio"], costs[label, "h2", "h2"]
+        grpcio = costs[label, "grpcio", "grpcio"]
+        h2 = costs[label, "h2", "h2"]
         peer = f"grpcio {grpc.__version__}"
         record(f"gRPC, {label}", "/s", [h2.per_s], [grpcio.per_s], peer=peer, transport="h2")
         record(

@@ -45,7 +45,8 @@ class ControlPlane(ApiServerProcess):
             try:
                 status, response = self.request(method, path, body)
             except (OSError, HTTPException) as error:
-                status, response = 503, error
+                status = 503
+                response = error
             if status < 300:
                 return response
             assert status in (404, 429, 500, 503, 504), response
@@ -73,7 +74,8 @@ def running(
     """
     with tempfile.TemporaryDirectory() as directory:
         plane = ControlPlane(Path(directory), "etcd" if kube_apiserver else "pybernetes")
-        plane.kube_apiserver, plane.programs = kube_apiserver, programs
+        plane.kube_apiserver = kube_apiserver
+        plane.programs = programs
         plane.disabled_plugins = ""
         plane.store_flags = (f"--quota-backend-bytes={8 << 30}",)
         plane.flags = ("--enable-priority-and-fairness=true",)

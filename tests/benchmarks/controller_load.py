@@ -104,7 +104,8 @@ Start = Callable[[BenchEnv, str], tuple[list[str], int]]
 
 def pybernetes_controller(env: BenchEnv, controllers: str) -> tuple[list[str], int]:
     """Return the command line and port of the Pybernetes controller manager."""
-    port, tls = free_port(), env.server.certificates["kube-apiserver"]
+    port = free_port()
+    tls = env.server.certificates["kube-apiserver"]
     return [
         str(Path(sys.executable).with_name("pybernetes-controller")),
         *(f"--listen=127.0.0.1:{port}", f"--apiserver=127.0.0.1:{env.server.grpc_port}"),
@@ -125,7 +126,8 @@ def kube_controller_manager(program: str) -> Start:
     """Return a launcher for kube-controller-manager, without its default limit of 20 QPS."""
 
     def start(env: BenchEnv, controllers: str) -> tuple[list[str], int]:
-        port, kubeconfig = free_port(), env.server.environment()["KUBECONFIG"]
+        port = free_port()
+        kubeconfig = env.server.environment()["KUBECONFIG"]
         return [
             program,
             *(f"--kubeconfig={kubeconfig}", "--leader-elect=false", f"--controllers={controllers}"),
@@ -152,7 +154,8 @@ def running(env: BenchEnv, start: Start, controllers: str) -> Iterator[tuple[int
 
 async def settled(env: BenchEnv, port: int) -> None:
     """Wait until the Pybernetes controller manager is idle."""
-    server, tls = env.server, env.server.certificates[ADMIN]
+    server = env.server
+    tls = env.server.certificates[ADMIN]
     addresses = {"controller": f"127.0.0.1:{port}"}
     async with components(f"127.0.0.1:{server.grpc_port}", addresses, tls) as cluster:
         await cluster.settle(SETTLE_S)

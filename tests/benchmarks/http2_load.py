@@ -35,7 +35,8 @@ class Client:
 
     def __init__(self, requests: Iterable[Request], expected: bytes) -> None:
         """Every response must succeed and contain `expected`."""
-        self._requests, self._expected = iter(requests), expected
+        self._requests = iter(requests)
+        self._expected = expected
         self.times_s: list[float] = []
         self.ready = asyncio.Event()
         self._done: asyncio.Future[None] = asyncio.get_running_loop().create_future()

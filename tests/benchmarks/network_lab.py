@@ -22,7 +22,8 @@ from tests.support.local_cluster import LocalCluster, run, running
 from tests.support.own_network import own_network
 
 CORES = sorted(os.sched_getaffinity(0))
-LOAD_CORE, SERVER_CORE = CORES[0], CORES[-1]
+LOAD_CORE = CORES[0]
+SERVER_CORE = CORES[-1]
 WAIT_S = 60.0
 POLL_S = 0.005
 
@@ -150,7 +151,8 @@ def wrk(client: Pod, url: str, seconds: int, *flags: str) -> int:
 
 def measure(pid: int, load: Callable[[], float]) -> Sample:
     """Run a load, which returns its number of operations, against the server with that pid."""
-    started_s, used_s = time.perf_counter(), cpu_s(pid)
+    started_s = time.perf_counter()
+    used_s = cpu_s(pid)
     count = load()
     return Sample(count / (time.perf_counter() - started_s), (cpu_s(pid) - used_s) / count)
 

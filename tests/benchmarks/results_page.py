@@ -25,7 +25,8 @@ from tests.support.paths import ROOT
 
 TABLE = re.compile(r"(<!-- results: (\S+) -->\n).*?(<!-- end -->)", re.DOTALL)
 HEADLINE_PAGES = (ROOT / "README.md", ROOT / "docs/index.md")
-FIRST_POD, MEMORY = "one node: from nothing to a Ready pod", "one node: memory with 56 pods"
+FIRST_POD = "one node: from nothing to a Ready pod"
+MEMORY = "one node: memory with 56 pods"
 HEADLINES = {
     r"(?<=Ready pod in )[\d.]+(?= s\b)": (FIRST_POD, "ours"),
     r"(?<=Kubernetes takes )[\d.]+(?= s\b)": (FIRST_POD, "theirs"),
@@ -35,8 +36,10 @@ HEADLINES = {
     r"(?<=back in )[\d.]+(?= s\b)": ("restart of a killed apiserver, 1 store and 1 node", "ours"),
 }
 """Where those pages quote a figure, and its title and side."""
-WIDTH_PX, ROW_PX = 830, 20
-AXIS_START_PX, AXIS_END_PX = 370, 690
+WIDTH_PX = 830
+ROW_PX = 20
+AXIS_START_PX = 370
+AXIS_END_PX = 690
 STYLE = """<style>
 svg { font: 13px sans-serif; fill: #1f2328; stroke-width: 1 }
 .page { fill: #fff } .better { fill: #54aeff } .worse { fill: #fb8f44 }
@@ -88,7 +91,8 @@ def chart(tables: Tables) -> str:
             peers.setdefault(figure["peer"], {})[title] = figure
     rows = [(peer, *row) for peer, group in peers.items() for row in group.items()]
     gains = [_gain(figure, each) for *_, figure in rows for each in figure["ratios"]]
-    low, high = math.floor(min([-1, *gains])), math.ceil(max([1, *gains]))
+    low = math.floor(min([-1, *gains]))
+    high = math.ceil(max([1, *gains]))
     height = ROW_PX * (len(rows) + 3) + (ROW_PX + 8) * len(peers)
 
     def x(gain: float) -> int:
@@ -168,7 +172,8 @@ def main() -> None:
     parser.add_argument(
         "--since", type=int, default=0, help="fail if a figure is older (Unix time)"
     )
-    since, tables = parser.parse_args().since, load()
+    since = parser.parse_args().since
+    tables = load()
     for path, text in generated(tables).items():
         path.write_text(text, encoding="utf-8")
     if old := [

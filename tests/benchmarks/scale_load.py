@@ -71,7 +71,8 @@ async def rolled_out(client: ObjectsClient, name: str) -> None:
     """Wait until all pods of a Deployment are updated and available."""
     while True:
         deployment = await client.get(Deployment, name, NAMESPACE)
-        status, desired = deployment.status, deployment.spec.replicas
+        status = deployment.status
+        desired = deployment.spec.replicas
         counts = {status.replicas, status.updated_replicas, status.available_replicas}
         if status.observed_generation == deployment.metadata.generation and counts == {desired}:
             return

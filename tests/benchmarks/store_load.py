@@ -109,7 +109,8 @@ async def _phase(
     latencies: list[float] = []
 
     async def client(id: int) -> None:
-        kv, number = stubs[id % len(stubs)], 0
+        kv = stubs[id % len(stubs)]
+        number = 0
         while not until():
             before = time.perf_counter()
             await operation(kv, id, number)
@@ -159,7 +160,8 @@ async def _throughput(
         channels = _channels(stack, servers, min(clients, max(CHANNELS, len(servers.addresses))))
         stubs = [pb_grpc.KVStub(channel) for channel in channels]
         await _phase(stubs, operation, clients, _within(WARM_UP_S))
-        before, cpu_s = time.perf_counter(), servers.cpu_s()
+        before = time.perf_counter()
+        cpu_s = servers.cpu_s()
         latencies = await _phase(stubs, operation, clients, _within(PHASE_S / (2 if quick else 1)))
         return _measurement(latencies, time.perf_counter() - before, servers.cpu_s() - cpu_s)
 
@@ -254,7 +256,8 @@ async def lists(servers: Servers, clients: int, quick: bool) -> Measurement:
         call = channel.unary_unary("/etcdserverpb.KV/Range")
         request = pb.RangeRequest(key=b"list/", range_end=b"list0").SerializeToString()
         latencies = []
-        before, cpu_s = time.perf_counter(), servers.cpu_s()
+        before = time.perf_counter()
+        cpu_s = servers.cpu_s()
         for _ in range(10 if quick else 30):
             start = time.perf_counter()
             response = await call(request, timeout=CALL_S)
@@ -325,7 +328,8 @@ async def watches(servers: Servers, clients: int, quick: bool) -> Measurement:
             stack.callback(transport.abort)
             await watchers.ready.wait()
         kv = pb_grpc.KVStub(channel)
-        before, cpu_s = time.perf_counter(), servers.cpu_s()
+        before = time.perf_counter()
+        cpu_s = servers.cpu_s()
         for number in range(WATCH_WRITES // (4 if quick else 1)):
             value = b"%08d" % number
             round_over.clear()
@@ -333,14 +337,16 @@ async def watches(servers: Servers, clients: int, quick: bool) -> Measurement:
             await kv.Put(pb.PutRequest(key=key, value=value), timeout=CALL_S)
             await round_over.wait()
             await asyncio.sleep(WATCH_PAUSE_S)
-        elapsed_s, cpu_s = time.perf_counter() - before, servers.cpu_s() - cpu_s
+        elapsed_s = time.perf_counter() - before
+        cpu_s = servers.cpu_s() - cpu_s
     return _measurement(latencies, elapsed_s, cpu_s)
 
 
 async def memory(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure memory use with 100,000 keys of 2.5 KB; the rate is that of the puts."""
     keys = 10_000 if quick else 100_000
-    before, cpu_s = time.perf_counter(), servers.cpu_s()
+    before = time.perf_counter()
+    cpu_s = servers.cpu_s()
     await _fill(servers, b"memory/", keys, clients)
     elapsed_s = time.perf_counter() - before
     used_s = servers.cpu_s() - cpu_s

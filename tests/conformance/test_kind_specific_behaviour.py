@@ -90,7 +90,8 @@ def test_workload_is_scaled_through_the_scale_subresource(
     api.delete(path, {"propagationPolicy": "Background"})
 
 
-CONFIG, SECRET = "api/v1/namespaces/{}/configmaps", "api/v1/namespaces/{}/secrets"
+CONFIG = "api/v1/namespaces/{}/configmaps"
+SECRET = "api/v1/namespaces/{}/secrets"
 CLASS = "apis/scheduling.k8s.io/v1/priorityclasses"
 
 

@@ -47,7 +47,8 @@ def test_kind_is_discovered_with_all_verbs(api: ApiSession, kind: SampleKind) ->
 def test_object_supports_every_verb_and_emits_watch_events(
     api: ApiSession, kube: ApiServerProcess, kind: SampleKind, namespace: str
 ) -> None:
-    collection, label = kind.collection(namespace), f"life={namespace}"
+    collection = kind.collection(namespace)
+    label = f"life={namespace}"
     version = api.get(collection)["metadata"]["resourceVersion"]
     created = api.post(collection, kind.make(1, namespace, life=namespace))
     metadata = created["metadata"]

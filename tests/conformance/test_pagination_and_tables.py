@@ -9,7 +9,8 @@ import pytest
 from tests.support.api_session import ApiSession, names_of
 
 SPEC = {"spec": {"containers": [{"name": "main", "image": "nginx:1"}]}}
-COUNT, LIMIT = 23, 7
+COUNT = 23
+LIMIT = 7
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
 
@@ -26,7 +27,8 @@ def test_pages_share_a_resource_version_and_report_remaining_items(
     api: ApiSession, templates: str
 ) -> None:
     page = api.get(f"{templates}?limit={LIMIT}")
-    version, names = page["metadata"]["resourceVersion"], names_of(page)
+    version = page["metadata"]["resourceVersion"]
+    names = names_of(page)
     api.delete(f"{templates}/template-20")
     api.post(templates, {"metadata": {"name": "template-99"}, "template": SPEC})
     while token := page["metadata"].get("continue"):

@@ -25,7 +25,8 @@ def test_kind_accepts_every_patch_type(api: ApiSession, kind: SampleKind, namesp
     collection = kind.collection(namespace)
     created = api.post(f"{collection}?{STRICT}", kind.make(3, namespace, first="true"))
     metadata = created["metadata"]
-    path, spec = f"{collection}/{metadata['name']}", created.get("spec")
+    path = f"{collection}/{metadata['name']}"
+    spec = created.get("spec")
     identity = {key: metadata[key] for key in ("name", "namespace", "uid") if key in metadata}
     type_meta: dict[str, Any] = {"apiVersion": created["apiVersion"], "kind": created["kind"]}
     for number, patch_type in enumerate((STRATEGIC, MERGE, APPLY), 1):

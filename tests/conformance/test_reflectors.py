@@ -9,7 +9,9 @@ import pytest
 from tests.support.api_session import ApiSession, version_of
 from tests.support.apiserver_process import ApiServerProcess
 
-WRITERS, WRITES, NAMES = 3, 30, 8
+WRITERS = 3
+WRITES = 30
+NAMES = 8
 TEAMS = ("a", "b")
 LAST = "zz-last"
 
@@ -19,7 +21,8 @@ Versions = dict[str, int]
 
 def write(kube: ApiServerProcess, maps: str, seed: int) -> None:
     """Randomly create, relabel, patch and delete ConfigMaps, concurrently with other writers."""
-    random, api = Random(seed), ApiSession(kube)
+    random = Random(seed)
+    api = ApiSession(kube)
     for round_index in range(WRITES):
         name = f"map-{random.randrange(NAMES):02}"
         metadata = {"name": name, "labels": {"team": random.choice(TEAMS)}}
@@ -43,7 +46,8 @@ def versions(objects: list[Any]) -> Versions:
 def list_in_pages(api: ApiSession, path: str, limit: int) -> tuple[Versions, str]:
     """List page by page; return the objects' versions and the list's resourceVersion."""
     page = api.get(f"{path}&limit={limit}")
-    version, items = page["metadata"]["resourceVersion"], page["items"]
+    version = page["metadata"]["resourceVersion"]
+    items = page["items"]
     while token := page["metadata"].get("continue"):
         page = api.get(f"{path}&limit={limit}&continue={token}")
         assert page["metadata"]["resourceVersion"] == version

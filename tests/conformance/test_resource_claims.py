@@ -29,7 +29,8 @@ def test_device_allocation_and_status_updates_need_separate_permissions(
 ) -> None:
     claims_path = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"
     api.post(claims_path, claim())
-    user, status = f"system:serviceaccount:{namespace}:driver", f"{claims_path}/gpu/status"
+    user = f"system:serviceaccount:{namespace}:driver"
+    status = f"{claims_path}/gpu/status"
 
     def grant(verbs: str, subresource: str, *names: str) -> None:
         metadata = {"name": f"{namespace}-{subresource}"}

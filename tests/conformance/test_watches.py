@@ -10,7 +10,9 @@ import pytest
 from tests.support.api_session import ApiSession, version_of
 from tests.support.apiserver_process import ApiServerProcess
 
-WRITERS, WRITES, WATCHERS = 4, 12, 6
+WRITERS = 4
+WRITES = 12
+WATCHERS = 6
 INITIAL = "watch=1&resourceVersionMatch=NotOlderThan&sendInitialEvents"
 
 Event = tuple[str, Any]

@@ -16,7 +16,8 @@ def pytest_itemcollected(item):
 @pytest.fixture(scope="session")
 def disks(tmp_path_factory):
     require("root", "kubectl", "mmdebstrap", "qemu-system-x86_64")
-    system, checkout = image.system(), tmp_path_factory.mktemp("disks") / "checkout.img"
+    system = image.system()
+    checkout = tmp_path_factory.mktemp("disks") / "checkout.img"
     image.checkout(system, checkout)
     yield system, checkout
     checkout.unlink()

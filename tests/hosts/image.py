@@ -19,7 +19,8 @@ from tests.support.image_layers import Entry, digest_of, layer
 from tests.support.paths import ROOT
 
 CACHE = Path.home() / ".cache/pybernetes/hosts"
-SUITE, PYTHON = "trixie", "3.13"
+SUITE = "trixie"
+PYTHON = "3.13"
 PACKAGES = (
     *("linux-image-cloud-amd64", "systemd-sysv", "udev", "dbus-user-session", "libpam-systemd"),
     *("polkitd", "openssh-server", "sudo", "apparmor", "ufw", "firewalld", "nftables", "iptables"),
@@ -98,7 +99,9 @@ def system() -> Path:
 
 
 def _build_system(directory: Path, requirements: list[str]) -> None:
-    root, python, wheels = directory / "root", directory / "python", directory / "wheels"
+    root = directory / "root"
+    python = directory / "python"
+    wheels = directory / "wheels"
     _download(wheels, requirements)
     _bootstrap(root, wheels, PACKAGES)
     (root / "usr/local/lib/agent.py").write_text(AGENT)
@@ -124,7 +127,8 @@ def _download(wheels: Path, requirements: list[str]) -> None:
     guest = {"python_version": PYTHON, "python_full_version": f"{PYTHON}.0"}
     lines = (f"{x.name}{x.specifier}\n" for x in pins if not x.marker or x.marker.evaluate(guest))
     (constraints := wheels.with_name("constraints.txt")).write_text("".join(lines))
-    pip, common = (sys.executable, "-m", "pip", "--quiet"), ("-c", constraints)
+    pip = (sys.executable, "-m", "pip", "--quiet")
+    common = ("-c", constraints)
     # pysyncobj is published only as an sdist
     run(*pip, "wheel", "--use-pep517", *common, "--wheel-dir", wheels, "pysyncobj")
     (wheels / "requirements.txt").write_text("\n".join(requirements))

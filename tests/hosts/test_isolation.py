@@ -135,7 +135,8 @@ def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):
 
 
 def test_the_printed_profile_isolates_pods_and_survives_a_reboot(vm):
-    script, python = "/opt/checkout/.venv/bin/pybernetes", "/opt/checkout/.venv/bin/python"
+    script = "/opt/checkout/.venv/bin/pybernetes"
+    python = "/opt/checkout/.venv/bin/python"
     load_ubuntu = f"apparmor_parser --replace <<<{shlex.quote(UBUNTU)}"
     vm.user("pybernetes down --purge")
     vm.root(f"apparmor_parser --remove <<<{shlex.quote(f'profile {script} {{}}')}")  # the action's

@@ -45,7 +45,9 @@ CRASHING = {
 
 
 def reconcile(view: View, owner: Any) -> Iterator[Action]:
-    members, nodes, now = tuple(view.all(Pod)), tuple(view.all(Node)), view.now
+    members = tuple(view.all(Pod))
+    nodes = tuple(view.all(Node))
+    now = view.now
     observed: Any
     if isinstance(owner, Deployment):
         colliding = view.get(ReplicaSet, deployment.new_name(owner))

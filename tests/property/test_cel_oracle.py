@@ -56,7 +56,8 @@ class ExpressionGenerator:
     def int(self, depth: int) -> str:
         if depth <= 0:
             return self.pick("0", "1", "-3", "7", "9223372036854775807", "n", "m.a", "int(any)")
-        one, other = self.of("int", depth), self.of("int", depth)
+        one = self.of("int", depth)
+        other = self.of("int", depth)
         return self.pick(
             f"({one} {self.pick('+', '-', '*', '/', '%')} {other})",
             f"-({one})",
@@ -71,7 +72,8 @@ class ExpressionGenerator:
     def double(self, depth: int) -> str:
         if depth <= 0:
             return self.pick("0.0", "1.5", "-2.25", "1e3", "d")
-        one, other = self.of("double", depth), self.of("double", depth)
+        one = self.of("double", depth)
+        other = self.of("double", depth)
         sign = self.pick("+", "-", "*", "/")
         return self.pick(f"({one} {sign} {other})", f"double({self.of('int', depth)})")
 
@@ -89,9 +91,11 @@ class ExpressionGenerator:
         if depth <= 0:
             return self.pick("true", "false", "b", "has(m.a)", "has(m.z)")
         kind = self.pick("int", "double", "string", "bool", "ints", "strings", "map")
-        one, other = self.of(kind, depth), self.of(kind, depth)
+        one = self.of(kind, depth)
+        other = self.of(kind, depth)
         order = self.pick("<", "<=", ">", ">=")
-        yes, no = self.of("bool", depth), self.of("bool", depth)
+        yes = self.of("bool", depth)
+        no = self.of("bool", depth)
         macro = self.pick("all", "exists", "exists_one")
         return self.pick(
             f"({one} == {other})",

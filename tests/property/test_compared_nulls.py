@@ -31,7 +31,8 @@ def differences(*arguments, **options):
 
 @pytest.mark.parametrize("type_", TYPES, ids=lambda each: each.name)
 def test_nulls_need_not_be_added_beforehand(type_):
-    random, shape = Random(type_.name), of_type(type_)
+    random = Random(type_.name)
+    shape = of_type(type_)
     for _ in range(8):
         old = tree_of(type_, random, density=0.5)
         new = mixed(old, tree_of(type_, random, density=0.5), random)

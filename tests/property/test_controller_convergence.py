@@ -111,7 +111,8 @@ FAULTS = st.builds(Faults, CRASHES, st.lists(st.integers(0, 6), max_size=40))
 def test_deployment_converges_despite_faults(
     replicas: int, strategy: dict[str, Any], edits: list[dict[str, Any]], faults: Faults
 ) -> None:
-    baseline, faulty = world_of(web(replicas, strategy)), world_of(web(replicas, strategy))
+    baseline = world_of(web(replicas, strategy))
+    faulty = world_of(web(replicas, strategy))
     for world in (baseline, faulty):
         for edit in [{}, *edits]:
             world.edit(Deployment, "web", edit)

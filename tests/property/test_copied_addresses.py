@@ -52,7 +52,8 @@ def copy(request):
 
 def test_an_address_moves_wherever_it_stands(copy):
     for _ in range(CASES):
-        address, rest = copy.address(), copy.rng.choice(("", ":80", ":80/12", "/path", ".nip.io"))
+        address = copy.address()
+        rest = copy.rng.choice(("", ":80", ":80/12", "/path", ".nip.io"))
         assert copy.in_context(f"{address}{rest}") == (f"{copy.moved(address)}{rest}", [])
         assert copy.rewrite(f"http://{address}/8") == (f"http://{copy.moved(address)}/8", [])
 
@@ -71,7 +72,8 @@ def test_a_cidr_stays_valid_and_keeps_its_addresses_or_is_named(copy):
 
 def test_a_range_moves_whole_or_is_named(copy):
     for _ in range(CASES):
-        ends, dash = sorted((copy.address(), copy.address())), copy.rng.choice(("-", " - ", ".."))
+        ends = sorted((copy.address(), copy.address()))
+        dash = copy.rng.choice(("-", " - ", ".."))
         moved = [*map(copy.moved, ends)]
         text, named = copy.in_context(old := dash.join(map(str, ends)))
         if int(ends[0]) >> 16 == int(ends[1]) >> 16 or moved == ends:

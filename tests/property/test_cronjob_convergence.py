@@ -44,7 +44,8 @@ def test_each_scheduled_run_starts_exactly_once(
     spec = {"schedule": "* * * * *", "concurrencyPolicy": policy}
     spec |= {"successfulJobsHistoryLimit": history, "jobTemplate": {"spec": {}}}
     world.create(CronJob, {"metadata": {"name": "tick"}, "spec": spec})
-    started, faults = world.now, Faults(crashes, lags)
+    started = world.now
+    faults = Faults(crashes, lags)
     for _ in range(MINUTES * 12):
         world.now += timedelta(seconds=5)
         world.round(faults)

@@ -100,7 +100,8 @@ def rooted(schema: Json) -> Structural:
 @EXAMPLES
 @given(SCHEMAS, ANYTHING)
 def test_pruning_and_defaulting_are_idempotent(schema: Json, value: Any) -> None:
-    structural, tree = rooted(schema), {"spec": value}
+    structural = rooted(schema)
+    tree = {"spec": value}
     structural.normalise(tree)
     before = copy.deepcopy(tree)
     assert structural.normalise(tree) == []

@@ -135,7 +135,8 @@ def final_state(world: World) -> Any:
 def test_daemonset_converges_despite_faults(
     nodes: int, strategy: Json, edits: list[Callable[[World], None]], faults: Faults
 ) -> None:
-    baseline, faulty = world_of(nodes, strategy), world_of(nodes, strategy)
+    baseline = world_of(nodes, strategy)
+    faulty = world_of(nodes, strategy)
     for world in (baseline, faulty):
         world.settle(faults if world is faulty else None)
         for edit in edits:

@@ -96,7 +96,8 @@ def fits(free: list[Gpu], claim_spec: Claim, memory: int) -> bool:
 def test_allocator_is_complete_and_never_allocates_a_device_twice(
     gpus: list[Gpu], claim_specs: list[Claim]
 ) -> None:
-    devices, node_info = Devices(), NodeInfo("n")
+    devices = Devices()
+    node_info = NodeInfo("n")
     node_info.set_node(node("n"))
     devices.set_class(msgspec.convert({"metadata": {"name": "gpu"}}, DeviceClass))
     for tree in slices(gpus):

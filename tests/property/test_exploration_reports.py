@@ -15,7 +15,8 @@ from pybernetes.testbed.core.report import Outcome, Report, Step
 from pybernetes.testbed.core.reproduction import Start
 from pybernetes.testbed.core.states import Key
 
-SEEDS, EVENTS = range(18), 90
+SEEDS = range(18)
+EVENTS = 90
 A, B = (Key("secrets", "Secret", "ns", name) for name in "ab")
 DIFFERENCES = (
     Difference("missing", A, (), ("1",), ("0",)),
@@ -36,7 +37,9 @@ class Exploration:
     def __init__(self, seed):
         self.rng = rng = random.Random(seed)
         self.damages = [(), *(rng.sample(DIFFERENCES, rng.randint(1, 2)) for _ in range(seed % 6))]
-        self.explained, self.confirmed, self.finished = set(), set(), {}
+        self.explained = set()
+        self.confirmed = set()
+        self.finished = {}
         self.seen = {}
         """By plan, the differences of its last run that counts."""
         self.ledger = Ledger(PLANS, lambda attempt: self.unexplained(attempt.differences))
@@ -45,8 +48,11 @@ class Exploration:
         return [each for each in differences if each not in self.explained]
 
     def step(self):
-        rng, ledger = self.rng, self.ledger
-        plan, dice, damage = rng.choice(PLANS), rng.random(), tuple(rng.choice(self.damages))
+        rng = self.rng
+        ledger = self.ledger
+        plan = rng.choice(PLANS)
+        dice = rng.random()
+        damage = tuple(rng.choice(self.damages))
         run = Attempt(plan, STEPS, (), 0, damage)
         if dice < 0.02:
             self.explained.add(rng.choice(DIFFERENCES))
@@ -79,7 +85,8 @@ class Exploration:
 def test_every_plan_that_differed_is_listed_and_counted_in_the_last_line(seed):
     exploration = Exploration(seed)
     for report in exploration.reports():
-        text, grouped = report.text, {plan for each in report.findings for plan in each.plans}
+        text = report.text
+        grouped = {plan for each in report.findings for plan in each.plans}
         differed = {plan for plan, damage in exploration.seen.items() if damage}
         assert [plan for plan in differed if str(plan) not in text] == []
         others = {plan for plan in differed if str(plan) not in grouped}

@@ -36,7 +36,8 @@ class Quota(World):
 
 def world_of(kind: type[Any], replicas: int) -> Quota:
     def replicate(view: View, owner: Any) -> Iterator[Action]:
-        refusal, world.refusal = world.refusal, ""
+        refusal = world.refusal
+        world.refusal = ""
         pods = tuple(view.all(Pod))
         return replicaset.reconcile(replicaset.Observed(owner, pods, (), view.now, refusal))
 

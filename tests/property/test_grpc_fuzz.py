@@ -175,7 +175,8 @@ async def test_server_survives_malformed_client_traffic(seed: int) -> None:
     server = Server(receive_max=1 << 16, failure=failure)
     server.add_registered_method_handlers("t.T", handlers)
     for _ in range(CASES):
-        connection, wire = server.connection(), RecordingTransport()
+        connection = server.connection()
+        wire = RecordingTransport()
         connection.connection_made(wire)
         await feed(rng, connection, wire, client_traffic(rng))
         if rng.random() < 0.3:
@@ -240,7 +241,8 @@ async def test_calls_terminate_on_malformed_server_traffic(seed: int) -> None:
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, context: failures.append(context))
     for _ in range(CASES):
-        channel, wire = Channel("here:1", receive_max=1 << 16), RecordingTransport()
+        channel = Channel("here:1", receive_max=1 << 16)
+        wire = RecordingTransport()
         connector = channel.connector
         connection = ClientConnection(
             CLIENT_LIMITS,

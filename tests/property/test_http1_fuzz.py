@@ -124,7 +124,8 @@ class Owner:
 async def serve(data: bytes, rng: random.Random) -> tuple[ParsedRequests, bytes]:
     """Return the fully served requests and all response bytes."""
     async with asyncio.timeout(10), asyncio.TaskGroup() as tasks:
-        owner, wire = Owner(tasks), RecordingTransport()
+        owner = Owner(tasks)
+        wire = RecordingTransport()
         connection = Http1Connection(owner, Peer("1.2.3.4:5", None))
         connection.connection_made(wire)
         at = 0

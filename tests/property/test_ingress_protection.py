@@ -102,7 +102,8 @@ def check(nginx: Nginx, trees: Json, host: str, target: str, rule: Rule, *, is_t
     assert not server.refuses_all, "the host refuses all requests"
     if not server.is_valid or (location := server.locate(target)) is None:
         return "not comparable"
-    spec, tree = trees[rule.owner]["spec"], location.ingress
+    spec = trees[rule.owner]["spec"]
+    tree = location.ingress
     if server.has_certificate and not is_tls and location.service and tree is trees[rule.owner]:
         assert note(tree, "ssl-redirect") == "false", "the host needs HTTPS"
     assert not (tree and is_closed(tree)), "the location refuses all requests"
@@ -147,7 +148,9 @@ def run(seed: int) -> Counter[str]:
         merge(some, DEFAULT, cache)
     again, found = merge(compiled, DEFAULT, cache)
     assert (again, found) == (ports, problems), f"seed {seed}: the history matters"
-    nginx, routers, outcomes = Nginx(ingresses), [*map(Router, ports)], Counter[str]()
+    nginx = Nginx(ingresses)
+    routers = [*map(Router, ports)]
+    outcomes = Counter[str]()
     for host in REQUEST_HOSTS:
         for target in targets(rng):
             router = rng.choice(routers)

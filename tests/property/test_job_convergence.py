@@ -82,7 +82,8 @@ class Batch:
         self.world.create(Job, {"metadata": {"name": "a"}, "spec": job_spec})
 
     def _reconcile_job(self, view: View, owner: Job) -> Iterator[Action]:
-        failures, relevant = Failures(), []
+        failures = Failures()
+        relevant = []
         for pod in view.all(Pod):
             if controller_of(pod.metadata) is not None:
                 failures = failures.with_pod(owner.spec, pod)
@@ -219,7 +220,8 @@ def test_indexed_job_converges_despite_faults(
         FailingAtOdd(iter(()), iter(())),
     )
     done = batch.run(faults).status
-    even, odd = range(0, completions, 2), range(1, completions, 2)
+    even = range(0, completions, 2)
+    odd = range(1, completions, 2)
     assert done.completed_indexes == ",".join(map(str, even))
     assert done.failed_indexes == ",".join(map(str, odd))
     assert (done.succeeded, done.failed) == (len(even), len(odd) * (limit + 1))

@@ -50,7 +50,9 @@ class Faults:
     """Fails calls at random, in each way in which a call can fail."""
 
     def __init__(self, rng, share):
-        self.rng, self.share, self.left = rng, share, FAULTS_MAX
+        self.rng = rng
+        self.share = share
+        self.left = FAULTS_MAX
 
     def maybe(self):
         if self.left and self.rng.random() < self.share:
@@ -86,7 +88,8 @@ class FaultyRuntime(FakeRuntime):
 
     def __init__(self, config, clock, world, faults):
         super().__init__(config, clock, world)
-        self.faults, self.commands = faults, Counter()
+        self.faults = faults
+        self.commands = Counter()
 
     @faulty
     async def exec(self, uid, name, command, *, tty, stdin):
@@ -100,7 +103,8 @@ class FaultyRuntime(FakeRuntime):
 class Node(PodBench):
     def __init__(self, api, tmp_path, faults):
         super().__init__(api, one_node.config(tmp_path, "127.99", "fake"))
-        self.clock, self.starts = MovableClock(), Counter()
+        self.clock = MovableClock()
+        self.starts = Counter()
         self.world = World(self._program)
         self.runtime = FaultyRuntime(self.config, self.clock, self.world, faults)
         use_cluster_clock(self.clock)
@@ -187,7 +191,8 @@ async def test_an_error_is_an_event_of_its_pod_alone(tmp_path, call, reason, pre
         part = "livenessProbe" if reason == "Unhealthy" else "lifecycle"
         node.run("sick", containers=[container("sick", "", **{part: WEB[part]})])
         node.run("well", containers=[container("well", "", **{part: WEB[part]})])
-        uid, works = node.pod("sick").metadata.uid, getattr(node.runtime, call)
+        uid = node.pod("sick").metadata.uid
+        works = getattr(node.runtime, call)
 
         async def fails(pod, *args, **kwargs):
             if getattr(pod, "uid", pod) == uid:

@@ -35,7 +35,8 @@ class QuotaController:
 
     def count(self, view: View, resource_quota: ResourceQuota) -> Iterator[Action]:
         if self._listed_revision != self.world.relisted_at:
-            self._listed_revision, self._cached = self.world.relisted_at, None
+            self._listed_revision = self.world.relisted_at
+            self._cached = None
             self._charges = resourcequota.Charges()
         self._replay(resource_quota)
         if view.revision_of(Pod) < self._charges.last(resource_quota, quota.PODS):

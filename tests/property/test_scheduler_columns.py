@@ -43,7 +43,8 @@ from pybernetes.services.scheduler.core.settings.arguments import (
 from pybernetes.services.scheduler.core.settings.configuration import ProfileSettings
 from tests.support.builders import node, pod
 
-HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+HOST = "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 GPU = "example.com/gpu"
@@ -100,7 +101,8 @@ def random_profile(cluster: Cluster, rng: random.Random) -> Profile:
     profile = profile_of(cluster, ProfileSettings(args=some))
     if rng.random() < 0.7:
         return profile
-    plugin, filters = PerNodePlugin(), list(profile.filters)
+    plugin = PerNodePlugin()
+    filters = list(profile.filters)
     filters.insert(rng.randrange(len(filters)), plugin)
     return replace(profile, filters=tuple(filters), scores=(*profile.scores, (plugin, 2)))
 

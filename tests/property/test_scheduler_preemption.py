@@ -82,7 +82,8 @@ class World:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_computed_victims_match_simulated_victims(seed: int) -> None:
-    world, preemptions = World(Random(seed)), 0
+    world = World(Random(seed))
+    preemptions = 0
     for number in range(50):
         pod = world.pod(f"pod-{number}")
         nodes = world.cluster.snapshot()

@@ -21,7 +21,8 @@ from pybernetes.services.scheduler.core.queue import BACKOFF, UNSCHEDULABLE_MAX_
 from pybernetes.services.scheduler.core.schedule import Assigned
 from tests.support import generated_clusters as generated
 
-STEPS, STEP_S = 26, 1.0
+STEPS = 26
+STEP_S = 1.0
 
 
 class World:

@@ -127,7 +127,8 @@ FAULTS = st.builds(
 def test_statefulset_converges_despite_faults(
     policy: str, retention: str, edits: list[dict[str, Any]], faults: Faults
 ) -> None:
-    baseline, faulty = world_of(db(policy, retention)), world_of(db(policy, retention))
+    baseline = world_of(db(policy, retention))
+    faulty = world_of(db(policy, retention))
     for world in (baseline, faulty):
         for edit in [{}, *edits]:
             world.edit(StatefulSet, "db", edit)

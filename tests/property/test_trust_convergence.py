@@ -136,7 +136,8 @@ def test_csrs_tokens_and_cluster_roles_converge_despite_faults(
 ) -> None:
     world = world_of(parts)
     faults = Faults(crashes, Random(seed).choices((0, 1, 4), (2, 1, 1), k=100))
-    issued, held = (["Approved"], True), ("held", ["ca.crt", "namespace", "token"])
+    issued = (["Approved"], True)
+    held = ("held", ["ca.crt", "namespace", "token"])
     token = ("bootstrap-token-aaaaaa", sorted(world.one(Secret, "bootstrap-token-aaaaaa").data))
     rules = sorted((f"r{number}",) for number in parts if number % 3)
     for span, expected in (

@@ -16,7 +16,8 @@ def test_the_cluster_shrinks_to_a_fixed_point(seed: int) -> None:
 
 def test_a_pod_that_waits_for_a_new_nodes_daemon_set_pod_gets_no_second_node() -> None:
     term = {"topologyKey": HOSTNAME, "labelSelector": {"matchLabels": {"app": "agent"}}}
-    rng, spec = random.Random(0), {"affinity": {"podAffinity": {REQUIRED: [term]}}}
+    rng = random.Random(0)
+    spec = {"affinity": {"podAffinity": {REQUIRED: [term]}}}
     applications = [
         workload(rng, "DaemonSet", "agent", 0, 50, {}),
         workload(rng, "ReplicaSet", "web", 3, 600, spec),

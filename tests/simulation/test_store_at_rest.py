@@ -39,7 +39,8 @@ def test_it_wakes_up_once_a_second(monkeypatch):
     monkeypatch.setattr(member, "PROGRESS_S", 1_000)
 
     async def wake_ups(world, life):
-        times_ms, select = set(), world.loop._jump.select
+        times_ms = set()
+        select = world.loop._jump.select
 
         def observed(timeout):
             times_ms.add(round(world.loop.now_s() * 1_000))

@@ -39,7 +39,8 @@ def mangled(name: str) -> str:
 def acknowledges_before_fsync(patch: Patch) -> None:
     def release_ack(self: Any) -> None:
         if self._pending_ack is not None:
-            (leader, ack), self._pending_ack = self._pending_ack, None
+            leader, ack = self._pending_ack
+            self._pending_ack = None
             self._send(leader, ack)
 
     patch.setattr(Engine, "_release_ack", release_ack)
@@ -61,7 +62,8 @@ def never_syncs_its_log(patch: Patch) -> None:
 
 def votes_before_fsync(patch: Patch) -> None:
     def set_term(self: Any, term: int, vote: str | None) -> None:
-        self._term, self._vote = term, vote or ""
+        self._term = term
+        self._vote = vote or ""
         self._record(wal.Record(wal.Kind.VOTE, 0, term, self._vote.encode()))
 
     patch.setattr(journal.Journal, "setCurrentTerm", set_term)

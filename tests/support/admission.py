@@ -36,9 +36,11 @@ class Objects:
 
     def put(self, tree: Json) -> None:
         """Add or replace an object."""
-        resource, meta = resource_of(tree["apiVersion"], tree["kind"]), tree["metadata"]
+        resource = resource_of(tree["apiVersion"], tree["kind"])
+        meta = tree["metadata"]
         namespace = meta.get("namespace", "")
-        key, revision = paths.key(resource, namespace, meta["name"]), next(self._revisions)
+        key = paths.key(resource, namespace, meta["name"])
+        revision = next(self._revisions)
         entry = Entry(key, namespace, orjson.dumps(tree), revision, lambda _: {})
         self.of(resource).apply(key, entry, revision)
 

@@ -76,7 +76,8 @@ def _causes(snapshot: Snapshot, finding: Finding) -> Iterator[Ref]:
     """Yield the last two objects of the chain, and the workloads that they are a part of."""
     for ref in finding.chain[-2:]:
         is_owning_pod = ref.kind == finding.chain[-1].kind == "Pod" and ref != finding.chain[-1]
-        obj, seen = snapshot.find(ref), set()
+        obj = snapshot.find(ref)
+        seen = set()
         if not is_owning_pod:
             yield ref
         while obj and (obj := snapshot.controller_of(obj)) and Ref.of(obj) not in seen:
@@ -92,7 +93,8 @@ def _managed(snapshot: Snapshot, ref: Ref) -> Iterator[tuple[Any, ...]]:
     tree = msgspec.to_builtins(obj) if obj else {"metadata": {}}
 
     def changed(**metadata: Any) -> Snapshot:
-        result, new = _copy(snapshot), tree | {"metadata": tree["metadata"] | metadata}
+        result = _copy(snapshot)
+        new = tree | {"metadata": tree["metadata"] | metadata}
         if obj:
             result.put(msgspec.convert(new, type(obj)))
         result.lookups = {Lookup(ref): {ref: new}}

@@ -27,7 +27,8 @@ from tests.support.paths import ROOT
 
 START_S = 30.0
 COMMAND_S = 60.0
-ADMIN, BOB = "kubernetes-admin", "bob"
+ADMIN = "kubernetes-admin"
+BOB = "bob"
 BOB_TOKEN = "bobs-secret-token"
 REUSED_AFTER = (200, 201, 409, 422)
 """Statuses after which the server has read the whole request and keeps the connection open."""
@@ -78,7 +79,8 @@ class ApiServerProcess:
 
     def start_store(self) -> None:
         """Start the store, reusing any existing data."""
-        client, peer = f"127.0.0.1:{self.store_port}", f"127.0.0.1:{self.peer_port}"
+        client = f"127.0.0.1:{self.store_port}"
+        peer = f"127.0.0.1:{self.peer_port}"
         data = str(self.directory / "store")
         if self.engine == "etcd":
             command = [

@@ -58,7 +58,8 @@ def start_docker(machine: SystemdMachine) -> None:
     """Start a Docker Engine that runs privileged containers and has the image NAME."""
     machine.env |= {"DOCKER_HOST": "unix:///run/docker.sock", "DOCKER_CONTEXT": "default"}
     machine.env["DOCKER_BUILDKIT"] = "0"  # BuildKit needs a plugin
-    runc, settings = machine.directory / "runc", machine.directory / "daemon.json"
+    runc = machine.directory / "runc"
+    settings = machine.directory / "daemon.json"
     runc.write_text(RUNC)
     runc.chmod(0o755)
     runtimes = {"runtimes": {"lab": {"path": str(runc)}}, "default-runtime": "lab"}

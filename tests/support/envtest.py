@@ -29,7 +29,8 @@ class Environment:
     def __init__(self, etcd: Path, apiserver: Path, directory: Path) -> None:
         self.programs = {"etcd": etcd, "kube-apiserver": apiserver}
         self.directory = directory
-        self.etcd_port, self.port = free_port(), free_port()
+        self.etcd_port = free_port()
+        self.port = free_port()
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.certs = directory / "certs"
         serving = issuer.make_ca(directory / "serving")
@@ -37,7 +38,8 @@ class Environment:
         signer = issuer.make_ca(directory / "signer")
         signer.file.rename(self.certs / "sa-signer.crt")
         signer.file.with_suffix(".key").rename(self.certs / "sa-signer.key")
-        self._serving_ca, self._client_ca = serving.file, issuer.make_ca(directory / "clients")
+        self._serving_ca = serving.file
+        self._client_ca = issuer.make_ca(directory / "clients")
         self._contexts = {"": client_context(ca_file=serving.file)}
         self.add_user("admin", "system:masters")
 

@@ -44,7 +44,8 @@ class Background:
     """An etcdctl running in the background, whose output becomes part of the transcript."""
 
     def __init__(self, transcript: "Transcript", process: subprocess.Popen[str]) -> None:
-        self._transcript, self._process = transcript, process
+        self._transcript = transcript
+        self._process = process
         self._lines: queue.SimpleQueue[str] = queue.SimpleQueue()
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
@@ -93,7 +94,8 @@ class Transcript:
     """The commands and output of one store, with instance-specific values replaced."""
 
     def __init__(self, endpoints: Sequence[str], directory: Path) -> None:
-        self._endpoints, self.directory = list(endpoints), directory
+        self._endpoints = list(endpoints)
+        self.directory = directory
         self._names: dict[str, str] = {}
         self._parts: list[str] = []
         self._leases = 0

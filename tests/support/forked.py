@@ -207,7 +207,8 @@ def _server() -> socket.socket:
     """Return the connection to the fork server, which exits with this process."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:
-        command, env = (sys.executable, "-m", __name__), _environment()
+        command = (sys.executable, "-m", __name__)
+        env = _environment()
         server = subprocess.Popen(
             command, stdin=theirs.fileno(), stdout=subprocess.DEVNULL, env=env
         )
@@ -241,7 +242,8 @@ def _monitor(request: dict[str, Any], descriptors: list[int]) -> int:
     """Start one program and report its pid and exit code."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     connection, directory, *rest = descriptors
-    namespaces, streams = rest[: len(NAMESPACES)], rest[len(NAMESPACES) :]
+    namespaces = rest[: len(NAMESPACES)]
+    streams = rest[len(NAMESPACES) :]
     libc = ctypes.CDLL(None, use_errno=True)
     own = [os.stat(f"/proc/self/ns/{name}") for name in NAMESPACES]
     for namespace, current in zip(namespaces, own, strict=True):

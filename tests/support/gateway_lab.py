@@ -63,7 +63,8 @@ def certificate(name: str) -> model.Certificate:
 def client_context(*alpn: str) -> ssl.SSLContext:
     """Return a context that accepts any certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     context.set_alpn_protocols(alpn)
     return context
 
@@ -72,7 +73,8 @@ class Wire:
     """One end of a TCP connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
+        self.reader = reader
+        self.writer = writer
         self.send = writer.write
 
     @property
@@ -87,7 +89,8 @@ class Wire:
 
     async def message(self) -> tuple[list[str], bytes]:
         """Return the next HTTP message's head and body. Trailers are appended to the head."""
-        head, body = await self.head(), b""
+        head = await self.head()
+        body = b""
         fields = dict(line.lower().split(": ", 1) for line in head[1:])
         if "transfer-encoding" not in fields:
             return head, await self.reader.readexactly(int(fields.get("content-length", 0)))
@@ -135,7 +138,8 @@ class Lab:
         tasks: asyncio.TaskGroup,
         limits: GatewayLimits,
     ) -> None:
-        self.network, self.load = Network(), Load()
+        self.network = Network()
+        self.load = Load()
         self.reports: list[tuple[str, Address, OSError | None]] = []
         self.server = GatewayServer(
             self.network,
@@ -148,7 +152,8 @@ class Lab:
             limits,
         )
         self.address = (HOST, free_port())
-        self._objects, self._slices = objects, slices
+        self._objects = objects
+        self._slices = slices
         self._wires: list[Wire] = []
         self._servers: list[asyncio.Server] = []
 
@@ -184,9 +189,11 @@ class Lab:
         self, service: str = "web", *, tls_name: str = "", host: str = HOST
     ) -> ScriptedBackend:
         """Start a backend; it becomes the only endpoint of `service`, if that is not empty."""
-        backend, context = ScriptedBackend(), None
+        backend = ScriptedBackend()
+        context = None
         if tls_name:
-            context, pair = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), certificate(tls_name)
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            pair = certificate(tls_name)
             key_pairs.load(context, (pair.chain, pair.key))
 
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

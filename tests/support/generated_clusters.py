@@ -7,7 +7,9 @@ from pybernetes.machinery.resource import Json
 
 from .builders import node_tree
 
-ZONE, HOST, DISK = "topology.kubernetes.io/zone", "kubernetes.io/hostname", "disk"
+ZONE = "topology.kubernetes.io/zone"
+HOST = "kubernetes.io/hostname"
+DISK = "disk"
 NAMESPACES = {"default": {"team": "a"}, "other": {"team": "b"}}
 APPS = ("web", "db", "cache")
 TIERS = ("front", "back")

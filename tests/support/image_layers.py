@@ -52,7 +52,9 @@ def layer(*entries: Entry) -> bytes:
     with tarfile.open(fileobj=archive, mode="w", format=tarfile.PAX_FORMAT) as tar:
         for each in entries:
             member = tarfile.TarInfo(each.name)
-            member.type, member.mode, member.linkname = each.kind, each.mode, each.link
+            member.type = each.kind
+            member.mode = each.mode
+            member.linkname = each.link
             member.uid = member.gid = each.owner
             member.size = len(each.content) if each.size is None else each.size
             member.devmajor, member.devminor = each.device

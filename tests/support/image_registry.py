@@ -151,7 +151,8 @@ class _Handler(Handler):
             headers["Content-Type"] = json.loads(data)["mediaType"]
         status = 200
         if byte_range := self.headers.get("Range"):
-            data, status = data[int(byte_range.removeprefix("bytes=").rstrip("-")) :], 206
+            data = data[int(byte_range.removeprefix("bytes=").rstrip("-")) :]
+            status = 206
         self._send(status, data, **headers)
 
     def _send_error(self, status: int, code: str, message: str) -> None:

@@ -47,7 +47,8 @@ def cancelled_at(number: int, work: Coroutine[Any, Any, Any]) -> Generator[Any, 
             value = yield awaited
             resume = work.send
         except BaseException as error:
-            value, resume = error, work.throw
+            value = error
+            resume = work.throw
     raise AssertionError
 
 

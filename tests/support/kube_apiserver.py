@@ -21,7 +21,8 @@ def controller_manager() -> str | None:
 def command(path: str, server: ApiServerProcess) -> list[str]:
     """Return the command that runs kube-apiserver with a server's ports and certificates."""
     tls = server.certificates["kube-apiserver"]
-    key, public_key = server.directory / "sa.key", server.directory / "sa.pub"
+    key = server.directory / "sa.key"
+    public_key = server.directory / "sa.pub"
     public_key.write_bytes(issuer.public_key(key))
     return [
         path,

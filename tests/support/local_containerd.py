@@ -51,7 +51,8 @@ class LocalContainerd:
         self._directory = directory
         self._socket = directory / "c.sock"  # containerd refuses a long path
         self.address = f"unix://{self._socket}"
-        self.plugins, self.configurations = directory / "cni/bin", directory / "cni/net.d"
+        self.plugins = directory / "cni/bin"
+        self.configurations = directory / "cni/net.d"
         for path in (self.plugins, self.configurations):
             path.mkdir(parents=True)
         (directory / "config.toml").write_text(CONFIG.format(root=directory, pause=PAUSE))

@@ -32,7 +32,8 @@ class EtcdMember:
     def start(self) -> None:
         """Start the process without waiting until it serves."""
         assert self.process is None, f"{self.name} runs already"
-        client, peer = f"http://{self.listen}", f"http://{self.peer_listen}"
+        client = f"http://{self.listen}"
+        peer = f"http://{self.peer_listen}"
         with (self.directory.parent / f"{self.name}.log").open("ab") as log:
             self.process = subprocess.Popen(
                 (

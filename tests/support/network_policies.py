@@ -11,7 +11,8 @@ from pybernetes.services.proxy.core.policy.model import Key, Member, NamedPort
 from pybernetes.services.proxy.core.policy.state import State, Update
 
 PODS: Final = IPv4Network("10.244.0.0/16")
-NODE, DNS = "10.244.0.1", "10.96.0.10"
+NODE = "10.244.0.1"
+DNS = "10.96.0.10"
 
 
 def state(**namespaces: dict[str, str]) -> State:

@@ -78,7 +78,8 @@ class Server:
 
     def _blocks(self) -> list[tuple[str, bool, Location]]:
         """A prefix becomes two blocks: one for the path itself, and one for all below it."""
-        blocks, exact = [], [each.path for each in self.locations if each.is_exact]
+        blocks = []
+        exact = [each.path for each in self.locations if each.is_exact]
         longest_first = sorted(self.locations, key=lambda x: x.path, reverse=True)
         for each in sorted(longest_first, key=lambda x: -len(x.path.encode())):
             if each.is_exact or each.wants_regex or each.path == "/":

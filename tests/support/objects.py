@@ -176,10 +176,8 @@ class Servicer(pb_grpc.ObjectsServicer):
             while not broken.is_set():
                 changed.clear()
                 events = [*self._store.events(target, selection, current_revision)]
-                sent_revision, current_revision = (
-                    events[-1][0] if events else sent_revision,
-                    self._store.revision,
-                )
+                sent_revision = events[-1][0] if events else sent_revision
+                current_revision = self._store.revision
                 for _, type_, tree in events:
                     yield pb.WatchEvent(type=type_, object=orjson.dumps(tree))
                 if (

@@ -39,7 +39,8 @@ from .python_image import IMAGE, ensure_python_image
 NODE = "node-1"
 START_S = 1.5
 """Pods are deleted at a random time within this window; startup takes a fraction of it."""
-CLEANUP_TIMEOUT_S, POLL_S = 60.0, 0.5
+CLEANUP_TIMEOUT_S = 60.0
+POLL_S = 0.5
 SERVER = """
 import socketserver
 class Answer(socketserver.BaseRequestHandler):
@@ -96,7 +97,8 @@ class Outcome:
 
 async def run(cluster: LocalCluster, churn: Churn) -> Outcome:
     """Churn pods on a running single-node cluster, then delete all pods."""
-    outcome, finished = Outcome(), asyncio.Event()
+    outcome = Outcome()
+    finished = asyncio.Event()
     if cluster.runtime == "docker":
         await asyncio.to_thread(ensure_python_image)
     async with pods_of(cluster) as pods, asyncio.TaskGroup() as background:

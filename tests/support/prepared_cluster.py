@@ -103,7 +103,8 @@ class PreparedCluster:
         The list grows by the time of each acknowledgement.
         """
         acknowledged_s: list[float] = []
-        command, is_done = self.psql(), Event()
+        command = self.psql()
+        is_done = Event()
         first = int(self.query("select count(*) + 1 from writes"))
 
         def write() -> None:

@@ -35,7 +35,8 @@ class Process:
         self.has_exited = False
         self._loop = loop
         self._rate = 1.0
-        self._since_s, self._then_s = loop.now_s(), started_s
+        self._since_s = loop.now_s()
+        self._then_s = started_s
         self._held: list[asyncio.Handle] = []
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self.context: Context = contextvars.copy_context()
@@ -84,7 +85,8 @@ class Process:
     def thaw(self) -> None:
         """Resume the process and run all deferred callbacks."""
         self.is_frozen = False
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         self._loop.resume(held)
 
     async def kill(self) -> None:

@@ -92,7 +92,8 @@ def shorten(directory: Path) -> None:
     """Shorten the intervals and the alerts' `for` durations, leaving the rest of the configuration
     unchanged.
     """
-    config, alerts = directory / configuration.PROMETHEUS, directory / configuration.ALERTS
+    config = directory / configuration.PROMETHEUS
+    alerts = directory / configuration.ALERTS
     config.write_text(config.read_text().replace(f": {configuration.INTERVAL}", f": {INTERVAL}"))
     alerts.write_text(re.sub(r"(?m)^( +for): \w+$", rf"\1: {INTERVAL}", alerts.read_text()))
 

@@ -52,10 +52,12 @@ def python_layer() -> bytes:
         links = {"python3": "/usr/local/bin/python3", "sh": "busybox", "tar": "busybox"}
         for name, target in links.items():
             link = tarfile.TarInfo(f"bin/{name}")
-            link.type, link.linkname = tarfile.SYMTYPE, target
+            link.type = tarfile.SYMTYPE
+            link.linkname = target
             tar.addfile(link)
         scratch = tarfile.TarInfo("tmp")
-        scratch.type, scratch.mode = tarfile.DIRTYPE, 0o1777
+        scratch.type = tarfile.DIRTYPE
+        scratch.mode = 0o1777
         tar.addfile(scratch)
     return archive.getvalue()
 

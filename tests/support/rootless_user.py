@@ -17,7 +17,8 @@ from .local_cluster import PYBERNETES, run
 from .requirements import require
 
 NOBODY = 65534
-FIRST_ID, ID_COUNT = 700_000, 65_536
+FIRST_ID = 700_000
+ID_COUNT = 65_536
 NETWORKS = range(12, 30, 2)
 WITH_RANGES = 'for f in subuid subgid; do mount --bind "$0" /etc/$f || exit; done; exec "$@"'
 NO_USER_NAMESPACES = (

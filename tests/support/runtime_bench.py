@@ -200,7 +200,8 @@ async def running(
 
     The kind `plain` is the rootless process runtime: no namespaces, and addresses in 127/8.
     """
-    settings, clock = one_node.config(directory, NETWORK, kind), SystemClock()
+    settings = one_node.config(directory, NETWORK, kind)
+    clock = SystemClock()
     settings = replace(settings, cri_socket=cri_socket, images=images, docker_login=docker_login)
     address = f"{NETWORK}.1.2"
     world = World(lambda each: PROGRAMS[each.env["PROGRAM"]][1])

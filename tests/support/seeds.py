@@ -19,7 +19,8 @@ def main(run: Run, **flags: str) -> int:
         parser.add_argument(f"--{name}", action="store_true", help=text)
     parsed = parser.parse_args()
     first, _, last = parsed.seeds.partition("-")
-    seeds, failed = range(int(first), int(last or first) + 1), 0
+    seeds = range(int(first), int(last or first) + 1)
+    failed = 0
     with_flags = partial(run, **{name: getattr(parsed, name) for name in flags})
     with ProcessPoolExecutor(parsed.jobs) as pool:
         for passed, summary in pool.map(partial(_attempt, with_flags), seeds):

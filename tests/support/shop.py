@@ -4,7 +4,8 @@ from typing import Any
 
 from pybernetes.machinery.resource import Json
 
-NAMESPACE, ANALYTICS = "shop", "analytics"
+NAMESPACE = "shop"
+ANALYTICS = "analytics"
 PORT = 8080
 CRASH_LOG = ("checkout 3.2.0 starting", "FATAL: environment variable DATABASE_URL is not set")
 

@@ -34,7 +34,8 @@ def certificate(
     lifetime_s: int = 3600,
 ) -> str:
     """Return a new PEM certificate for a private key; by default a CA's, for the shared key."""
-    name, end = subject_of("signer"), start + timedelta(seconds=lifetime_s)
+    name = subject_of("signer")
+    end = start + timedelta(seconds=lifetime_s)
     public_key = (key or private_key()).public_key()
     builder = x509.CertificateBuilder(
         name, name, public_key, x509.random_serial_number(), start, end

@@ -46,7 +46,8 @@ class Tcp:
 
     def heal(self) -> None:
         """Remove all partitions and slowdowns."""
-        cut, self._cut_since_s = self._cut_since_s, {}
+        cut = self._cut_since_s
+        self._cut_since_s = {}
         self._slowness.clear()
         for link, since_s in cut.items():
             self._resume(
@@ -111,7 +112,8 @@ class Tcp:
         await self._transmit(host, process.host)
         if listener is None:
             raise ConnectionRefusedError(f"[Errno 111] nobody listens on {host}:{port}")
-        client_protocol, server_protocol = factory(), listener.factory()
+        client_protocol = factory()
+        server_protocol = listener.factory()
         client = SimTransport(self, process, client_protocol)
         server = SimTransport(self, listener.process, server_protocol)
         client.join(server)
@@ -188,7 +190,8 @@ class _Pipe:
     """One direction of a connection: an ordered queue of in-flight data."""
 
     def __init__(self, tcp: Tcp, sender: "SimTransport", receiver: "SimTransport") -> None:
-        self.source, self.target = sender.process.host, receiver.process.host
+        self.source = sender.process.host
+        self.target = receiver.process.host
         self.receiver = receiver
         self.bytes = 0
         self._tcp = tcp
@@ -229,7 +232,8 @@ class _Pipe:
             return
         if self.receiver.is_paused:
             return
-        now_s, received = self._tcp.loop.now_s(), bytearray()
+        now_s = self._tcp.loop.now_s()
+        received = bytearray()
         while self._queue and self._queue[0][0] <= now_s and isinstance(self._queue[0][1], bytes):
             received += self._queue.popleft()[1]
         if received:

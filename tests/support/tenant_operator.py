@@ -56,11 +56,13 @@ class Webhook(BaseHTTPRequestHandler):
 def elect(is_leader: threading.Event) -> None:
     """Take the Lease once it has no holder or has not changed for its duration; then renew it."""
     request("POST", LEASES, {"metadata": {"name": "tenants"}, "spec": {}})
-    seen, seen_s = None, 0.0
+    seen = None
+    seen_s = 0.0
     while True:
         lease = json.load(request("GET", f"{LEASES}/tenants"))
         if (spec := lease.get("spec", {})) != seen:
-            seen, seen_s = spec, time.monotonic()
+            seen = spec
+            seen_s = time.monotonic()
         has_expired = time.monotonic() - seen_s > spec.get("leaseDurationSeconds", 0)
         if has_expired or spec.get("holderIdentity", "") in ("", IDENTITY):
             now = time.strftime("%Y-%m-%dT%H:%M:%S.000000Z", time.gmtime())

@@ -31,7 +31,8 @@ class Container:
     """An image with a data file, a file of code, and the host's programs."""
 
     def __init__(self, directory: Path) -> None:
-        self.layer, self.scratch = directory / "layer", directory / "scratch"
+        self.layer = directory / "layer"
+        self.scratch = directory / "scratch"
         for name in ("etc/file", "etc/code.py"):
             (self.layer / name).parent.mkdir(parents=True, exist_ok=True)
             (self.layer / name).write_text("image")

@@ -18,7 +18,8 @@ class Traffic:
         self, url: str, *, threads: int = 2, pause_s: float = 0.04, host: str = ""
     ) -> None:
         parts = urlsplit(url)
-        self._host, self._port = parts.hostname or "", parts.port or 80
+        self._host = parts.hostname or ""
+        self._port = parts.port or 80
         self._path = parts.path or "/"
         self._headers = {"Host": host} if host else {}
         self._pause_s = pause_s

@@ -47,7 +47,8 @@ def in_docker(*command: str | Path, options: tuple[str, ...], timeout_s: float) 
     kubectl = Path(str(shutil.which("kubectl"))).resolve()
     shared = {each for each in SYSTEM if os.path.exists(each) and not os.path.islink(each)}
     shared |= {str(ROOT), sys.prefix, sys.base_prefix, str(kubectl)}
-    path, name = f"{PYBERNETES.parent}:{kubectl.parent}:{os.defpath}", f"test-{image[-12:]}"
+    path = f"{PYBERNETES.parent}:{kubectl.parent}:{os.defpath}"
+    name = f"test-{image[-12:]}"
     try:
         return run(
             *("docker", "run", f"--name={name}", "--network=none", f"--workdir={ROOT}", *options),

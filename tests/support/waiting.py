@@ -9,7 +9,8 @@ from typing import Any
 STALL_S = 90.0
 STALLS_MAX = 10
 """The overall timeout for a state that keeps changing, as a multiple of `stall_s`."""
-POLL_MIN_S, POLL_MAX_S = 0.005, 0.25
+POLL_MIN_S = 0.005
+POLL_MAX_S = 0.25
 REST_FACTOR, REST_MAX_S = 3, 1.0
 """`until` rests so many times as long as its read took, up to this: a read may start a program."""
 TRUTHY: Any = object()

@@ -46,7 +46,8 @@ class _Handler(Handler):
         """Record the request and send the scripted response."""
         sent = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.owner.requests.append((self.path, sent))
-        response, status = self.owner.answer(self.path, sent), 200
+        response = self.owner.answer(self.path, sent)
+        status = 200
         if isinstance(response, tuple):
             status, response = response
         is_text = isinstance(response, str)

@@ -27,7 +27,8 @@ RENEW_S = 0.2
 class Api:
     def __init__(self) -> None:
         config = yaml.safe_load(Path(os.environ["KUBECONFIG"]).read_text())
-        self._cluster, self._user = config["clusters"][0]["cluster"], config["users"][0]["user"]
+        self._cluster = config["clusters"][0]["cluster"]
+        self._user = config["users"][0]["user"]
         self.namespace = config["contexts"][0]["context"]["namespace"]
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         ca = base64.b64decode(self._cluster["certificate-authority-data"]).decode()

@@ -62,13 +62,16 @@ SOCKET_OPTIONS = {
     socket.IPPROTO_IPV6: (socket.IPV6_V6ONLY,),
 }
 SOCKET_PATH_BYTES_MAX = 103
-DESCRIPTORS, DESCRIPTORS_MAX = 256, 10_240
-F_GETPATH, F_FULLFSYNC = 50, 51
+DESCRIPTORS = 256
+DESCRIPTORS_MAX = 10_240
+F_GETPATH = 50
+F_FULLFSYNC = 51
 SITE = str(Path(__file__).with_name("macos_site"))
 """The directory of the `sitecustomize` that calls `imitate` in child processes."""
 
 _PID = os.getpid()
-_fsync, _readlink = os.fsync, os.readlink
+_fsync = os.fsync
+_readlink = os.readlink
 
 
 def _fail(number: int, *path: object) -> NoReturn:

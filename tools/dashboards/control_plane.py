@@ -38,15 +38,18 @@ def _job(name: str) -> tuple[str, list[QueryVariable], list[Panel]]:
 
 def _failing(counter: str, selector: str) -> str:
     """Return the share of 5xx responses. It is 0, not empty, while there are none."""
-    errors, total = rate(f'{counter}{{{selector},code=~"5.."}}'), rate(f"{counter}{{{selector}}}")
+    errors = rate(f'{counter}{{{selector},code=~"5.."}}')
+    total = rate(f"{counter}{{{selector}}}")
     return f"({errors} or 0 * {total}) / {total}"
 
 
 def apiserver() -> Dashboard:
     """Traffic, errors, latency and saturation of the API."""
     job, variables, counts = _job("apiserver")
-    requests, short = f"apiserver_request_total{{{job}}}", f"{job},{SHORT_REQUESTS}"
-    latency, slow = "apiserver_request_duration_seconds", limits(0.5, 1)
+    requests = f"apiserver_request_total{{{job}}}"
+    short = f"{job},{SHORT_REQUESTS}"
+    latency = "apiserver_request_duration_seconds"
+    slow = limits(0.5, 1)
     watches = f'apiserver_longrunning_requests{{{job},verb="WATCH"}}'
     summary = [
         *counts,
@@ -69,7 +72,8 @@ def apiserver() -> Dashboard:
         graph("By resource, p99", {"{{verb}} {{resource}}": slowest}, "s", steps=slow),
         graph("Requests to the store, p99", {"{{operation}}": store_latency}, "s"),
     ]
-    flow, level = "apiserver_flowcontrol", "{{priority_level}}"
+    flow = "apiserver_flowcontrol"
+    level = "{{priority_level}}"
     seats = f"sum by (priority_level) ({flow}_current_executing_seats{{{job}}})"
     queued = f"sum by (priority_level) ({flow}_current_inqueue_requests{{{job}}})"
     dispatched = rate(f"{flow}_dispatched_requests_total{{{job}}}", "priority_level")
@@ -102,7 +106,8 @@ def apiserver() -> Dashboard:
 def store() -> Dashboard:
     """Quorum, size and speed of the built-in store."""
     job, variables, counts = _job("etcd")
-    size, quota = f"etcd_mvcc_db_total_size_in_bytes{{{job}}}", "etcd_server_quota_backend_bytes"
+    size = f"etcd_mvcc_db_total_size_in_bytes{{{job}}}"
+    quota = "etcd_server_quota_backend_bytes"
     changes = f"round(max(increase(etcd_server_leader_changes_seen_total{{{job}}}[$__range])))"
     summary = [
         *counts,
@@ -210,11 +215,10 @@ def scheduler() -> Dashboard:
 def proxy() -> Dashboard:
     """Service endpoint programming latency, and Ingress traffic."""
     job, variables, counts = _job("kube-proxy")
-    sync, delay_metric = (
-        "kubeproxy_sync_proxy_rules",
-        "kubeproxy_network_programming_duration_seconds",
-    )
-    counter, route = "pybernetes_gateway_requests_total", "{{route}}"
+    sync = "kubeproxy_sync_proxy_rules"
+    delay_metric = "kubeproxy_network_programming_duration_seconds"
+    counter = "pybernetes_gateway_requests_total"
+    route = "{{route}}"
     requests = f"{counter}{{{job}}}"
     summary = [
         *counts,

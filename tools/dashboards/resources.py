@@ -172,7 +172,9 @@ def _workload_health() -> list[list[Panel]]:
 
 def workloads() -> Dashboard:
     """Workload health and pod resource usage."""
-    containers, by, legend = f"{CONTAINERS},{POD}", "namespace, pod", "{{namespace}}/{{pod}}"
+    containers = f"{CONTAINERS},{POD}"
+    by = "namespace, pod"
+    legend = "{{namespace}}/{{pod}}"
     cpu = {"used": _cpu(containers)}
     memory = {"used": _memory(containers)}
     for kind in ("requests", "limits"):
@@ -237,7 +239,8 @@ def nodes() -> Dashboard:
     units = {"Ready": "bool_yes_no", **dict.fromkeys(shares, "percentunit")}
     steps = {"Ready": ONE_IS_GOOD, **dict.fromkeys(shares, FULL)}
     listing = [table("Nodes", ("node",), columns, units=units, steps=steps)]
-    machine, legend = f'{CADVISOR},id="/",{NODE}', "{{node}}"
+    machine = f'{CADVISOR},id="/",{NODE}'
+    legend = "{{node}}"
     cores = f"max by (node) (machine_cpu_cores{{{NODE}}})"
     memory = f"max by (node) (machine_memory_bytes{{{NODE}}})"
     machines = [
@@ -251,7 +254,8 @@ def nodes() -> Dashboard:
         graph("CPU of pods (cores)", {legend: top(_cpu(f"{CONTAINERS},{NODE}", "node"))}),
         graph("Memory of pods", {legend: top(_memory(f"{CONTAINERS},{NODE}", "node"))}, "bytes"),
     ]
-    kubelet, by_type = f'job="kubelet",metrics_path="/metrics",{NODE}', "{{operation_type}}"
+    kubelet = f'job="kubelet",metrics_path="/metrics",{NODE}'
+    by_type = "{{operation_type}}"
     operations = rate(f"kubelet_runtime_operations_total{{{kubelet}}}", "operation_type")
     latency = quantile(
         0.99, "kubelet_runtime_operations_duration_seconds", kubelet, "operation_type"

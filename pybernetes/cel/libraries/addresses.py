@@ -55,7 +55,8 @@ def _unknown_family_error(text: str) -> str:
 
 
 def _ipv4_error(text: str) -> str:
-    parts, at = text.split("."), 0
+    parts = text.split(".")
+    at = 0
     for index, part in enumerate(parts):
         non_digit = re.search("[^0-9]", part)
         if non_digit:
@@ -78,7 +79,8 @@ def _ipv6_error(text: str) -> str:
     if percent and not zone:
         return "zone must be a non-empty string"
     at = 2 if text.startswith("::") else 0
-    groups, is_elided = 0, at > 0
+    groups = 0
+    is_elided = at > 0
     while groups < _GROUPS_MAX:
         hex_match = re.compile("[0-9A-Fa-f]*").match(text, at)
         assert hex_match is not None
@@ -87,7 +89,8 @@ def _ipv6_error(text: str) -> str:
             return f"each group must have 4 or less digits {position}"
         if not hex_match[0]:
             return f"each colon-separated field must have at least one digit {position}"
-        at, groups = hex_match.end(), groups + 1
+        at = hex_match.end()
+        groups = groups + 1
         if text[at : at + 1] == ".":
             if not is_elided and groups != _GROUPS_MAX - 1:
                 message = "embedded IPv4 address must replace the final 2 fields of the address"

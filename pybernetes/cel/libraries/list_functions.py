@@ -29,7 +29,8 @@ from ..values import Duration, Timestamp, Uint
 from . import costs
 
 _COMPARABLE: Final = (INT, UINT, DOUBLE, BOOL, DURATION, TIMESTAMP, STRING, BYTES)
-_INT_MIN, _INT_MAX = -(1 << 63), (1 << 63) - 1
+_INT_MIN = -(1 << 63)
+_INT_MAX = (1 << 63) - 1
 _CALL_COST: Final = 11
 """The base cost of a call that builds a list."""
 
@@ -195,9 +196,11 @@ def _estimated_pairs(factor: float) -> Callable[[Argument], Estimate]:
 
 
 def _by_type(type_: CelType) -> tuple[Overload, ...]:
-    items, factor = list_of(type_), _factor(type_)
+    items = list_of(type_)
+    factor = _factor(type_)
     read = (costs.comparing, costs.estimated_comparing)
-    sorting, estimate = _pairs(factor), _estimated_pairs(factor)
+    sorting = _pairs(factor)
+    estimate = _estimated_pairs(factor)
     return (
         Overload("isSorted", (items,), BOOL, is_sorted, True, *read),
         Overload("max", (items,), type_, greatest, True, *read),

@@ -17,7 +17,8 @@ from .costs import estimated_reading, reading
 
 QUANTITY: Final = opaque("kubernetes.Quantity")
 
-_INT_MIN, _INT_MAX = -(1 << 63), (1 << 63) - 1
+_INT_MIN = -(1 << 63)
+_INT_MAX = (1 << 63) - 1
 
 
 @dataclass(frozen=True, slots=True)

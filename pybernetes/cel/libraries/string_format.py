@@ -42,7 +42,9 @@ _WRONG_TYPE_MESSAGES: Final = {
 
 def format_string(pattern: str, arguments: list[Any]) -> str:
     """Return a format string with its clauses replaced by the arguments, in order."""
-    parts, done, index = [], 0, 0
+    parts = []
+    done = 0
+    index = 0
     for match in _CLAUSE.finditer(pattern):
         parts.append(pattern[done : match.start()])
         done = match.end()
@@ -59,7 +61,8 @@ def format_string(pattern: str, arguments: list[Any]) -> str:
 
 
 def _clause(match: re.Match[str], value: Any) -> str:
-    precision, verb = match[1], match[2]
+    precision = match[1]
+    verb = match[2]
     if match[0] == "%":
         raise EvaluationError("unexpected end of string")
     try:

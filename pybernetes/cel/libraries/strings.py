@@ -123,7 +123,9 @@ def quote(text: str) -> str:
 
 
 def _estimated_replacing(text: Argument, old: Argument, new: Argument, *_: Argument) -> Estimate:
-    size, shortest, most = text.size.most, old.size.least, new.size.most
+    size = text.size.most
+    shortest = old.size.least
+    most = new.size.most
     if shortest == 0:
         longest = (size + 1) * most + size
     elif most <= shortest:
@@ -141,7 +143,8 @@ def _estimated_splitting(text: Argument, _separator: Argument, *limit: Argument)
 
 
 def _estimated_joining(parts: Argument, *separator: Argument) -> Estimate:
-    count, item = parts.size.most, parts.item
+    count = parts.size.most
+    item = parts.item
     length = count * item.size.most if item is not None else 0
     length += sum(max(count - 1, 0) * between.size.most for between in separator)
     size = Size(0, bounded(length))
@@ -170,7 +173,9 @@ def _member(
 _TEXTS: Final = list_of(STRING)
 _REWRITE: Final = (costs.reading, costs.estimated_rewriting)
 _SEARCH: Final = (costs.comparing, costs.estimated_comparing)
-_ONE, _TWO, _THREE = (STRING,), (STRING, STRING), (STRING, STRING, STRING)
+_ONE = (STRING,)
+_TWO = (STRING, STRING)
+_THREE = (STRING, STRING, STRING)
 
 STRINGS: Final = Library(
     (

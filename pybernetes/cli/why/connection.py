@@ -108,7 +108,8 @@ class _Evaluator:
         self._node_names: set[str] = set()
 
     async def evaluate(self, query: Query) -> list[str]:
-        port, namespace = _parse_port(query.port), query.to_namespace or query.namespace
+        port = _parse_port(query.port)
+        namespace = query.to_namespace or query.namespace
         client = await self._named_pod(query.namespace, query.pod)
         kind, slash, name = query.to.partition("/")
         if slash and name and kind in SERVICE_KINDS:
@@ -188,7 +189,8 @@ class _Evaluator:
         return lines
 
     async def _backends(self, client: End, service: Service, port: ServicePort) -> list[Finding]:
-        meta, protocol = service.metadata, port.protocol or TCP
+        meta = service.metadata
+        protocol = port.protocol or TCP
         if model.gateway_fronts(service):
             ends = [await self._end("the gateway", model.GATEWAY)]
             ends.append(End(service.spec.cluster_ip, "", Endpoint(service.spec.cluster_ip)))

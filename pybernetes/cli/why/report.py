@@ -166,7 +166,8 @@ class _Reporter:
                     diagnosis = Report([], [Gap.of("API server", error)])
                     return await self._output(diagnosis, "", await self._scheduler())
             raise
-        reply, notes = None, list[str]()
+        reply = None
+        notes = list[str]()
         for ref, tree in objects.items():
             if ref.resource == "nodes":
                 diagnosis = await self._with_machines(diagnosis, ref)
@@ -182,7 +183,9 @@ class _Reporter:
 
     async def _find(self, kind: str) -> tuple[dict[Ref, Json], list[Gap]]:
         """Return at least one object. Raises ApiError, ClusterError."""
-        client, name, namespace = self._connection.client, self._name, self._namespace
+        client = self._connection.client
+        name = self._name
+        namespace = self._namespace
         if not kind:
             objects, gaps = await lookup.find(client, name, namespace)
             if objects:
@@ -258,7 +261,8 @@ class _Reporter:
 
     def _pastable(self, steps: Sequence[str]) -> tuple[str, ...]:
         """Return the steps that apply to this cluster, with commands for the user's shell."""
-        spec, kubectl = self._spec, _kubectl(self._arguments, self._spec)
+        spec = self._spec
+        kubectl = _kubectl(self._arguments, self._spec)
         return tuple(
             pasting.with_program(pasting.with_kubectl(each, kubectl))
             for each in steps

@@ -31,7 +31,8 @@ def explain(spec: ClusterSpec, namespace: str, name: str, node: str = "") -> str
             except grpc.aio.AioRpcError as error:
                 raise ClusterError(f"the scheduler: {error.details()}") from error
 
-    reply, pod = asyncio.run(as_admin()), f"{namespace}/{name}"
+    reply = asyncio.run(as_admin())
+    pod = f"{namespace}/{name}"
     return "\n".join(format_node(node, pod, reply) if node else lines(pod, reply))
 
 

@@ -60,7 +60,8 @@ class Issuing:
     def wait(self) -> None:
         """Wait until the kubeconfig is written, too. Raises ClusterError."""
         self.wait_for_services()
-        pid, self._pid = self._pid, 0
+        pid = self._pid
+        self._pid = 0
         code = forks.wait(pid) if pid else 0
         if code < 0:
             raise ClusterError(f"the certificate issuer was {forks.describe_exit(code)}")
@@ -110,7 +111,8 @@ def locked(spec: ClusterSpec) -> Iterator[None]:
 def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
     """Raise ClusterError where a new CA would silently replace one that clients trust."""
     for directory in () if spec.worker else CA_NAMES:
-        cert, key = spec.pki / directory / "ca.crt", spec.pki / directory / "ca.key"
+        cert = spec.pki / directory / "ca.crt"
+        key = spec.pki / directory / "ca.key"
         if (is_running or cert.exists()) and not (cert.exists() and key.exists()):
             raise ClusterError(
                 f"{key if cert.exists() else cert} is missing: restore it, or replace the CAs as"
@@ -207,6 +209,7 @@ def _is_current(spec: ClusterSpec) -> bool:
         files = _files(spec)
     except FileNotFoundError:
         return False
-    check, (since, until) = _last_check(spec), valid_between(spec)
+    check = _last_check(spec)
+    since, until = valid_between(spec)
     is_current = since <= SystemClock().now().timestamp() < until
     return is_current and check["wanted"] == _spec_digest(spec) and check["files"] == files

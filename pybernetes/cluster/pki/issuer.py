@@ -47,7 +47,8 @@ class Authority:
 
 def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pybernetes") -> Authority:
     """Load the CA of `directory` (the first in ca.crt), or create it. Raises ValueError."""
-    cert_file, key_file = directory / "ca.crt", directory / "ca.key"
+    cert_file = directory / "ca.crt"
+    key_file = directory / "ca.key"
     if cert_file.exists() and key_file.exists():
         certificate = x509.load_pem_x509_certificate(cert_file.read_bytes())
         try:
@@ -68,7 +69,8 @@ def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pyberne
 
 def successor(old: Authority, name: str, now: datetime) -> tuple[bytes, bytes, bytes]:
     """Return a new CA in PEM: its key, its certificate, and that certificate signed by `old`."""
-    key, subject = ec.generate_private_key(ec.SECP256R1()), subject_of(name)
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject = subject_of(name)
     self_signed = _ca_builder(subject, subject, key, now).sign(key, hashes.SHA256())
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(old.key.public_key())
     cross_signed = (
@@ -172,7 +174,8 @@ def reissue(
 
     None means that `pem` is such a certificate already, and is not due for renewal.
     """
-    now, subject = SystemClock().now(), subject_of(name, organizations)
+    now = SystemClock().now()
+    subject = subject_of(name, organizations)
     if b"CERTIFICATE" in pem:
         old = x509.load_pem_x509_certificates(pem)
         if subject_in(old[0]) == subject and _is_current(old, authority, sans, now, lifetime):
@@ -294,7 +297,8 @@ def _is_current(
     except (ValueError, InvalidSignature):
         return False
     desired_sans = {_general_name(san) for san in sans}
-    not_before, not_after = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    not_before = certificate.not_valid_before_utc
+    not_after = certificate.not_valid_after_utc
     is_current = not_before <= now < _due(certificate, lifetime)
     return actual == desired_sans and is_current and not_after - not_before <= lifetime + BACKDATE
 

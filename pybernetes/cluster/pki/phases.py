@@ -12,8 +12,13 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..plan import CROSS_SIGNED, SIGNING_KEY, STORE_CA_DIRECTORY
 
-TRUST, SIGN, DROP, DONE = "trust", "sign", "drop", "done"
-CA, STORE_CA, TOKEN_KEY = "ca", "store-ca", "service-account-key"
+TRUST = "trust"
+SIGN = "sign"
+DROP = "drop"
+DONE = "done"
+CA = "ca"
+STORE_CA = "store-ca"
+TOKEN_KEY = "service-account-key"
 CA_DIRECTORIES: Final = {CA: "", STORE_CA: f"{STORE_CA_DIRECTORY}/"}
 FILES: Final = {
     **{

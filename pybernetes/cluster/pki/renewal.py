@@ -102,7 +102,9 @@ def format_expiry(expiries: dict[str, str]) -> str:
     """Return the lines of `pybernetes status` for the result of `expiry`."""
     if not all(expiries.values()):
         return "A certificate in pki/ is missing or unreadable."
-    leaf, ca, now = expiries["expires"], expiries["ca_expires"], SystemClock().now()
+    leaf = expiries["expires"]
+    ca = expiries["ca_expires"]
+    now = SystemClock().now()
     lines = [f"Certificates: valid until {leaf}, renewed automatically. CA: valid until {ca}."]
     if timestamps.parse(leaf) <= now:
         advice = "check free disk space and logs/supervisor.log"

@@ -76,7 +76,8 @@ def installing(spec: ClusterSpec) -> Iterator[None]:
     """
     state = load(spec)
     for name in (name for key in state.keys for name in FILES[key] if name in state.files):
-        path, content = spec.pki / name, state.files[name]
+        path = spec.pki / name
+        content = state.files[name]
         if not content:
             path.unlink(missing_ok=True)
         elif not path.exists() or path.read_text() != content:

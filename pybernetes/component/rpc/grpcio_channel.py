@@ -62,7 +62,9 @@ class RenewingChannel:
 
     def _channel(self) -> grpc.aio.Channel:
         if not self._is_closed and (pem := self._read_pem()) != self._pem:
-            old, self._current, self._pem = self._current, self._open(pem), pem
+            old = self._current
+            self._current = self._open(pem)
+            self._pem = pem
             self._calls[self._current] = 0
             self._close_if_unused(old)
         return self._current

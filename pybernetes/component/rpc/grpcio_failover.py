@@ -83,7 +83,8 @@ class FailoverChannel:
         async with self._choosing:
             loop = asyncio.get_running_loop()
             while (channel := self._ready()) is None:
-                addresses, started_s = self._targets.in_order(), loop.time()
+                addresses = self._targets.in_order()
+                started_s = loop.time()
                 while self._address is None and loop.time() < started_s + STAGGER_S * (
                     len(addresses) + 1
                 ):
@@ -110,7 +111,8 @@ class FailoverChannel:
         if (channel := self._ready()) is not None:
             return getattr(channel, kind)(*method, **codecs)(*request, **options)
         loop = asyncio.get_running_loop()
-        timeout_s, started_s = options.get("timeout"), loop.time()
+        timeout_s = options.get("timeout")
+        started_s = loop.time()
 
         async def start() -> Any:
             limits_s = [

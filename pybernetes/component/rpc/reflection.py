@@ -45,7 +45,8 @@ def _pool(services: Sequence[str], files: Iterable[Any], v1alpha: Any) -> Any:
     """Return a pool with `files`, both reflection services and the default pool's `services`."""
     from google.protobuf import descriptor_pb2, descriptor_pool, text_format
 
-    pool, added = descriptor_pool.DescriptorPool(), set()
+    pool = descriptor_pool.DescriptorPool()
+    added = set()
 
     def add(file: Any) -> None:
         if file.name not in added:

@@ -74,7 +74,8 @@ class Cards:
             return route.summary
         if (workload := self.model.workloads.get(key)) is not None:
             return workload.summary()
-        ref, snapshot = self.model.ref(key), self.model.snapshot
+        ref = self.model.ref(key)
+        snapshot = self.model.snapshot
         obj = snapshot.find(ref)
         if isinstance(obj, Service):
             return Summary(self.of_service(obj, self.backends(obj)), states.of_object(obj).detail)

@@ -23,7 +23,8 @@ def describe(pod: Json) -> list[Json]:
 
 def _container(role: str, spec: Json, status: Json) -> Json:
     resources = spec.get("resources") or {}
-    state, last = status.get("state") or {}, status.get("lastState") or {}
+    state = status.get("state") or {}
+    last = status.get("lastState") or {}
     text = _state(state)
     return {
         "name": spec["name"],

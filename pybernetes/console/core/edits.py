@@ -35,7 +35,8 @@ def check(
 ) -> list[str]:
     """Return warnings about changes that are not sent. Raises BadRequest, Conflict."""
     for path in _IDENTITY:
-        old_value, new_value = _at(current, path), _at(local_value, path)
+        old_value = _at(current, path)
+        new_value = _at(local_value, path)
         if new_value != old_value:
             raise BadRequest(f'{path} cannot be changed: it must be "{old_value or ""}"')
     if _at(original, "metadata.uid") not in (None, _at(current, "metadata.uid")):
@@ -143,7 +144,8 @@ def _merge_items(base: Json, local: Json, remote: Json, path: str) -> list[Any]:
     if is_reordered(local) and is_reordered(remote) and list(local) != list(remote):
         raise _conflict(path)
     first, second = (local, remote) if is_reordered(local) else (remote, local)
-    order, position = list(first), 0
+    order = list(first)
+    position = 0
     for key in second:
         if key not in first:
             order.insert(position, key)

@@ -18,7 +18,8 @@ FINDINGS_MAX: Final = 100
 
 def health(model: Model, namespace: str, findings: Sequence[Finding]) -> Json:
     """Return a `Health` of static/protocol.d.ts. Starting objects do not count as healthy."""
-    cards, snapshot = Cards(model, findings), model.snapshot
+    cards = Cards(model, findings)
+    snapshot = model.snapshot
     states: dict[str, Mapping[State, int]] = {}
     if snapshot.has_read(Node):
         states["nodes"] = model.nodes.states

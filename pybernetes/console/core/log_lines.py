@@ -25,7 +25,8 @@ class Lines:
         *lines, self._rest = (self._rest + chunk).split(b"\n")
         if len(self._rest) > LINE_BYTES_MAX:
             lines.append(self._rest)
-            self._rest, self._is_skipping = b"", True
+            self._rest = b""
+            self._is_skipping = True
         return [_text(line) for line in lines]
 
     def end(self) -> list[str]:
@@ -56,7 +57,8 @@ def latest_run(pod: Json | None, container: str) -> Run:
         return Run((), False, False, "The pod does not exist.")
     statuses = (item for each in _STATUSES for item in pod.get("status", {}).get(each) or ())
     status: Json = next((each for each in statuses if each["name"] == container), {})
-    state, last = status.get("state") or {}, status.get("lastState") or {}
+    state = status.get("state") or {}
+    last = status.get("lastState") or {}
     is_running = "running" in state
     terminated = None if is_running else state.get("terminated") or last.get("terminated")
     message = ""

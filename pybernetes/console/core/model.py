@@ -106,7 +106,8 @@ class Model:
                 counts[state] += step
                 if step < 0 and not counts.total():
                     del self._pod_states[namespace]
-        before, after = changes[0][1], changes[-1][1]
+        before = changes[0][1]
+        after = changes[-1][1]
         if old and new and before == after and self.workloads.replace_pod(old, new, after):
             return
         if old is not None:

@@ -37,8 +37,10 @@ class Nodes:
             self.states[self._nodes.pop(old.metadata.name)[0]] -= 1
             self._rows.pop(old.metadata.name, None)
         if new is not None:
-            state, allocatable = states.of_object(new).state, new.status.allocatable
-            cpu, memory = allocatable.get("cpu", 0), allocatable.get("memory", 0)
+            state = states.of_object(new).state
+            allocatable = new.status.allocatable
+            cpu = allocatable.get("cpu", 0)
+            memory = allocatable.get("memory", 0)
             self._nodes[new.metadata.name] = state, quantity.milli(cpu), quantity.value(memory)
             self.states[state] += 1
         if old is None or new is None:
@@ -95,7 +97,8 @@ def is_heartbeat(old: Node, new: Node) -> bool:
 
 
 def _relevant_fields(node: Node) -> object:
-    meta, status = node.metadata, node.status
+    meta = node.metadata
+    status = node.status
     conditions = [(each.type, each.status, each.reason, each.message) for each in status.conditions]
     metadata = meta.labels, meta.deletion_timestamp, meta.finalizers, meta.owner_references
     return metadata, node.spec, status.allocatable, conditions

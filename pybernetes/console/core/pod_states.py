@@ -32,7 +32,8 @@ def state(pod: Pod) -> State:
         return "ok"
     containers = pod.status.init_container_statuses + pod.status.container_statuses
     for each in containers:
-        waiting, terminated = each.state.waiting, each.state.terminated
+        waiting = each.state.waiting
+        terminated = each.state.terminated
         if (waiting and waiting.reason not in _STARTING) or (terminated and terminated.exit_code):
             return "error"
     scheduled = _condition(pod, "PodScheduled")
@@ -87,7 +88,8 @@ def _initializing(pod: Pod) -> str:
     """Return the status of the first unfinished init container, if there is one."""
     sidecars = {each.name for each in pod.spec.init_containers if is_sidecar(each)}
     for index, each in enumerate(pod.status.init_container_statuses):
-        waiting, terminated = each.state.waiting, each.state.terminated
+        waiting = each.state.waiting
+        terminated = each.state.terminated
         if terminated is not None:
             if terminated.exit_code:
                 return f"Init:{_exit_reason(terminated)}"
@@ -108,9 +110,11 @@ def _exit_reason(terminated: ContainerStateTerminated) -> str:
 
 def _running(pod: Pod, reason: str) -> str:
     """Return the reason of the first container that does not run, or else `reason`."""
-    is_any_ready, error = False, ""
+    is_any_ready = False
+    error = ""
     for each in reversed(pod.status.container_statuses):
-        waiting, terminated = each.state.waiting, each.state.terminated
+        waiting = each.state.waiting
+        terminated = each.state.terminated
         if waiting and waiting.reason:
             reason = waiting.reason
         elif terminated is not None:

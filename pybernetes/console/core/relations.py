@@ -33,7 +33,8 @@ def relations(cards: Cards, ref: Ref, obj: Any, findings: Sequence[Finding]) -> 
     `obj` is None if the object does not exist, and may have only its metadata if it is not in the
     snapshot. Owners come first and pods last.
     """
-    model, object_key = cards.model, key_of(ref)
+    model = cards.model
+    object_key = key_of(ref)
     owned = sorted(_owned(model, obj), key=lambda each: (each.kind, natural(each.name)))
     related = [
         *_owners(model, obj),
@@ -78,7 +79,9 @@ def _owned(model: Model, obj: Any) -> Iterator[Key]:
 
 def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
     """Return the objects that refer to this one, or select it."""
-    snapshot, object_key, pair = model.snapshot, key_of(ref), (ref.namespace, ref.name)
+    snapshot = model.snapshot
+    object_key = key_of(ref)
+    pair = (ref.namespace, ref.name)
     user_keys: list[Key] = []
     if isinstance(obj, (Pod, *WORKLOADS)):
         pod_labels = _pod_labels(obj)

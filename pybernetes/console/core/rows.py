@@ -129,7 +129,9 @@ class Rows:
             if is_shown(column) and (not column.priority or column.name in self._wide)
         ]
         if visible_columns != self._columns:
-            self._columns, self._rows, self._orders = visible_columns, {}, {}
+            self._columns = visible_columns
+            self._rows = {}
+            self._orders = {}
 
     def put(self, row: TableRow) -> Key:
         """Add or replace a row; return its key."""
@@ -139,7 +141,8 @@ class Rows:
         about = None
         if self._of_events:
             event = msgspec.json.decode(row.object)
-            created, about = last_seen(event), subject(event)
+            created = last_seen(event)
+            about = subject(event)
         cells = tuple([shown_cell(row.cells[index], column) for index, column in self._columns])
         labels = [f"{name}={value}" for name, value in (meta.labels or {}).items()]
         text = "\n".join((*key, *cells, *labels)).lower()
@@ -152,7 +155,8 @@ class Rows:
 
     def set_usage(self, cells: Mapping[Key, tuple[str, str]]) -> None:
         """Set the CPU and memory of all rows."""
-        changed, self._usage = {key for key, _ in cells.items() ^ self._usage.items()}, cells
+        changed = {key for key, _ in cells.items() ^ self._usage.items()}
+        self._usage = cells
         for key in changed & self._rows.keys():
             row = self._rows[key]
             new_cells = row.cells[: len(self._columns)] + cells.get(key, _NO_USAGE)

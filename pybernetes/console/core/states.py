@@ -55,7 +55,8 @@ def of_workload(obj: Any, pods: PodCounts) -> Summary:
     if isinstance(obj, Job):
         return _of_job(obj, pods)
     if isinstance(obj, DaemonSet):
-        desired, ready = obj.status.desired_number_scheduled, obj.status.number_ready
+        desired = obj.status.desired_number_scheduled
+        ready = obj.status.number_ready
     else:
         desired = 1 if obj.spec.replicas is None else obj.spec.replicas
         ready = obj.status.ready_replicas
@@ -74,7 +75,8 @@ def of_workload(obj: Any, pods: PodCounts) -> Summary:
 
 def of_pods(pods: PodCounts) -> Summary:
     """Summarize an owner from its pods alone."""
-    ready, active = pods.get("ok", 0), sum(pods.values()) - pods.get("idle", 0)
+    ready = pods.get("ok", 0)
+    active = sum(pods.values()) - pods.get("idle", 0)
     detail = f"{ready}/{active} ready"
     if _has_failing(pods):
         return Summary("warning" if ready else "error", detail)

@@ -128,7 +128,8 @@ class Objects:
         obj: Json = msgspec.json.decode(row.object)
         obj["metadata"].pop("managedFields", None)
         key = (obj["metadata"].get("namespace", ""), obj["metadata"]["name"])
-        self.objects[key], self.cells[key] = obj, row.cells
+        self.objects[key] = obj
+        self.cells[key] = row.cells
         return key
 
     def remove(self, key: Key) -> None:

@@ -40,7 +40,8 @@ def _of_ingress(snapshot: Snapshot, ingress: Ingress) -> Iterator[str]:
     service = None
     address = next((each.ip or each.hostname for each in ingress.status.load_balancer.ingress), "")
     if ingress_problems.is_builtin(snapshot, ingress):
-        service, address = snapshot.get(Service, **addresses.ingress_metadata()), "localhost"
+        service = snapshot.get(Service, **addresses.ingress_metadata())
+        address = "localhost"
     for rule in ingress.spec.rules:
         names = {rule.host, "*." + rule.host.partition(".")[2]}
         has_tls = any(not each.hosts or names & set(each.hosts) for each in ingress.spec.tls)
@@ -58,7 +59,8 @@ def _of_route(snapshot: Snapshot, route: GatewayObject) -> Iterator[str]:
         gateway = snapshot.find(Ref(GATEWAYS, "Gateway", namespace, name))
         service = snapshot.get(Service, namespace, addresses.service_name(name))
         for each in entries(gateway.spec, "listeners") if gateway else ():
-            scheme, port = str(each.get("protocol")).lower(), each.get("port")
+            scheme = str(each.get("protocol")).lower()
+            port = each.get("port")
             is_attached = None in sections or each.get("name") in sections
             if is_attached and scheme in _PORTS and isinstance(port, int):
                 default = each.get("hostname") or ("localhost" if service else "")

@@ -54,7 +54,8 @@ def cells(metrics: Sequence[Json]) -> dict[tuple[str, str], tuple[str, str]]:
     """Return the CPU and memory of each pod or node, as `kubectl top` prints them."""
     by_key = {}
     for each in metrics:
-        meta, (cores, memory) = each["metadata"], total([each])
+        meta = each["metadata"]
+        cores, memory = total([each])
         by_key[meta.get("namespace", ""), meta["name"]] = (
             f"{round(cores * 1000)}m",
             f"{memory >> 20}Mi",
@@ -66,7 +67,8 @@ def limits(kind: Kind, obj: Json, pods: int) -> tuple[float, int]:
     """Return a node's allocatable cores and bytes, or the total limits of `pods` pods."""
     amounts: Mapping[str, int]
     if kind.name == "nodes":
-        amounts, pods = pod_resources.amounts(obj.get("status", {}).get("allocatable") or {}), 1
+        amounts = pod_resources.amounts(obj.get("status", {}).get("allocatable") or {})
+        pods = 1
     else:
         pod = obj if kind.name == "pods" else obj["spec"]["template"]
         amounts = pod_resources.limited(msgspec.convert(pod["spec"], PodSpec))

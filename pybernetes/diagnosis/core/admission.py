@@ -27,7 +27,9 @@ _WEBHOOKS: Final = "validatingwebhookconfigurations,mutatingwebhookconfiguration
 
 def refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> Cause:
     """Return the cause that a workload's FailedCreate message names."""
-    ref, top, namespace = Ref.of(workload), inquiry.top(workload), workload.metadata.namespace
+    ref = Ref.of(workload)
+    top = inquiry.top(workload)
+    namespace = workload.metadata.namespace
 
     def change(advice: str) -> Steps:
         if _CLAIM.search(message) and ref.kind == "StatefulSet":

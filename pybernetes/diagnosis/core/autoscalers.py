@@ -36,9 +36,12 @@ def target_of(hpa: HorizontalPodAutoscaler) -> Ref | None:
 
 def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
     """Yield why an HPA cannot scale. One whose target is scaled to zero is healthy."""
-    ref, target, due = Ref.of(hpa), target_of(hpa), created(hpa) + APPLY_GRACE
+    ref = Ref.of(hpa)
+    target = target_of(hpa)
+    due = created(hpa) + APPLY_GRACE
     workload = target and inquiry.snapshot.find(target)
-    able, active = condition(hpa, "AbleToScale"), condition(hpa, "ScalingActive")
+    able = condition(hpa, "AbleToScale")
+    active = condition(hpa, "ScalingActive")
     if target and workload is None and inquiry.snapshot.is_absent(target):
         summary = f"{target.title}, the target of an HPA, does not exist."
         step = steps.kubectl(f"Create the {target.kind}, or correct scaleTargetRef", "edit", ref)
@@ -55,17 +58,16 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
         yield Cause("MissingResourceRequest", summary, (ref, target), (), step, WARNING, due)
     elif able is not None and able.status == "False":
         if not (workload and able.message.endswith("not found")):
-            summary, due = (
-                f'HPA "{ref.name}" cannot scale its target.',
-                last_transition(able) + CONTROLLER_GRACE,
-            )
+            summary = f'HPA "{ref.name}" cannot scale its target.'
+            due = last_transition(able) + CONTROLLER_GRACE
             step = steps.kubectl("Check the HPA's conditions and events", "describe", ref)
             yield Cause(able.reason, summary, (ref,), [able.message], step, due=due)
     elif active is not None and active.status == "False" and active.reason != "ScalingDisabled":
         is_resource = active.reason.endswith("ResourceMetric")
         is_early = is_resource and (workload or "missing request" not in active.message)
         due = last_transition(active) + (METRICS_GRACE if is_early else CONTROLLER_GRACE)
-        summary, evidence = f'HPA "{ref.name}" cannot read its metrics.', [active.message]
+        summary = f'HPA "{ref.name}" cannot read its metrics.'
+        evidence = [active.message]
         step = steps.kubectl(
             "Check the HPA's metrics and the API that serves them", "describe", ref
         )

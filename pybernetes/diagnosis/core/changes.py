@@ -31,7 +31,8 @@ def step(inquiry: Inquiry, obj: Any, advice: str) -> Steps:
     if isinstance(top, Pod | Job):
         return recreate(top, advice)
     field = ("spec", "jobTemplate") if isinstance(top, CronJob) else CONTAINERS
-    command, harm = about("edit", ref), ""
+    command = about("edit", ref)
+    harm = ""
     strategy = top.spec.update_strategy.type if isinstance(top, DaemonSet | StatefulSet) else None
     if isinstance(top, Deployment) or strategy not in (None, "OnDelete"):
         harm = ROLLS_PODS.format(kind=ref.kind)
@@ -49,13 +50,18 @@ def recreate(obj: Any, advice: str) -> Steps:
 
     `sh -x` prints the name of the copy, which remains in case the API server rejects it.
     """
-    ref, unset, flags = Ref.of(obj), "", ""
-    field, harm = CONTAINERS, f"{_deletes(ref)}, and creates it again"
+    ref = Ref.of(obj)
+    unset = ""
+    flags = ""
+    field = CONTAINERS
+    harm = f"{_deletes(ref)}, and creates it again"
     if isinstance(obj, StatefulSet):
-        field, flags = ("spec", "volumeClaimTemplates"), " --cascade=orphan"
+        field = ("spec", "volumeClaimTemplates")
+        flags = " --cascade=orphan"
         harm += "; its pods keep running"
     elif isinstance(obj, Pod):
-        field, harm = ("spec", "containers"), f"{harm}, without anything that it owns"
+        field = ("spec", "containers")
+        harm = f"{harm}, without anything that it owns"
         unset = "ephemeralContainers: null" if obj.spec.ephemeral_containers else ""
         if any(each.empty_dir or each.ephemeral for each in obj.spec.volumes):
             harm += " or has in ephemeral volumes"

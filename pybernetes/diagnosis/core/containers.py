@@ -54,7 +54,8 @@ _SIGNALS: Final = {SIGNAL_EXIT_CODE + each: f"signal {each.name}" for each in si
 def check(inquiry: Inquiry, run: Run) -> Cause | None:
     """Return the problem of one container of a pod that is not finished."""
     status = run.status
-    waiting, end = status.state.waiting, status.state.terminated
+    waiting = status.state.waiting
+    end = status.state.terminated
     if waiting is not None and (restriction := host_restrictions.parse_waiting(waiting.message)):
         summary = f"{run.title} cannot start on its node: {restriction.cause}."
         evidence = [
@@ -95,7 +96,8 @@ def _cause_of_exit(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) ->
     pod, container, status, _ = run
     if end.reason in _START_REASONS:
         return _cannot_start(inquiry, run, "RunContainerError", end.message)
-    ref, is_running = Ref.of(pod), status.state.running is not None
+    ref = Ref.of(pod)
+    is_running = status.state.running is not None
     traced = tracer.restriction(inquiry, pod, container.name, end.started_at)
     log = LogRequest(
         ref.namespace,
@@ -145,21 +147,26 @@ def _cause_of_exit(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) ->
 def missing_configuration(pod: Pod, message: str) -> Cause | None:
     """Return the missing ConfigMap, Secret or key that the node agent's message names."""
     if match := _MISSING_OBJECT.search(message):
-        kind, name, key = match[1], match[2], ""
+        kind = match[1]
+        name = match[2]
+        key = ""
     elif match := _MISSING_KEY.search(message):
         key, kind, name = match.groups()
     elif (match := _MISSING_ITEM.search(message)) and (name := _source(pod, *match.groups())):
-        kind, key = match[2], match[3]
+        kind = match[2]
+        key = match[3]
     else:
         return None
     is_secret = kind.lower() == "secret"
     root = Ref.to((Secret if is_secret else ConfigMap).resource, pod.metadata.namespace, name)
     if key:
-        reason, summary = f"{root.kind}KeyNotFound", f'{root.title} has no key "{key}".'
+        reason = f"{root.kind}KeyNotFound"
+        summary = f'{root.title} has no key "{key}".'
         advice = f"Correct the reference or, unless the {root.kind} is immutable, add the key"
         step = steps.kubectl(advice, "edit", root, field=("data",))
     else:
-        reason, summary = f"{root.kind}NotFound", f"{root.title} does not exist."
+        reason = f"{root.kind}NotFound"
+        summary = f"{root.title} does not exist."
         create_args = ["secret", "generic"] if is_secret else ["configmap"]
         values = (f"--from-literal={each}=VALUE" for each in _keys(pod, root) or ["KEY"])
         advice = f"Correct the reference, or create the {root.kind} with your values"
@@ -209,7 +216,8 @@ def needs_root(inquiry: Inquiry, pod: Pod, message: str) -> Cause | None:
 
 
 def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Cause:
-    pod, ref = run.pod, Ref.of(run.pod)
+    pod = run.pod
+    ref = Ref.of(run.pod)
     due = created(pod) + APPLY_GRACE
     if reason == "ErrImageNeverPull":
         image = run.container.image
@@ -282,7 +290,8 @@ def _start_advice(run: Run, reason: str, message: str) -> str:
 
 
 def _out_of_memory(inquiry: Inquiry, run: Run) -> Cause:
-    pod, container = run.pod, run.container
+    pod = run.pod
+    container = run.container
     pod_limits = pod.spec.resources.limits if pod.spec.resources else {}
     if limit := container.resources.limits.get("memory") or pod_limits.get("memory"):
         summary = f"{run.title} was OOM-killed; its memory limit is {limit}."
@@ -308,7 +317,8 @@ def _has_recovered(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) ->
 
 
 def _is_looping(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> bool:
-    state, restarts = run.status.state, run.status.restart_count
+    state = run.status.state
+    restarts = run.status.restart_count
     if state.waiting is not None:
         return state.waiting.reason == "CrashLoopBackOff"
     if probes.duration(end) >= LOOP_RUN_MAX:

@@ -32,7 +32,8 @@ _REMAINING: Final = re.compile(r"(\S+?)\.? has \d+ resource instances")
 
 def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
     """Yield why an object that has a deletion timestamp still exists."""
-    ref, meta = Ref.of(obj), obj.metadata
+    ref = Ref.of(obj)
+    meta = obj.metadata
     if isinstance(obj, Pod):
         if node_cause := nodes.not_ready(inquiry, obj.spec.node_name):
             yield node_cause.through(ref)
@@ -74,7 +75,8 @@ def _remaining(inquiry: Inquiry, ref: Ref, resource: Ref) -> Iterator[Cause]:
 
 def _finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
     """Yield the finalizers that block an object's deletion."""
-    since, obj = clamp_time(meta.deletion_timestamp), inquiry.snapshot.find(ref)
+    since = clamp_time(meta.deletion_timestamp)
+    obj = inquiry.snapshot.find(ref)
     subject = inquiry.subject(obj) if isinstance(obj, Pod) else ref.title
     # A PV's other finalizers are not removed before its PVC is gone either.
     is_protected = (
@@ -99,7 +101,8 @@ def _finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]
         due = since + TERMINATION_GRACE
         yield Cause("Terminating", summary, (ref,), (), step, WARNING, due, unless=ref)
     elif inquiry.is_explaining:
-        summary, due = f"{subject} is being deleted.", inquiry.now + TERMINATION_GRACE
+        summary = f"{subject} is being deleted."
+        due = inquiry.now + TERMINATION_GRACE
         yield Cause("Terminating", summary, (ref,), (), (), WARNING, due, unless=ref)
 
 
@@ -122,11 +125,13 @@ def _claim_in_use(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Caus
 
 
 def _namespace(inquiry: Inquiry, namespace: Namespace) -> Iterator[Cause]:
-    ref, since = Ref.of(namespace), clamp_time(namespace.metadata.deletion_timestamp)
+    ref = Ref.of(namespace)
+    since = clamp_time(namespace.metadata.deletion_timestamp)
     conditions = {
         each.type: each.message for each in namespace.status.conditions if each.status == "True"
     }
-    evidence, due = [*conditions.values()], since + CONTROLLER_GRACE
+    evidence = [*conditions.values()]
+    due = since + CONTROLLER_GRACE
     summary = f'Namespace "{ref.name}" is terminating'
     if "NamespaceDeletionDiscoveryFailure" in conditions:
         step = steps.get("Repair the unavailable APIService", "", "apiservices")

@@ -160,7 +160,8 @@ def explain_all(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) 
 
 def examined(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) -> set[str]:
     """Return the resources of the objects that `explain_all` examines."""
-    inquiry, refs = Inquiry(snapshot, now, is_explaining=True), {*objects}
+    inquiry = Inquiry(snapshot, now, is_explaining=True)
+    refs = {*objects}
     for ref, tree in objects.items():
         obj = snapshot.find(ref)
         refs.update(paths.below(inquiry, obj) if obj else _below_other(inquiry, tree))
@@ -241,7 +242,8 @@ def _fold(inquiry: Inquiry, located: Iterable[_LocatedCause]) -> list[Finding]:
 def _finding(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
     def preference(each: _LocatedCause) -> tuple[Any, ...]:
         chain = each.cause.chain
-        is_due, length = each.cause.due <= inquiry.now, len(each.path) + len(chain)
+        is_due = each.cause.due <= inquiry.now
+        length = len(each.path) + len(chain)
         return not is_due, chain[0].kind != "Node", -length, chain
 
     cause, path, _ = min(group, key=preference)

@@ -15,7 +15,9 @@ from . import network_policies, steps
 from .findings import WARNING, Ref
 from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created
 
-NAMESPACE, SERVICE, PORT = "kube-system", "kube-dns", 53
+NAMESPACE = "kube-system"
+SERVICE = "kube-dns"
+PORT = 53
 ADVICE: Final = (
     f"Allow egress to port {PORT}, UDP and TCP, of pods labelled k8s-app={SERVICE} in {NAMESPACE}"
 )

@@ -43,7 +43,8 @@ def _gateway(gateway: GatewayObject) -> Iterator[Cause]:
 
 
 def _route(inquiry: Inquiry, route: GatewayObject) -> Iterator[Cause]:
-    ref, parents = Ref.of(route), entries(route.status, "parents")
+    ref = Ref.of(route)
+    parents = entries(route.status, "parents")
     for parent in parents:
         yield from _faults(route, parent, ref.title)
     gateways = [Ref(GATEWAYS, "Gateway", *each) for each in dict.fromkeys(gateways_of(route))]
@@ -63,7 +64,9 @@ def _route(inquiry: Inquiry, route: GatewayObject) -> Iterator[Cause]:
 
 def _faults(obj: GatewayObject, status: Any, subject: str) -> list[Cause]:
     """Return the unhealthy conditions, except those about an earlier generation."""
-    ref, conditions, causes = Ref.of(obj), dict(_conditions(status)), []
+    ref = Ref.of(obj)
+    conditions = dict(_conditions(status))
+    causes = []
     for type_, healthy in _HEALTHY.items():
         each = conditions.get(type_)
         if each is None or each.status == healthy:

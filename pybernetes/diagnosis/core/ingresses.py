@@ -52,8 +52,11 @@ _OTHER_PROBLEM: Final = ("cannot be served as it is written", "Correct the Ingre
 
 def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield the faults of an Ingress itself. Its Services are examined separately."""
-    snapshot, ref, due = inquiry.snapshot, Ref.of(ingress), created(ingress) + APPLY_GRACE
-    classes, name = snapshot.list(IngressClass), served.class_name(ingress)
+    snapshot = inquiry.snapshot
+    ref = Ref.of(ingress)
+    due = created(ingress) + APPLY_GRACE
+    classes = snapshot.list(IngressClass)
+    name = served.class_name(ingress)
     has_classes = snapshot.has_read(IngressClass)
     if has_classes and name != CLASS and any(served.missing_class(ingress, classes)):
         root = Ref.to(IngressClass.resource, "", name)
@@ -87,7 +90,8 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
 
 def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield one cause for each kind of problem. Harmless ones are reported only when asked for."""
-    ref, ignored = Ref.of(ingress), list[str]()
+    ref = Ref.of(ingress)
+    ignored = list[str]()
     by_reason: dict[str, list[str]] = {}
     for reason, message in ingress_problems.of(inquiry, ingress):
         if reason == "DefaultBackendLimited" and not inquiry.is_explaining:
@@ -96,7 +100,8 @@ def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         (ignored if is_harmless else by_reason.setdefault(reason, [])).append(message)
     for reason, messages in by_reason.items():
         problem, advice = _PROBLEMS.get(reason, _OTHER_PROBLEM)
-        summary, step = f"{ref.title} {problem}.", steps.kubectl(advice, "edit", ref)
+        summary = f"{ref.title} {problem}."
+        step = steps.kubectl(advice, "edit", ref)
         shown = messages[:NAMES_SHOWN]
         is_mild = reason in ("Conflict", "DefaultBackendLimited")
         yield Cause(reason, summary, (ref,), shown, step, WARNING if is_mild else ERROR)
@@ -108,7 +113,8 @@ def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
 
 def _refuses_localhost(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield a source range that refuses localhost: a fault if all hosts are under `.localhost`."""
-    ref, hosts = Ref.of(ingress), [each.host for each in ingress.spec.rules]
+    ref = Ref.of(ingress)
+    hosts = [each.host for each in ingress.spec.rules]
     is_local = hosts and all(each.rpartition(".")[2] == "localhost" for each in hosts)
     for name, admits in _SOURCE_RANGES.items() if is_local or inquiry.is_explaining else ():
         ranges = ingress.metadata.annotations.get(key := f"{NGINX}{name}-source-range", "")
@@ -124,7 +130,8 @@ def _refuses_localhost(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
 
 def _unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield the controller's event about a Secret that the caller may not read."""
-    snapshot, ref = inquiry.snapshot, Ref.of(ingress)
+    snapshot = inquiry.snapshot
+    ref = Ref.of(ingress)
     names = [each.secret_name for each in ingress.spec.tls]
     names.append(ingress.metadata.annotations.get(NGINX + "auth-secret", "").rpartition("/")[2])
     unread = [

@@ -31,7 +31,8 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
     """Yield a Job's faults, unless a later Job of its CronJob has finished."""
     if _true_condition(job, "Complete") or _true_condition(job, "SuccessCriteriaMet"):
         return
-    ref, status = Ref.of(job), job.status
+    ref = Ref.of(job)
+    status = job.status
     if _failure(job):
         if not _is_superseded(inquiry, job):
             yield from failed(inquiry, job)
@@ -71,7 +72,8 @@ def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
     """Yield why a Job has failed, if it has."""
     if (failure := _failure(job)) is None:
         return
-    ref, condition_text = Ref.of(job), f"{failure.reason}: {failure.message}"
+    ref = Ref.of(job)
+    condition_text = f"{failure.reason}: {failure.message}"
     pod = _last_failed_pod(inquiry, job)
     if pod is None or failure.reason == "DeadlineExceeded":
         evidence = [condition_text, f"It has {pluralize(job.status.failed, 'failed pod')}."]
@@ -107,7 +109,8 @@ def _sidecars(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         return
     if pod.spec.containers[0].name not in ends and not all(each.ports for each in running):
         return
-    names, owner = abbreviate(each.name for each in running), inquiry.top(pod)
+    names = abbreviate(each.name for each in running)
+    owner = inquiry.top(pod)
     summary = f"{owner.title} cannot finish while container {names} keeps running."
     evidence = [f"Container {abbreviate(ends)} has completed."]
     advice = "If it is a sidecar, move it to initContainers, with restartPolicy: Always"

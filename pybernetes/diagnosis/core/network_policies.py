@@ -84,7 +84,8 @@ def _denial(
     """Return the cause if no pod allows the gateway, or has a rule that `admits` accepts, on any
     port.
     """
-    snapshot, namespace = inquiry.snapshot, service.metadata.namespace
+    snapshot = inquiry.snapshot
+    namespace = service.metadata.namespace
     if not (ports and (policies := of_namespace(inquiry, namespace))):
         return None
     isolating: dict[str, Policy] = {}
@@ -96,7 +97,8 @@ def _denial(
             continue
         if (member := model.member(pod)) is None:
             continue
-        last, server = pod, member.endpoint(labels_of(inquiry, namespace))
+        last = pod
+        server = member.endpoint(labels_of(inquiry, namespace))
         selecting = [
             item for item in policies if INGRESS in item.rules and verdicts.selects(item, server)
         ]
@@ -117,7 +119,8 @@ def _opened(policy: Policy, admits: Callable[[Rule], bool]) -> Policy:
 def _is_allowed(
     inquiry: Inquiry, policies: list[Policy], server: model.Endpoint, port: ServicePort
 ) -> bool:
-    target, protocol = port.target_port or port.port, port.protocol or TCP
+    target = port.target_port or port.port
+    protocol = port.protocol or TCP
     port_numbers = (each.number for each in server.ports if each[:2] == (target, protocol))
     if not (number := target if isinstance(target, int) else next(port_numbers, 0)):
         return True  # the real fault is the port name

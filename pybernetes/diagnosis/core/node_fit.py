@@ -35,12 +35,15 @@ def lacks_resources(pod: Pod) -> bool:
 
 def sizes(inquiry: Inquiry, pod: Pod, reasons: str) -> tuple[list[str], Steps]:
     """Return evidence about each insufficient resource, and the steps if there is one."""
-    evidence, advice, flags = [], "", []
+    evidence = []
+    advice = ""
+    flags = []
     for name in _INSUFFICIENT.findall(reasons) if inquiry.snapshot.has_read(Node) else ():
         if not (request := pod_resources.requested(pod.spec).get(name)):
             continue
         largest = inquiry.once(("largest", name), partial(_largest, inquiry, name))
-        wanted, size = _format(name, request), _format(name, largest)
+        wanted = _format(name, request)
+        size = _format(name, largest)
         evidence.append(f"The pod requests {name}: {wanted}; the largest node has {size}.")
         if request > largest:
             advice = f"No node is large enough, even when empty. Lower the pod's {name} request"

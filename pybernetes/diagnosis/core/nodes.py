@@ -26,12 +26,14 @@ def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
         return
     for each in node.status.conditions:
         if each.status == "True" and each.type in _PRESSURES:
-            ref, (problem, advice) = Ref.of(node), _PRESSURES[each.type]
+            ref = Ref.of(node)
+            problem, advice = _PRESSURES[each.type]
             evidence = [f"{each.reason}: {each.message}"]
             pods = inquiry.snapshot.pods_on(ref.name)
             if evicted := sum(pod.status.reason == "Evicted" for pod in pods):
                 evidence.append(f"It has evicted {pluralize(evicted, 'pod')}.")
-            summary, step = f'Node "{ref.name}" {problem}.', steps.kubectl(advice, "describe", ref)
+            summary = f'Node "{ref.name}" {problem}.'
+            step = steps.kubectl(advice, "describe", ref)
             yield Cause(each.type, summary, (ref,), evidence, step, WARNING)
     if inquiry.is_explaining and (status := node.metadata.annotations.get(SCALE_DOWN_STATUS)):
         ref = Ref.of(node)
@@ -62,11 +64,13 @@ def all_not_ready(inquiry: Inquiry) -> Cause | None:
 
 
 def _not_ready_cause(inquiry: Inquiry, node: Node) -> Cause:
-    ref, ready = Ref.of(node), condition(node, "Ready")
+    ref = Ref.of(node)
+    ready = condition(node, "Ready")
     evidence = [f"{ready.reason}: {ready.message}" if ready else "It has reported no status."]
     pods = inquiry.snapshot.pods_on(ref.name)
     if count := sum(each.status.phase not in ("Succeeded", "Failed") for each in pods):
         evidence.append(f"It has {pluralize(count, 'pod')}.")
     step = steps.kubectl("Check the machine and its node agent (kubelet)", "describe", ref)
-    summary, due = f'Node "{ref.name}" is not ready.', created(node) + CONTROLLER_GRACE
+    summary = f'Node "{ref.name}" is not ready.'
+    due = created(node) + CONTROLLER_GRACE
     return Cause("NodeNotReady", summary, (ref,), evidence, step, due=due)

@@ -61,7 +61,8 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
         and last_seen(each) >= inquiry.now - EVENT_RECENCY
     ][:NAMES_SHOWN]
     evidence = [f"{each.reason}: {message_of(each)}" for each in events]
-    step, conditions = steps.kubectl("Check its status", "describe", ref), _conditions(obj)
+    step = steps.kubectl("Check its status", "describe", ref)
+    conditions = _conditions(obj)
     for each in (each for each in conditions if each.get("status") != "True"):
         summary = f"Condition {each['type']} of {ref.title} is {each.get('status')}."
         messages = [str(each["message"])] if each.get("message") else []
@@ -72,7 +73,8 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
             yield Cause(reason, summary, (ref,), [*messages, *evidence], step)
     for each in _conditions(obj, ("Failed",)):
         if each.get("status") == "True":
-            reason, messages = str(each.get("reason") or "Failed"), [str(each.get("message", ""))]
+            reason = str(each.get("reason") or "Failed")
+            messages = [str(each.get("message", ""))]
             yield Cause(reason, f"{ref.title} has failed.", (ref,), [*filter(None, messages)], step)
     if events and not conditions:
         summary = f"{ref.title} has recent Warning events."

@@ -63,7 +63,9 @@ def above(inquiry: Inquiry, ref: Ref) -> tuple[Path, frozenset[Ref]]:
 
 
 def _above(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
-    snapshot, meta, owners = inquiry.snapshot, obj.metadata, inquiry.owners(obj)
+    snapshot = inquiry.snapshot
+    meta = obj.metadata
+    owners = inquiry.owners(obj)
     if meta.deletion_timestamp is not None:
         namespace = snapshot.get(Namespace, "", meta.namespace)
         if namespace is not None and namespace.metadata.deletion_timestamp is not None:

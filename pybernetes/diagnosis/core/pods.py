@@ -75,7 +75,8 @@ def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
 
 def failure(inquiry: Inquiry, pod: Pod) -> Cause:
     """Return why a pod has failed."""
-    ref, status = Ref.of(pod), pod.status
+    ref = Ref.of(pod)
+    status = pod.status
     if not status.reason:
         # Sidecars are checked last: they are stopped as a result of the pod's failure.
         for run in sorted(_runs(pod), key=lambda each: each.container.restart_policy == "Always"):
@@ -125,7 +126,9 @@ def _runs(pod: Pod) -> Iterator[Run]:
 
 
 def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
-    ref, scheduled, subject = Ref.of(pod), condition(pod, "PodScheduled"), inquiry.subject(pod)
+    ref = Ref.of(pod)
+    scheduled = condition(pod, "PodScheduled")
+    subject = inquiry.subject(pod)
     if gates := abbreviate(each.name for each in pod.spec.scheduling_gates):
         advice = "Check the controller that should remove the gate, or remove it yourself"
         patch = ("--type=merge", "-p", '{"spec":{"schedulingGates":null}}')
@@ -159,7 +162,8 @@ def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
 def _device_taints(inquiry: Inquiry) -> Iterator[str]:
     """Yield the DeviceTaintRules that may keep a claim from its devices."""
     for ref, tree in inquiry.snapshot.look_up(_TAINT_RULES).items():
-        selector, taint = tree["spec"].get("deviceSelector"), tree["spec"]["taint"]
+        selector = tree["spec"].get("deviceSelector")
+        taint = tree["spec"]["taint"]
         if selector is not None and taint["effect"] != "None":
             devices = ", ".join(map(" ".join, selector.items())) or "all drivers"
             yield (
@@ -174,7 +178,8 @@ def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> Steps:
         advice = "Correct the pod's nodeSelector or affinity"
         if node := node_fit.node_to_label(inquiry, pod, labels):
             hint = "No node has a label that the pod needs. Label a node"
-            pairs, field = map("=".join, labels.items()), ("metadata", "labels", min(labels))
+            pairs = map("=".join, labels.items())
+            field = ("metadata", "labels", min(labels))
             label = steps.kubectl(hint, "label", node, *pairs, field=field)
             return label + changes.step(inquiry, pod, advice)
         hint = "No node has a label that the pod needs; with it, no node would accept it either"
@@ -218,7 +223,8 @@ def _shrinking(inquiry: Inquiry) -> set[Ref]:
 
 
 def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
-    ref, ready = Ref.of(pod), condition(pod, "Ready")
+    ref = Ref.of(pod)
+    ready = condition(pod, "Ready")
     sandbox = condition(pod, "PodReadyToStartContainers")
     if sandbox is None or sandbox.status != "True":
         for event in inquiry.warnings(pod, "FailedCreatePodSandBox")[:1]:
@@ -252,22 +258,26 @@ def _awaited(inquiry: Inquiry, pod: Pod) -> Cause | None:
     """Return the Waiting cause of a pod without errors; None if all containers are ready or
     finished.
     """
-    ref, runs = Ref.of(pod), [*_runs(pod)]
+    ref = Ref.of(pod)
+    runs = [*_runs(pod)]
     describe = steps.kubectl("Check the pod's events", "describe", ref)
     if not runs:
         node = [f"It is on node {pod.spec.node_name}."]
         summary = f"{inquiry.subject(pod)} has not been started by its node yet."
         return waiting(ref, summary, node, describe)
     for run in runs:
-        status, container = run.status, run.container
+        status = run.status
+        container = run.container
         if status.ready or status.state.terminated is not None:
             continue
         if status.state.running is None:
             image = [f"Its image is {container.image}."]
             return waiting(ref, f"{run.title} is being created.", image, describe)
-        kind, probe = "readiness", container.readiness_probe
+        kind = "readiness"
+        probe = container.readiness_probe
         if status.started is False and container.startup_probe:
-            kind, probe = "startup", container.startup_probe
+            kind = "startup"
+            probe = container.startup_probe
         summary = f"has not passed its {kind} probe yet" if probe else "has not finished yet"
         evidence = [f"Probe: {probes.describe(probe)}"] if probe else []
         step = steps.kubectl("Follow the container's log", "logs", ref, "-c", container.name, "-f")

@@ -64,7 +64,8 @@ class Run(NamedTuple):
 
 def check(inquiry: Inquiry, run: Run) -> Cause | None:
     """Return the probe that a running container fails."""
-    running, container = run.status.state.running, run.container
+    running = run.status.state.running
+    container = run.container
     if running is None or run.status.started is False:
         return None
     started = clamp_time(running.started_at)

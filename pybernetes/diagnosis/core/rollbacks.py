@@ -17,7 +17,8 @@ def is_rolled_back(workload: Any) -> bool:
 
 def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
     """Yield what was rolled back and why, or why a release that has failed still runs."""
-    ref, state = Ref.of(workload), auto_rollback.state_of(workload.metadata.annotations)
+    ref = Ref.of(workload)
+    state = auto_rollback.state_of(workload.metadata.annotations)
     if not is_rolled_back(workload):
         if state.notice is not None and not is_available:
             summary = f"The latest release of {ref.title} failed, but the previous one cannot run."
@@ -25,7 +26,8 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
             yield Cause(state.notice.reason, summary, (ref,), [state.notice.message], step, WARNING)
         return
     evidence = [condition(workload, auto_rollback.ROLLED_BACK).message]
-    last, log = state.last, None
+    last = state.last
+    log = None
     if last is not None and last.log:
         log = LogRequest(ref.namespace, last.failure.pod, last.failure.container, True, last.log)
     reason = auto_rollback.ROLLED_BACK
@@ -34,7 +36,8 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
     advice = "Apply a fixed release, or the previous one"
     step = steps.say(advice)
     if auto_rollback.is_rejected(workload.status.conditions):
-        reason, severity = auto_rollback.REJECTED, ERROR
+        reason = auto_rollback.REJECTED
+        severity = ERROR
         summary = f"{ref.title} has a template that was rolled back, and waits to be tried again."
         step = steps.say("Fix the template") + changes.retry(workload)
     elif last is not None and last.changed:

@@ -47,7 +47,8 @@ _REVISION_LABELS: Final = ("controller-revision-hash", "pod-template-generation"
 
 def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the faults of a Service itself. Its pods are examined separately."""
-    ref, spec = Ref.of(service), service.spec
+    ref = Ref.of(service)
+    spec = service.spec
     yield from _unbound(inquiry, service)
     yield from _without_address(inquiry, service)
     if not spec.selector or spec.type == "ExternalName":
@@ -106,7 +107,8 @@ def _scaled_to_zero(inquiry: Inquiry, service: Service, workloads: list[Any]) ->
     if not (is_routed or inquiry.is_explaining):
         return
     if all(getattr(each.spec, "replicas", None) == 0 for each in workloads):
-        ref, root = Ref.of(service), min(map(Ref.of, workloads))
+        ref = Ref.of(service)
+        root = min(map(Ref.of, workloads))
         summary = f"{root.title} is scaled to zero, so {ref.title} has no endpoints."
         step = steps.kubectl("Scale it up", "scale", root, "--replicas=1")
         due = created(service) + APPLY_GRACE
@@ -128,7 +130,8 @@ def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
 
 
 def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
-    ref, selector = Ref.of(service), service.spec.selector
+    ref = Ref.of(service)
+    selector = service.spec.selector
     # Without the workloads, one that is scaled to zero is indistinguishable from a wrong selector.
     needed = (Pod,) if inquiry.is_explaining else _LABELLED
     has_read_all = all(inquiry.snapshot.has_read(each, ref.namespace) for each in needed)
@@ -200,7 +203,8 @@ def _labelled_at_runtime(inquiry: Inquiry, service: Service) -> tuple[Ref, dict[
 
 def _nearest(inquiry: Inquiry, service: Service) -> tuple[Ref, dict[str, str]] | None:
     """Return the workload or pod whose labels most resemble the selector, and those labels."""
-    namespace, selector = service.metadata.namespace, service.spec.selector
+    namespace = service.metadata.namespace
+    selector = service.spec.selector
 
     def candidates() -> list[tuple[Ref, Mapping[str, str]]]:
         return sorted(
@@ -210,13 +214,15 @@ def _nearest(inquiry: Inquiry, service: Service) -> tuple[Ref, dict[str, str]] |
             if not inquiry.owners(each)
         )
 
-    best, nearest = SIMILARITY_MIN * len(selector), None
+    best = SIMILARITY_MIN * len(selector)
+    nearest = None
     for ref, candidate_labels in inquiry.once(("labels", namespace), candidates):
         pairs = [_nearest_label(key, value, candidate_labels) for key, value in selector.items()]
         # A label that the candidate lacks altogether counts as half a match.
         score = sum(pair[0] if pair[1] else 0.5 for pair in pairs)
         if score > best:
-            best, nearest = score, (ref, {key: candidate_labels[key] for _, key in pairs if key})
+            best = score
+            nearest = (ref, {key: candidate_labels[key] for _, key in pairs if key})
     return nearest
 
 
@@ -233,7 +239,8 @@ def _nearest_label(key: str, value: str, candidate_labels: Mapping[str, str]) ->
 def _target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause | None:
     if service.spec.cluster_ip == "None":  # clients connect to the pods themselves
         return None
-    ref, target = Ref.of(service), port.target_port or port.port
+    ref = Ref.of(service)
+    target = port.target_port or port.port
     routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
     routes = [each for each in routes if each.port_name == port.name and each.backend_count]
     refusing = [each for each in routes if not each.healthy_backend_count]

@@ -21,14 +21,16 @@ _FAILURES: Final = ("ProvisioningFailed", "FailedBinding", "VolumeMismatch")
 
 def of_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     """Yield the faults of a pod's PVCs."""
-    snapshot, namespace = inquiry.snapshot, pod.metadata.namespace
+    snapshot = inquiry.snapshot
+    namespace = pod.metadata.namespace
     for name in claims_of(pod):
         if (pvc := snapshot.get(PersistentVolumeClaim, namespace, name)) is not None:
             yield from (each.through(Ref.of(pod)) for each in check(inquiry, pvc))
         elif snapshot.has_read(PersistentVolumeClaim, namespace):
             chain = (Ref.of(pod), Ref.to(PersistentVolumeClaim.resource, namespace, name))
             step = steps.get("Create the PVC, or correct claimName", namespace, "pvc")
-            summary, due = f'PVC "{name}" does not exist.', created(pod) + APPLY_GRACE
+            summary = f'PVC "{name}" does not exist.'
+            due = created(pod) + APPLY_GRACE
             yield Cause("PersistentVolumeClaimNotFound", summary, chain, (), step, due=due)
 
 
@@ -40,8 +42,11 @@ def check(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> list[Cause]:
 
 
 def _unbound(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> Iterator[Cause]:
-    snapshot, ref, due = inquiry.snapshot, Ref.of(pvc), created(pvc) + APPLY_GRACE
-    volume, class_name = pvc.spec.volume_name, volumes.class_of(pvc)
+    snapshot = inquiry.snapshot
+    ref = Ref.of(pvc)
+    due = created(pvc) + APPLY_GRACE
+    volume = pvc.spec.volume_name
+    class_name = volumes.class_of(pvc)
     if pvc.status.phase == "Lost":
         summary = f'PVC "{ref.name}" has lost its PersistentVolume "{volume}".'
         step = steps.kubectl("Restore the PersistentVolume", "describe", ref)
@@ -91,7 +96,9 @@ def _lacks_class(inquiry: Inquiry, pvc: PersistentVolumeClaim, name: str) -> boo
 def _pending(
     inquiry: Inquiry, pvc: PersistentVolumeClaim, storage_class: StorageClass | None
 ) -> Iterator[Cause]:
-    ref, class_name, since = Ref.of(pvc), volumes.class_of(pvc), created(pvc)
+    ref = Ref.of(pvc)
+    class_name = volumes.class_of(pvc)
+    since = created(pvc)
     failures = [message_of(each) for each in inquiry.warnings(pvc, *_FAILURES)]
     failures = [each for each in failures if not each.startswith("storageclass.")][:1]
     may_wait = storage_class is None or volumes.waits_for_consumer(pvc, storage_class)
@@ -112,5 +119,6 @@ def _pending(
         step = steps.kubectl("Check that the provisioner is running", "describe", ref)
     else:
         reason = f'it has no volume of StorageClass "{class_name}" yet'
-    summary, due = f'PVC "{ref.name}" is not bound: {reason}.', since + CONTROLLER_GRACE
+    summary = f'PVC "{ref.name}" is not bound: {reason}.'
+    due = since + CONTROLLER_GRACE
     yield Cause("UnboundPersistentVolumeClaim", summary, (ref,), failures, step, due=due)

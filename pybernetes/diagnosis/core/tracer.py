@@ -53,7 +53,8 @@ def step(restriction: Restriction) -> Steps:
 
 def with_log(finding: Finding, log: Sequence[str]) -> Finding:
     """Return a finding with its log, and with a limit of the tracer that shows there."""
-    finding, text = replace(finding, log=tuple(log)), "\n".join(log)
+    finding = replace(finding, log=tuple(log))
+    text = "\n".join(log)
     if traced := finding.wants_log and finding.wants_log.traced_because:
         for limit, pattern in _LIMITS.items():
             if re.search(pattern, text, re.IGNORECASE):

@@ -61,7 +61,8 @@ def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
 
 
 def _is_current(inquiry: Inquiry, event: Event, obj: Any) -> bool:
-    involved, meta = event.involved_object, obj.metadata
+    involved = event.involved_object
+    meta = obj.metadata
     if event.type != "Warning" or involved.uid not in ("", meta.uid):
         return False
     if event.reason in _REASONS_WITH_RULES or event.reason in _HARMLESS:
@@ -90,7 +91,8 @@ def _causes(ref: Ref, events: Iterable[Event]) -> Iterator[Cause]:
     """Yield one cause for all events of an object, named after the newest."""
     if newest := sorted(events, key=lambda each: (last_seen(each), each.message), reverse=True):
         evidence = [*dict.fromkeys(map(message_of, newest))][:NAMES_SHOWN]
-        reason, due = newest[0].reason, min(map(first_seen, newest)) + CONTROLLER_GRACE
+        reason = newest[0].reason
+        due = min(map(first_seen, newest)) + CONTROLLER_GRACE
         source = newest[0].reporting_component or newest[0].source.component or "A component"
         summary = f"{source} warns about {ref.title}."
         step = steps.kubectl("Check its events", "describe", ref)

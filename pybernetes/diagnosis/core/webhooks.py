@@ -15,7 +15,8 @@ from .snapshot import WebhookFailure
 def check(inquiry: Inquiry, namespace: str = "", about: Ref | None = None) -> Iterator[Cause]:
     """Yield the failing webhooks; optionally only those that concern a namespace or an object."""
     for failure in inquiry.snapshot.webhook_failures:
-        event, service = failure.event, service_of(failure.event, failure.configuration)
+        event = failure.event
+        service = service_of(failure.event, failure.configuration)
         kind, requested_in = (
             (event.related.kind, event.related.namespace) if event.related else ("", "")
         )
@@ -68,7 +69,8 @@ def _is_current(inquiry: Inquiry, failure: WebhookFailure) -> bool:
 
 
 def _cause(failure: WebhookFailure, kind: str, service: Ref | None) -> Cause:
-    event, owner = failure.event, owner_of(failure.event)
+    event = failure.event
+    owner = owner_of(failure.event)
     is_ignored = _webhook(event, failure.configuration).get("failurePolicy") == "Ignore"
     effect = "was admitted without it" if is_ignored else "failed"
     evidence = [event.message, f"The last request for kind {kind} {effect}."]
@@ -76,12 +78,11 @@ def _cause(failure: WebhookFailure, kind: str, service: Ref | None) -> Cause:
     advice = "Repair the webhook's server, or correct its clientConfig"
     step = steps.kubectl(advice, "edit", owner, field=field)
     if name := _name(event):
-        reason, summary = "WebhookUnreachable", summary_for(name)
+        reason = "WebhookUnreachable"
+        summary = summary_for(name)
     else:
-        reason, summary = (
-            "ConversionFailed",
-            f"Calls to the conversion webhook of {owner.title} fail.",
-        )
+        reason = "ConversionFailed"
+        summary = f"Calls to the conversion webhook of {owner.title} fail."
     chain = (owner, *filter(None, [service]))
     severity: Severity = WARNING if is_ignored else ERROR
     return Cause(

@@ -28,7 +28,8 @@ FAILED_POD_LIFETIME: Final = timedelta(minutes=1)
 
 def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause]:
     """Yield the faults of a Deployment itself."""
-    desired, status = _desired_replicas(deployment), deployment.status
+    desired = _desired_replicas(deployment)
+    status = deployment.status
     is_done = status.replicas == status.updated_replicas == status.available_replicas == desired
     yield from rollbacks.check(deployment, is_available=is_done)
     if is_done and _is_observed(deployment):
@@ -63,7 +64,8 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
 
 def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
     """Yield the faults of a ReplicaSet or a ReplicationController."""
-    desired, status = _desired_replicas(replica_set), replica_set.status
+    desired = _desired_replicas(replica_set)
+    status = replica_set.status
     if status.available_replicas >= desired:
         return
     failure = condition(replica_set, "ReplicaFailure")
@@ -80,7 +82,9 @@ def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
 
 def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[Cause]:
     """Yield the faults of a StatefulSet itself."""
-    desired, spec, status = _desired_replicas(stateful_set), stateful_set.spec, stateful_set.status
+    desired = _desired_replicas(stateful_set)
+    spec = stateful_set.spec
+    status = stateful_set.status
     is_complete = status.replicas == status.available_replicas == desired
     yield from rollbacks.check(stateful_set, is_available=is_complete)
     can_create_next = (
@@ -102,7 +106,8 @@ def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[
 def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]:
     """Yield the faults of a DaemonSet itself."""
     status = daemon_set.status
-    desired, updated = status.desired_number_scheduled, status.updated_number_scheduled
+    desired = status.desired_number_scheduled
+    updated = status.updated_number_scheduled
     yield from rollbacks.check(daemon_set, is_available=not status.number_unavailable)
     if status.current_number_scheduled < desired:
         yield from refused(inquiry, daemon_set)

@@ -29,7 +29,8 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
-FORMAT, FORMAT_WITH_PARTS = 1, 2
+FORMAT = 1
+FORMAT_WITH_PARTS = 2
 MANIFEST, CONTROL_PLANE, LEASES, SUMS = (
     *("manifest.json", "control-plane.json", "leases.json", "SHA256SUMS"),
 )
@@ -139,7 +140,9 @@ class Writer:
         if len(content) > FILE_BYTES_MAX:
             raise ClusterError(f"cannot back up {name}: it is over {FILE_BYTES_MAX >> 20} MiB")
         info = tarfile.TarInfo(name)
-        info.size, info.mode, info.mtime = len(content), 0o600, self._time_s
+        info.size = len(content)
+        info.mode = 0o600
+        info.mtime = self._time_s
         for chunk in (info.tobuf(tarfile.USTAR_FORMAT), content, bytes(-info.size % BLOCK_BYTES)):
             self._file.write(chunk)
         self._sums.append(_sum(name, content))
@@ -202,7 +205,8 @@ def _files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]]:
         info = _header(stream.read(BLOCK_BYTES), is_first=not sums)
         if (left := left - BLOCK_BYTES - (0 if _FRAME.fullmatch(info.name) else info.size)) < 0:
             raise _Invalid("the archive is too large for this machine's memory")
-        content, padding = stream.read(info.size), stream.read(-info.size % BLOCK_BYTES)
+        content = stream.read(info.size)
+        padding = stream.read(-info.size % BLOCK_BYTES)
         if len(content) < info.size:
             raise EOFError
         if any(padding):
@@ -250,11 +254,13 @@ def _parse(
     _expect(name, CONTROL_PLANE)
     keys: list[KeyValue] = []
     used: set[int] = set()
-    last, pages = b"", 0
+    last = b""
+    pages = 0
     name, content = next(files, (SUMS, b""))
     while name == _page_name(pages + 1):
         page = _page(name, content, last)
-        last, pages = page[-1].key, pages + 1
+        last = page[-1].key
+        pages = pages + 1
         used.update(each.lease for each in page if each.lease)
         if keeps_keys:
             keys += page

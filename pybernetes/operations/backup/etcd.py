@@ -58,7 +58,8 @@ class Connection:
 
     async def pages(self, keys: tuple[bytes, bytes]) -> AsyncIterator[Sequence[KeyValue]]:
         """Yield a range of keys as of `revision`, in order."""
-        (start, end), limit = keys, PAGE_KEYS
+        start, end = keys
+        limit = PAGE_KEYS
         while True:
             request = pb.RangeRequest(key=start, range_end=end, limit=limit, revision=self.revision)
             try:
@@ -144,7 +145,8 @@ def _transactions(keys: Iterable[KeyValue], lease: int) -> Iterator[list[pb.Requ
         added = len(each.key) + len(each.value)
         if puts and (len(puts) == TXN_KEYS or size + added > TXN_BYTES):
             yield puts
-            puts, size = [], 0
+            puts = []
+            size = 0
         put = pb.PutRequest(key=each.key, value=each.value, lease=lease)
         puts.append(pb.RequestOp(request_put=put))
         size += added

@@ -62,7 +62,9 @@ class Image(msgspec.Struct, frozen=True):
 
 def pack(data_dir: Path) -> None:
     """Pack the images that have a name. Raises OSError if one is lost that cannot be pulled."""
-    store, packed, images = Store(data_dir / "images"), dict[str, Layer](), []
+    store = Store(data_dir / "images")
+    packed = dict[str, Layer]()
+    images = []
     loaded = _loaded(store)
     for entry in store.images():
         image = entry.image

@@ -29,7 +29,8 @@ def volumes(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
     """Describe the volumes whose data an archive lacks: each PV, and each other source."""
     lines = []
     for _, volume in objects(keys, VOLUMES):
-        name, path = volume["metadata"]["name"], volume["spec"].get("local", {}).get("path", "")
+        name = volume["metadata"]["name"]
+        path = volume["spec"].get("local", {}).get("path", "")
         is_provisioned = local_volumes.NODE in volume["metadata"].get("labels", {})
         if not (is_provisioned and path.endswith(f"/local-volumes/{name}")):
             lines.append(f"{_source(volume['spec']) or 'an external volume'} (PV {name})")

@@ -115,7 +115,8 @@ def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -
             with decoding():
                 unpack(Path(data_dir), Source(int(descriptor[0]), places))
     except (OSError, ClusterError) as error:
-        cause, path = getattr(error, "strerror", None), getattr(error, "filename", None)
+        cause = getattr(error, "strerror", None)
+        path = getattr(error, "filename", None)
         sys.exit(f"{str(path)!r}: {cause}" if isinstance(path, Path) else cause or str(error))
 
 

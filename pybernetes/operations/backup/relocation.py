@@ -57,7 +57,8 @@ class Changes:
 
 def relocation(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
     """Return a function that moves the addresses and paths in a text to another cluster."""
-    moves, move_paths = _moves(old, new, {}), _paths(old, new)
+    moves = _moves(old, new, {})
+    move_paths = _paths(old, new)
     return lambda text: move_paths(moves.apply(text, lambda _: None))
 
 
@@ -92,8 +93,10 @@ def relocate(
         if root and node["metadata"]["name"] == old.node_name(1):
             old = replace(old, data_dir=Path(root).parent.parent.parent)
             networks[node["spec"].get("podCIDR", old.pod_cidr)] = pod_cidr
-    moves, move_paths = _moves(old, new, networks), _paths(old, new)
-    changed, left = [], []
+    moves = _moves(old, new, networks)
+    move_paths = _paths(old, new)
+    changed = []
+    left = []
     for record in keys:
         doubts: list[str] = []
         _rename(record, moves.apply(record.key, doubts.append))
@@ -160,7 +163,8 @@ def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
     run outside the cluster.
     """
     nodes = set(map(spec.node_name, spec.node_numbers if spec.runtime != "fake" else ()))
-    ready, holders = [], set()
+    ready = []
+    holders = set()
     for record, pod in objects(keys, PODS):
         if pod["spec"].get("nodeName") in nodes:
             holders.add(pod["metadata"]["name"])

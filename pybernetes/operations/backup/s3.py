@@ -71,7 +71,8 @@ class Bucket:
             yield file
 
     def head(self, name: str, size_bytes: int) -> bytes | None:
-        key, first = self._prefix + name, f"bytes=0-{size_bytes - 1}"
+        key = self._prefix + name
+        first = f"bytes=0-{size_bytes - 1}"
         with self._errors(name):
             try:
                 body = self._client.get_object(Bucket=self._bucket, Key=key, Range=first)["Body"]
@@ -114,7 +115,8 @@ class Bucket:
 
 def _add_md5(params: dict[str, Any], **_: object) -> None:
     """Object Lock refuses an upload without a checksum, and every service accepts this one."""
-    body, digest = params["body"], hashlib.md5(usedforsecurity=False)
+    body = params["body"]
+    digest = hashlib.md5(usedforsecurity=False)
     start = body.tell()
     while chunk := body.read(CHUNK_BYTES):
         digest.update(chunk)

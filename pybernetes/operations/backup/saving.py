@@ -150,7 +150,8 @@ def check_replaceable(target: Destination, name: str) -> str:
 
 def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
     """Return the state of this machine's member with the most recent log. Raises ClusterError."""
-    replicas, problems = [], []
+    replicas = []
+    problems = []
     for member in stores.members(spec):
         try:
             replicas.append(replay(member.directory, member.name))
@@ -167,7 +168,9 @@ class _Content:
     """An archive that is being written."""
 
     def __init__(self, spec: ClusterSpec, file: IO[bytes], format: int) -> None:
-        self._spec, self._file, self._format = spec, file, format
+        self._spec = spec
+        self._file = file
+        self._format = format
         self._shared = control_plane.collect(spec)
         self._open = ExitStack()
         self._keys = 0
@@ -262,7 +265,8 @@ def _pages(keys: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:
         size += each.ByteSize()
         if size >= PAGE_BYTES:
             yield page
-            page, size = [], 0
+            page = []
+            size = 0
     if page:
         yield page
 

@@ -82,7 +82,8 @@ def save_credentials(spec: ClusterSpec) -> None:
 
     If it has none, keep the old ones.
     """
-    file, variables = spec.data_dir / CREDENTIALS, _variables()
+    file = spec.data_dir / CREDENTIALS
+    variables = _variables()
     if not spec.backup_to.startswith(S3):
         file.unlink(missing_ok=True)
     elif variables or not file.exists():

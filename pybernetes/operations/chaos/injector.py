@@ -70,7 +70,8 @@ class Injector:
             self._remaining -= 1
             if not self._remaining:
                 self.all_ended.set()
-        ended_s, recovered_s = time.monotonic(), math.inf
+        ended_s = time.monotonic()
+        recovered_s = math.inf
         with suppress(TimeoutError):
             async with asyncio.timeout(RECOVERY_TIMEOUT_S):
                 if (fault.kind, fault.target) == (KILL, SUPERVISOR):

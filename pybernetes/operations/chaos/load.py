@@ -19,7 +19,8 @@ async def repeat(
 ) -> None:
     """Send requests sequentially until cancelled, appending each result to `requests`."""
     while True:
-        started_s, problem = time.monotonic(), ""
+        started_s = time.monotonic()
+        problem = ""
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 await call()

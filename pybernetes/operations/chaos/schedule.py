@@ -7,7 +7,9 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..faults import SUPERVISOR
 
-KILL, FREEZE, DISK = "kill", "freeze", "disk"
+KILL = "kill"
+FREEZE = "freeze"
+DISK = "disk"
 KINDS = (KILL, FREEZE, DISK)
 WEIGHTS = {KILL: 12, FREEZE: 6, DISK: 1}
 

@@ -41,7 +41,8 @@ def checks(
     supervisor = cluster_status["supervisor"]
     if problem := status.PROBLEMS.get(supervisor["state"]):
         severity = WARNING if supervisor["state"] == "outdated" else ERROR
-        pid, fix = supervisor["pid"], "pybernetes up"
+        pid = supervisor["pid"]
+        fix = "pybernetes up"
         if supervisor["state"] == "unresponsive":
             kill = f"{'sudo ' if pasting.is_sudo() else ''}kill -9 {pid}"
             is_in_docker = str(spec.data_dir) == DATA  # the user's shell has other pids

@@ -59,12 +59,14 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
         if finding.next.endswith(f"host: {each.fix}"):
             advice = finding.next.removesuffix(f": {each.fix}")
             finding = replace(finding, steps=tuple(map(str, on_host(advice, _fix(each, spec)))))
-    log, cause = "\n".join(finding.log), ""
+    log = "\n".join(finding.log)
+    cause = ""
     step = on_host("Run pods as Kubernetes does", USE_FULL)
     if not spec.privileged and not spec.has_rootless_network and _NETWORK_ERROR.search(log):
         cause = f"Without --full, {NO_DNS}."
     elif restriction := await _rootless_restriction(spec, client, finding):
-        cause, step = f"The cluster is rootless: {restriction.cause}.", on_host("", restriction.fix)
+        cause = f"The cluster is rootless: {restriction.cause}."
+        step = on_host("", restriction.fix)
     elif spec.images == "auto" and finding.wants_log and _FILE_ERROR.search(log):
         namespace, name, container, *_ = finding.wants_log
         with suppress(errors.NotFound, errors.Forbidden):  # the finding is right without a hint
@@ -104,7 +106,8 @@ async def _rootless_restriction(
     log = "\n".join(finding.log)
     if spec.privileged or not finding.wants_log:
         return None
-    is_about_users, is_about_files = _USER_ERROR.search(log), _OWNER_ERROR.search(log)
+    is_about_users = _USER_ERROR.search(log)
+    is_about_files = _OWNER_ERROR.search(log)
     traced = finding.wants_log.traced_because
     if _ADDRESS_ERROR.search(log):
         if traced and spec.has_rootless_network:
@@ -128,7 +131,8 @@ async def _rootless_restriction(
 def _loopback_restriction(spec: ClusterSpec) -> Restriction | None:
     from pybernetes.cluster import rootless
 
-    cause, holder = "its pods have loopback addresses", rootless.running(spec)
+    cause = "its pods have loopback addresses"
+    holder = rootless.running(spec)
     if holder is None:
         return Restriction(f"without --full, {cause}", USE_FULL)
     if not holder[1].pods.is_loopback:

@@ -46,7 +46,8 @@ def rootless_note(spec: ClusterSpec) -> str:
         return ""
     from pybernetes.linux.rootless_network import failure
 
-    shared, reason = "share the host's network and have no cluster DNS", failure(spec.run)
+    shared = "share the host's network and have no cluster DNS"
+    reason = failure(spec.run)
     is_shared = bool(reason) or not spec.has_rootless_network
     if is_shared:
         from pybernetes.cluster.host_isolation import restart_restriction, with_restart

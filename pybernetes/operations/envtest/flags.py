@@ -20,7 +20,8 @@ def parse(arguments: Sequence[str]) -> Flags:
             flags.setdefault(name, []).append(value if has_value else "true")
             awaiting = [] if has_value else flags[name]
         elif awaiting:
-            awaiting[-1], awaiting = argument, []
+            awaiting[-1] = argument
+            awaiting = []
         else:
             raise ValueError(f"unexpected argument {argument!r}")
     return flags

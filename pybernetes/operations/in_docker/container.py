@@ -172,7 +172,8 @@ class Container:
         return subprocess.Popen((*command, *arguments), stdin=subprocess.PIPE)
 
     def _on_host(self, text: str) -> str:
-        directory, flag = str(self.directory), hints.flag_for(self.directory)
+        directory = str(self.directory)
+        flag = hints.flag_for(self.directory)
         if text.startswith(("{", "[")):
             directory, flag = (json.dumps(each)[1:-1] for each in (directory, flag))
         return hints.with_flag(ON_HOST.sub(lambda _: directory, text.replace(HOST_FILES, "")), flag)

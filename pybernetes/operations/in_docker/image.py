@@ -40,7 +40,8 @@ def ensure(base: str) -> str:
         package = metadata.distribution("pybernetes")
     except metadata.PackageNotFoundError:
         raise ClusterError("the package is not installed; run `pip install -e .`") from None
-    context, wheel = _context(package), _wheel(package)
+    context = _context(package)
+    wheel = _wheel(package)
     digest = hashlib.sha256(base.encode())
     for name, content in sorted({**context, **wheel}.items()):
         digest.update(f"\0{name}\0{len(content)}\0".encode() + content)

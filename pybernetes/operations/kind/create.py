@@ -122,7 +122,8 @@ def _patched_fields(
     values = {key: value for each in nodes for key, value in each.values.items() if value}
     fields: dict[str, Any] = {key: values[key] for key in PATCHED_FIELDS if key in values}
     fields["tls_sans"] = ",".join(dict.fromkeys(name.lower() for name in first.cert_sans if name))
-    fields["environment"], kubelets = {}, [each.kubelet for each in nodes]
+    fields["environment"] = {}
+    kubelets = [each.kubelet for each in nodes]
     if any(each.arguments or each.kubelet for each in nodes):
         from . import components, kubelet  # they import parts of the services
 

@@ -11,8 +11,10 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.patch import apply_json_patch, merge
 from pybernetes.primitives.dataclass import dataclass
 
-CLUSTER, KUBELET = "ClusterConfiguration", "KubeletConfiguration"
-INIT, JOIN = "InitConfiguration", "JoinConfiguration"
+CLUSTER = "ClusterConfiguration"
+KUBELET = "KubeletConfiguration"
+INIT = "InitConfiguration"
+JOIN = "JoinConfiguration"
 KUBELET_ARGS = "nodeRegistration.kubeletExtraArgs"
 COMPONENTS = ("apiServer", "controllerManager", "scheduler", "etcd.local")
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
@@ -110,7 +112,8 @@ def _with_mappings(tree: Any, path: str = "") -> Any:
 
 def settings(patches: list[Patch]) -> Settings:
     """Apply one node's patches in order. Raises ValueError with the field path."""
-    documents, result = dict(_GENERATED), Settings()
+    documents = dict(_GENERATED)
+    result = Settings()
     for patch in patches:
         kind = INIT if patch.kind == JOIN else patch.kind
         apply: Any = apply_json_patch if patch.is_operation else merge

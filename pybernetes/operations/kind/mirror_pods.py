@@ -56,7 +56,8 @@ PAUSE_IMAGE = "registry.k8s.io/pause:3.10"
 
 def pod_of(component: Component, process: Process, node: str) -> Pod:
     """Return the static pod that stands for a process, with kind's name and labels."""
-    name, command = component.name, [process.program, *process.flags]
+    name = component.name
+    command = [process.program, *process.flags]
     tree = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -106,7 +107,9 @@ def status_of(pod: Pod, process: Mapping[str, Any], node_ip: str, now: datetime)
 
 
 def _container_status(pod: Pod, process: Mapping[str, Any], now: datetime) -> ContainerStatus:
-    container, pid, detail = pod.spec.containers[0], process["pid"], process["detail"]
+    container = pod.spec.containers[0]
+    pid = process["pid"]
+    detail = process["detail"]
     container_id = f"process://{pid}" if pid else ""
     before = next(iter(pod.status.container_statuses), ContainerStatus())
     if not pid:

@@ -140,7 +140,8 @@ class KindNode:
 
     async def _sync(self, pods: Informer[Pod], reporter: MirrorReporter) -> bool:
         """Write each status that differs; return whether all were current."""
-        is_current, now = True, SystemClock().now().replace(microsecond=0)
+        is_current = True
+        now = SystemClock().now().replace(microsecond=0)
         for name, pod in self._pods if self._processes else ():
             cached_pod = pods.get(pod.metadata.namespace, pod.metadata.name)
             mirror = cached_pod if cached_pod is not None and mirrors(cached_pod, pod) else None

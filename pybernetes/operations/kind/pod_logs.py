@@ -21,7 +21,8 @@ def export(spec: ClusterSpec, directory: Path) -> list[str]:
 
 
 async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
-    access, problems = grpc_access(spec), []
+    access = grpc_access(spec)
+    problems = []
     tls = client_ssl_context(TlsFiles(*(Path(access[each]) for each in ("ca", "cert", "key"))))
     async with aiohttp.ClientSession(
         f"https://{access['address']}",
@@ -32,7 +33,8 @@ async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
         async with session.get("/api/v1/pods") as response:
             pods = (await response.json())["items"]
         for pod in pods:
-            meta, status = pod["metadata"], pod["status"]
+            meta = pod["metadata"]
+            status = pod["status"]
             name = "{namespace}_{name}_{uid}".format_map(meta)
             for each in status.get("initContainerStatuses", []) + status.get(
                 "containerStatuses", []

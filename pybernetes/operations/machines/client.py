@@ -46,7 +46,8 @@ class Client:
         The server may take `wait_s` longer than usual. Raises ApiError.
         """
         loop = asyncio.get_running_loop()
-        until_s, delay_s = loop.time() + retry_s, RETRY_FIRST_S
+        until_s = loop.time() + retry_s
+        delay_s = RETRY_FIRST_S
         while True:
             try:
                 return await method(request, timeout=CALL_TIMEOUT_S + wait_s)
@@ -118,7 +119,8 @@ def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> Non
     """
     names = (name for name in request.certificates if name in reply.certificates)
     for name in sorted(names, key=lambda name: (name != CA, name == plan.ROTATION)):
-        path, content = spec.pki / name, reply.certificates[name]
+        path = spec.pki / name
+        content = reply.certificates[name]
         if name == plan.ROTATION:
             sync_directory(spec.pki)
         if not content and name == plan.ROTATION:

@@ -13,7 +13,10 @@ from pybernetes.cluster.validation import machine_name_problems
 from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
 from pybernetes.machinery.names import PORT_MAX
 
-JOINING, MEMBER, LEAVING, REMOVED = "Joining", "Member", "Leaving", "Removed"
+JOINING = "Joining"
+MEMBER = "Member"
+LEAVING = "Leaving"
+REMOVED = "Removed"
 MUST_REJOIN = "MustRejoin"
 """The state of a control-plane machine from an earlier epoch."""
 REMOVED_MAX: Final = 500

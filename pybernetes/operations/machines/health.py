@@ -43,7 +43,8 @@ async def _serving(client: ObjectsClient) -> set[str]:
 
 
 async def _problem(spec: ClusterSpec, machine: Machine) -> str:
-    name, report = machine.name, machine.report
+    name = machine.name
+    report = machine.report
     async with dial(f"{report.address}:{report.api_port}", fencing.credentials(spec)) as channel:
         try:
             await _serving(ObjectsClient(channel, field_manager="probe", timeout_s=PROBE_S))

@@ -64,8 +64,10 @@ def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str
     """
     target = options.target
     with temporary_directory(prefix="pybernetes-join-") as scratch:
-        ca, cluster_id = spec.pki / calls.CA, ""
-        bundle, server_time = b"", None
+        ca = spec.pki / calls.CA
+        cluster_id = ""
+        bundle = b""
+        server_time = None
         try:
             bundle, server_time = _download_ca(options)
         except RefusedError:
@@ -157,7 +159,8 @@ async def _join(
     tls: TlsFiles | Path,
     cluster_id: str,
 ) -> None:
-    is_new, target = _is_new(spec), options.target
+    is_new = _is_new(spec)
+    target = options.target
     request = pb.JoinRequest(
         secret=local.secret(spec),
         token=str(options.token or ""),

@@ -82,7 +82,8 @@ def prepare(spec: ClusterSpec) -> None:
     if spec.worker:
         return
     make_secret(spec)
-    api, machines = read_servers(spec.api_servers_file)[1:], read_servers(servers_file(spec))[1:]
+    api = read_servers(spec.api_servers_file)[1:]
+    machines = read_servers(servers_file(spec))[1:]
     _save(spec.api_servers_file, [f"{LOOPBACK}:{spec.ports['apiserver-grpc']}", *api])
     if not machines and not spec.store_peers:
         _save(servers_file(spec), [own_server(spec)])

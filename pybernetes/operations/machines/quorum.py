@@ -22,7 +22,8 @@ def would_lose_quorum(local_server: str, is_healthy: Mapping[str, bool]) -> bool
 
 def require_spare_member(spec: ClusterSpec) -> None:
     """Raise ClusterError if stopping this machine's store member would lose quorum."""
-    servers, local_server = local.read_servers(local.servers_file(spec)), local.own_server(spec)
+    servers = local.read_servers(local.servers_file(spec))
+    local_server = local.own_server(spec)
     if len(servers) < MEMBERS_MIN:
         return
     healthy = peers.with_quorum(spec, dict.fromkeys(servers, ""))

@@ -59,7 +59,8 @@ class Service(MachinesServicer):
 
     async def register(self) -> None:
         """Prepare to serve; see `core.register`."""
-        spec, id = self._spec, core.id_of(local.secret(self._spec))
+        spec = self._spec
+        id = core.id_of(local.secret(self._spec))
         local_machine = Machine(
             name=spec.machine,
             state=core.MEMBER,
@@ -117,7 +118,8 @@ class Service(MachinesServicer):
                     wait.cancel()
 
     async def _record_node(self, id: str, name: str) -> None:
-        selector, exists = f"metadata.name={name}", asyncio.Event()
+        selector = f"metadata.name={name}"
+        exists = asyncio.Event()
         nodes = Informer(self._client, Node, field_selector=selector, rng=random.Random())
         nodes.add_handler(lambda _old, _new: exists.set())
         async with TaskGroup() as tasks:
@@ -156,7 +158,9 @@ class Service(MachinesServicer):
         self._require_registered()
         if len(request.secret) < SECRET_CHARACTERS_MIN:
             raise BadRequest(f"secret: must have at least {SECRET_CHARACTERS_MIN} characters")
-        spec, client, id = self._spec, self._client, core.id_of(request.secret)
+        spec = self._spec
+        client = self._client
+        id = core.id_of(request.secret)
         if request.token:
             await tokens.check(client, spec, request.token, is_control_plane=request.control_plane)
         elif id not in await roster.read(client):
@@ -201,7 +205,8 @@ class Service(MachinesServicer):
 
     async def _admit(self, id: str, requested: Machine, *, is_node: bool) -> Machines:
         """Record a machine, after removing those that it replaces; return the new roster."""
-        spec, client = self._spec, self._client
+        spec = self._spec
+        client = self._client
         before = await roster.read(client)
         node_list = await client.list(Node)
         nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in node_list.items}
@@ -231,7 +236,8 @@ class Service(MachinesServicer):
             machines = await roster.change(
                 self._client, lambda current: core.reported(current, id, report)
             )
-        changed, reply = self._changed, self._sync_reply(id, machines, request)
+        changed = self._changed
+        reply = self._sync_reply(id, machines, request)
         if reply == pb.SyncReply(servers=request.servers) and request.wait_seconds > 0:
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(request.wait_seconds, WAIT_MAX_S)):
@@ -326,6 +332,7 @@ def _report(message: pb.Report) -> core.Report:
 
 def _subnet(spec: ClusterSpec, cidr: str) -> int:
     """Return which /24 of the pod network a Node's CIDR starts in; 0 if it is outside."""
-    pods, first = ipaddress.ip_network(spec.pod_cidr), cidr.partition("/")[0]
+    pods = ipaddress.ip_network(spec.pod_cidr)
+    first = cidr.partition("/")[0]
     address = ipaddress.ip_address(first or pods.network_address)
     return address.packed[2] if address in pods else 0

@@ -24,7 +24,8 @@ from .token_text import Token
 
 TYPE: Final = "pybernetes.io/join-token"
 PREFIX: Final = "join-token-"
-CONTROL_PLANE, WORKER = "control-plane", "worker"
+CONTROL_PLANE = "control-plane"
+WORKER = "worker"
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,8 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
         return {}  # this machine is about to install the phase
     bundle = (worker.pki / CA).read_bytes()
     replaced = {} if files.get(CA) == bundle else {CA: bundle}
-    ca, lifetime = issuer.make_ca(worker.pki), timedelta(seconds=worker.certificate_lifetime_s)
+    ca = issuer.make_ca(worker.pki)
+    lifetime = timedelta(seconds=worker.certificate_lifetime_s)
     for each in subjects.worker_certificates(worker, id):
         name = f"{each.file_name}.crt"
         try:

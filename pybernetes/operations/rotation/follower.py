@@ -27,7 +27,8 @@ log = get_logger("rotation")
 
 async def follow(spec: ClusterSpec, client: ObjectsClient, installed: Callable[[], None]) -> None:
     """Run until cancelled; call `installed` whenever this machine may be in a new phase."""
-    selector, changed = f"metadata.name={NAME}", asyncio.Event()
+    selector = f"metadata.name={NAME}"
+    changed = asyncio.Event()
     secrets = Informer(
         client, Secret, namespace=NAMESPACE, field_selector=selector, rng=random.Random()
     )

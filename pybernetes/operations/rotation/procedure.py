@@ -83,9 +83,12 @@ class Procedure:
         if self._state.phase == DROP:
             return []
         await self._reissue_tokens()
-        client, local_nodes = self._client, await self._peers.node_names()
-        nodes, pods = (await client.list(Node)).items, (await client.list(Pod)).items
-        secrets, now = await self.token_secrets(), SystemClock().now()
+        client = self._client
+        local_nodes = await self._peers.node_names()
+        nodes = (await client.list(Node)).items
+        pods = (await client.list(Pod)).items
+        secrets = await self.token_secrets()
+        now = SystemClock().now()
         return list(dependents.find(self._state, local_nodes, nodes, pods, secrets, now))
 
     async def finish(self) -> State:
@@ -214,7 +217,8 @@ class Procedure:
         waits for.
         """
         loop = asyncio.get_running_loop()
-        started_s, reported = loop.time(), ""
+        started_s = loop.time()
+        reported = ""
         while True:
             try:
                 awaited = await step()

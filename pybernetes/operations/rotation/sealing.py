@@ -34,7 +34,8 @@ def unseal(sealed: bytes, ca_keys: str) -> State | None:
     """Return the state; None if it was changed, or sealed with none of the keys (PEM)."""
     for key in blocks(ca_keys):
         with suppress(InvalidTag, ValueError):
-            nonce, text = sealed[:NONCE_BYTES], sealed[NONCE_BYTES:]
+            nonce = sealed[:NONCE_BYTES]
+            text = sealed[NONCE_BYTES:]
             return rotation_state.decode(_cipher(key).decrypt(nonce, text, None))
     return None
 

@@ -34,7 +34,8 @@ def enter(directory: Path) -> Callable[[], None]:
     if delegation.scope_restriction() or shutil.which("busctl") is None:
         return lambda: None
     prefix = f"pybernetes-{hashlib.sha256(os.fsencode(directory)).hexdigest()[:10]}"
-    parent, pid = delegation.user_manager() / SLICE, str(os.getpid())
+    parent = delegation.user_manager() / SLICE
+    pid = str(os.getpid())
     if scope := next(filter(_is_populated, parent.glob(f"{prefix}-*.scope")), None):
         with suppress(FileExistsError, FileNotFoundError):  # busctl reports a scope that is gone
             (scope / delegation.LEAF).mkdir()
@@ -75,7 +76,8 @@ def _busctl(*arguments: str) -> Callable[[], str]:
 def _wait(response: str) -> None:
     """Wait until this process is in its scope, or the job in `response` has ended."""
     job = response.removeprefix("o ").strip('"')
-    is_pending, until_s = response.startswith("o "), time.monotonic() + TIMEOUT_S
+    is_pending = response.startswith("o ")
+    until_s = time.monotonic() + TIMEOUT_S
     while is_pending and not delegation.own_scope() and time.monotonic() < until_s:
         state = _busctl("get-property", SYSTEMD, job, f"{SYSTEMD}.Job", "State")()
         is_pending = state.startswith("s ")

@@ -25,7 +25,8 @@ LAUNCHER = re.compile(
 )
 """Programs whose first arguments say what to run in the image."""
 LEADER_ELECTION = re.compile(r"^(--?(?:enable-)?leader-elect(?:ion)?)(=true)?$")
-FOR_WEBHOOKS, FOR_TLS = "webhook|serving", "webhook|serving|cert|tls"
+FOR_WEBHOOKS = "webhook|serving"
+FOR_TLS = "webhook|serving|cert|tls"
 CERTGEN_KEYS = {"tls.crt": "cert", "tls.key": "key", "ca.crt": "ca"}
 """What kube-webhook-certgen, a hook of many charts, calls the files."""
 

@@ -55,7 +55,8 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
     container = _container(pod, deployment["metadata"]["name"], container_name)
     deployment["spec"]["replicas"] = 0
     served = dict(_served(trees, pod, container, namespace))
-    objects, webhooks = [], []
+    objects = []
+    webhooks = []
     for tree in trees:
         if not any(client_configs(tree)):
             objects.append(tree)
@@ -123,7 +124,8 @@ def _usable(trees: Sequence[Json]) -> tuple[list[Json], list[str]]:
     kept: list[Json] = []
     left_out: dict[str, list[str]] = {}
     for tree in trees:
-        kind, version = tree["kind"], tree["apiVersion"]
+        kind = tree["kind"]
+        version = tree["apiVersion"]
         name = at(tree, "metadata", "name") or at(tree, "metadata", "generateName")
         if not isinstance(name, str) or not isinstance(
             tree["metadata"].get("namespace") or "", str
@@ -183,7 +185,8 @@ def _typed(tree: Json, kind: type[T]) -> T:
 
 
 def _pod(tree: Json, namespace: str) -> Pod:
-    deployment, replace = _typed(tree, Deployment), msgspec.structs.replace
+    deployment = _typed(tree, Deployment)
+    replace = msgspec.structs.replace
     template = deployment.spec.template
     if not template.spec.containers:
         raise ValueError(f"{_title(tree)}: has no containers")
@@ -225,7 +228,8 @@ def _served(
         if (tree["apiVersion"], tree["kind"]) != ("v1", "Service"):
             continue
         service = _typed(tree, Service)
-        selector, where = service.spec.selector.items(), service.metadata.namespace or namespace
+        selector = service.spec.selector.items()
+        where = service.metadata.namespace or namespace
         if where == pod.metadata.namespace and selector and selector <= pod.metadata.labels.items():
             for port in service.spec.ports:
                 target = port.target_port or port.port

@@ -41,7 +41,8 @@ def is_same_cause(one: Attempt, other: Attempt) -> bool:
 
     All their differences must agree, and either their step or their kind of fault.
     """
-    a, b = one.plan, other.plan
+    a = one.plan
+    b = other.plan
     if _damage(one) != _damage(other) or a.is_terminating != b.is_terminating:
         return False
     if a.kind == b.kind and (
@@ -63,7 +64,8 @@ def _target(plan: Plan) -> tuple[str, str] | None:
 
 def of_group(attempts: Sequence[Attempt], start: Start) -> Finding:
     """Return the finding of a confirmed attempt, which those with the same cause follow."""
-    attempt, differences = attempts[0], attempts[0].differences
+    attempt = attempts[0]
+    differences = attempts[0].differences
     waited = f", still after {attempt.waited_s:.0f} s" if attempt.waited_s else ""
     timeline = (*_timeline(attempt), f"result{waited}:", *_indented(differences))
     names = tuple(str(each.plan) for each in attempts)

@@ -55,7 +55,8 @@ class Ledger:
 
     def finish(self, plan: Plan, error: str = "") -> None:
         """Record that a plan gets no more runs; `error` is how the test bed has failed."""
-        self._entries[plan].is_finished, self._entries[plan].error = True, error
+        self._entries[plan].is_finished = True
+        self._entries[plan].error = error
 
     def judge_again(self) -> None:
         """Drop the differences that undisturbed runs have explained by now."""
@@ -98,7 +99,8 @@ class Ledger:
 
 
 def _result(plan: Plan, entry: _Entry, has_failed: bool) -> Result:
-    attempt, details = entry.attempt, [entry.difference, entry.error]
+    attempt = entry.attempt
+    details = [entry.difference, entry.error]
     result = Result(str(plan), Outcome.FAILED, duration_s=attempt.duration_s if attempt else 0)
     if has_failed:
         return result
@@ -108,7 +110,8 @@ def _result(plan: Plan, entry: _Entry, has_failed: bool) -> Result:
     elif not entry.difference:
         outcome = Outcome.PASSED
     else:
-        outcome, is_suspect = Outcome.UNCONFIRMED, bool(entry.error) or not entry.is_finished
+        outcome = Outcome.UNCONFIRMED
+        is_suspect = bool(entry.error) or not entry.is_finished
         if not attempt.differences:
             details.insert(1, "undisturbed runs differ in the same way")
     outcome = Outcome.ERROR if entry.error else outcome

@@ -278,7 +278,8 @@ def _transient(activities: Sequence[Activity]) -> set[str]:
     """
     requests = (request for each in activities for request in each.requests)
     own = {(each.target, each.name) for each in requests if each.code == 201}
-    created, found = set(), set()
+    created = set()
+    found = set()
     for change in (change for each in activities for change in each.changes):
         key = change.key
         if change.new and not change.old:

@@ -135,7 +135,9 @@ class Reference:
         ignores: Ignores,
         together: int = 1,
     ) -> None:
-        self._start, self._runs, self._ignores = start, runs, ignores
+        self._start = start
+        self._runs = runs
+        self._ignores = ignores
         counts = Counter(word for run in runs for word in run[-1].words)
         self.stable = frozenset(
             (
@@ -223,14 +225,16 @@ class Reference:
         self, key: Key, group: _Group, references: list[_Group]
     ) -> Iterator[Difference]:
         for path in dict.fromkeys((*references[0].fields, *group.fields)):
-            expected, values = references[0].fields.get(path, ()), group.fields.get(path, ())
+            expected = references[0].fields.get(path, ())
+            values = group.fields.get(path, ())
             if values == expected or (key, path) in self.races:
                 continue
             if not expected and path[0] == "status" and set(values) == {MASKED}:
                 continue  # such as the time of the last error
             if is_observed_generation(path) and values.count(CURRENT) >= expected.count(CURRENT):
                 continue  # no client would wait longer
-            lacking, surplus = Counter(expected), Counter(values) - Counter(expected)
+            lacking = Counter(expected)
+            surplus = Counter(values) - Counter(expected)
             if (key, path) in self._random or (len(references) == 1 and (key, ()) in self.races):
                 for each in references[1:] or [_Group()]:  # keep what all have in common
                     lacking &= Counter(each.fields.get(path, ()))

@@ -32,7 +32,8 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
         lines.insert(0, '# pods need @pytest.mark.pybernetes(runtime="fake"), or their images')
     objects = _objects(difference.key, start.namespace)
     uids = f'{{each["metadata"]["uid"] for each in {objects}}}'
-    plan, is_recreated = attempt.plan, difference.type == "recreated"
+    plan = attempt.plan
+    is_recreated = difference.type == "recreated"
     for number, activity in enumerate(attempt.activities):
         step = activity.step.code.splitlines() if number else [f"operator = {start.operator}"]
         if number == plan.first:
@@ -72,7 +73,8 @@ def _last_step(
     attempt: Attempt, step: list[str], after: list[str], namespace: str
 ) -> Iterator[str]:
     """Yield the step at which a plan ends; `after` belongs where that step matched."""
-    kind, restart = attempt.plan.kind, ["operator.restart()"]
+    kind = attempt.plan.kind
+    restart = ["operator.restart()"]
     is_deaf = kind == "downtime" and attempt.has_webhooks
     restart = ["operator.kill()", "fault.discard()", *restart] if is_deaf else restart
     held = "time.sleep(1)" if attempt.has_churned else SETTLE
@@ -121,7 +123,8 @@ def literal(value: object, namespace: str) -> str:
 
 def _objects(key: Key, namespace: str) -> str:
     """Return an expression for the list of the objects that a masked key stands for."""
-    resource, name = json.dumps(key.resource), json.dumps(key.name)
+    resource = json.dumps(key.resource)
+    name = json.dumps(key.name)
     if key.namespace in ("", namespace):
         listed = f"pyb.list({resource})"
     else:
@@ -138,7 +141,8 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
         return [f"# now check the invariant {difference.path[0]}"]
     if difference.type not in ("missing", "extra", "field"):
         return []  # one of the lines before fails
-    resource, name = json.dumps(key.resource), json.dumps(key.name)
+    resource = json.dumps(key.resource)
+    name = json.dumps(key.name)
     condition = {"missing": '"create"', "extra": '"delete"'}.get(difference.type)
     predicate = "" if condition else _predicate(difference)
     if "*" not in key.name and key.namespace in ("", namespace):
@@ -163,7 +167,8 @@ def _predicate(difference: Difference) -> str:
         return f'o["metadata"]["generation"] {"in" if is_list else "=="} {values}'
     for text in (*difference.expected, *difference.found):
         if MASK not in text:
-            value, count = json.loads(text), difference.reference.count(text)
+            value = json.loads(text)
+            count = difference.reference.count(text)
             if isinstance(value, str) and value.endswith("\n") and not is_list:
                 return f'({values} or "").splitlines().count({_literal(value[:-1])}) == {count}'
             if isinstance(value, str) and value.endswith("\n"):

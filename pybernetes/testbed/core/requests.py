@@ -149,7 +149,8 @@ class RequestLog:
 
         A process takes such a Lease before it begins to work, or briefly and in its own name.
         """
-        metadata, spec = lease["metadata"], lease.get("spec") or {}
+        metadata = lease["metadata"]
+        spec = lease.get("spec") or {}
         holder = spec.get("holderIdentity") or ""
         names = "|".join(map(re.escape, filter(None, process_names)))
         is_personal = re.fullmatch(rf"({names})([-_].*)?|.*_[-0-9a-f]{{36}}", holder)

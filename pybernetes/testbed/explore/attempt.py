@@ -50,8 +50,11 @@ class _Driver:
         is_patient: bool,
         slots: Slots,
     ) -> None:
-        self._baseline, self._run, self._plan = baseline, run, plan
-        self._quiet_s, self._is_patient = setting.options.quiet_s, is_patient
+        self._baseline = baseline
+        self._run = run
+        self._plan = plan
+        self._quiet_s = setting.options.quiet_s
+        self._is_patient = is_patient
         self._slots = slots
         self._steps = len(baseline.activities[0])
         changed = (n for n, each in enumerate(baseline.activities[0]) if each.changed)
@@ -82,14 +85,16 @@ class _Driver:
         """Change the object of an injected 409: an operator may rely on that watch event."""
         if self._plan.kind != "conflict":
             return
-        proxy, has_fired = self._run.operator.proxy, asyncio.Event()
+        proxy = self._run.operator.proxy
+        has_fired = asyncio.Event()
         proxy.faults.listeners.append(lambda: has_fired.set() if self._is_fired else None)
         await has_fired.wait()
         self._run.note("another client has written that object")
         await self._run.observer.touch(next(each for each in proxy.requests if each.fault))
 
     async def drive(self) -> Attempt:
-        run, began = self._run, time.monotonic()
+        run = self._run
+        began = time.monotonic()
         differences: list[Difference] = []
         try:
             while not differences and self._step < self._steps:
@@ -121,7 +126,9 @@ class _Driver:
         )
 
     async def _take_step(self) -> list[Difference]:
-        run, plan, step = self._run, self._plan, self._step
+        run = self._run
+        plan = self._plan
+        step = self._step
         if step == plan.first and plan.kind != "control":
             await self._disturb()
         await (self._perform() if step else run.start())
@@ -133,7 +140,8 @@ class _Driver:
         return await self._compare(self._quiet_s if step == self._final else MATCH_QUIET_S)
 
     async def _disturb(self) -> None:
-        run, fault = self._run, self._plan.fault
+        run = self._run
+        fault = self._plan.fault
         run.is_disturbed = True
         if fault is None and run.operator.webhooks:  # which another replica would serve
             self._deafness = run.operator.proxy.faults.add(Fault("delay_watch"))
@@ -149,7 +157,9 @@ class _Driver:
             self._fault = run.operator.proxy.faults.add(fault)
 
     async def _perform(self) -> None:
-        run, began, restarts = self._run, time.monotonic(), self._run.restarts
+        run = self._run
+        began = time.monotonic()
+        restarts = self._run.restarts
         run.step = self._baseline.activities[0][self._step].step
         was_held = self._is_down or self._is_holding
         performing = asyncio.ensure_future(run.next_step())
@@ -170,7 +180,8 @@ class _Driver:
 
     async def _until_blocked(self) -> None:
         """Return when the current step has evidently come to wait for the operator."""
-        observer, seen = self._run.observer, None
+        observer = self._run.observer
+        seen = None
         while seen != observer.changes.total() or not (seen or self._step > self._plan.first):
             seen = observer.changes.total()
             await asyncio.sleep(BLOCKED_S * slowdown())
@@ -198,7 +209,8 @@ class _Driver:
 
         It may rightly never rest: the garbage collector removes what it makes for a deleted owner.
         """
-        run, changes = self._run, self._run.observer.changes
+        run = self._run
+        changes = self._run.observer.changes
 
         async def churns() -> None:
             changes.clear()
@@ -226,7 +238,8 @@ class _Driver:
             await self._converge(MATCH_QUIET_S)
 
     async def _end_plan(self) -> list[Difference]:
-        run, plan = self._run, self._plan
+        run = self._run
+        plan = self._plan
         if plan.kind == "control":
             return await self._outwait()
         if self._is_down:
@@ -239,7 +252,9 @@ class _Driver:
         return await self._compare(self._quiet_s, self._baseline.pause_s())
 
     async def _restart_on_stale_view(self, fault: Fault) -> None:
-        run, plan, revision = self._run, self._plan, self._revision
+        run = self._run
+        plan = self._plan
+        revision = self._revision
         if plan.is_terminating:
             revision = run.activities[plan.first].terminating.get(fault.resource, 0)
         if revision:
@@ -265,7 +280,8 @@ class _Driver:
                 await self._run.outlast(pause_s)
 
     def _differences(self) -> list[Difference]:
-        state, is_hidden = self._run.observer.state(), self._plan.has_hidden_steps(self._step)
+        state = self._run.observer.state()
+        is_hidden = self._plan.has_hidden_steps(self._step)
         return self._baseline.reference.differences(state, self._step, self._previous, is_hidden)
 
     async def _compare(self, quiet_s: float, pause_s: float = 0) -> list[Difference]:
@@ -288,7 +304,8 @@ class _Driver:
 
         That time begins again with each sign of progress, and only once the operator is idle.
         """
-        run, baseline = self._run, self._baseline
+        run = self._run
+        baseline = self._baseline
         seen: set[object] = set()
         began = woke = deadline = time.monotonic()
         while True:
@@ -306,7 +323,8 @@ class _Driver:
             progress = (frozenset(each.symptom for each in found), run.restarts, self._is_fired)
             if progress not in seen:
                 seen.add(progress)
-                began, deadline = now, now + self._patience_s
+                began = now
+                deadline = now + self._patience_s
             elif is_last:
                 self._waited_s = deadline - began
                 return found

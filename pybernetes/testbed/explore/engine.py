@@ -55,7 +55,9 @@ async def explore(
     a name. Raises ValueError for invalid options, ExploreError and ClusterError. Nothing is left
     running, also after a cancellation.
     """
-    began, stage, exploration = time.monotonic(), Stage(), None
+    began = time.monotonic()
+    stage = Stage()
+    exploration = None
     on_progress(Progress(0, 0, 0))
     async with ClusterPool() as pool:
         try:
@@ -80,7 +82,9 @@ class _Exploration:
     def __init__(
         self, setting: Setting, baseline: Baseline, on_progress: Callable[[Progress], None]
     ) -> None:
-        self._setting, self._baseline, self._on_progress = setting, baseline, on_progress
+        self._setting = setting
+        self._baseline = baseline
+        self._on_progress = on_progress
         self._plans, self._untried = baseline.plans()
         self._ledger = Ledger(self._plans, baseline.judge)
         self._slots = Slots(setting.options.jobs, self._show)
@@ -99,7 +103,9 @@ class _Exploration:
                 await asyncio.sleep(0)
 
     def _show(self) -> None:
-        done, total, titles = self._ledger.done, len(self._plans), self._titles
+        done = self._ledger.done
+        total = len(self._plans)
+        titles = self._titles
         self._on_progress(Progress(done, total, len(titles), self._slots.waiting, titles))
 
     async def _explore(self, plan: Plan) -> None:
@@ -162,7 +168,9 @@ class _Exploration:
         return await persist(partial(attempt, *arguments, is_patient=is_patient), stage)
 
     def report(self, duration_s: float, random_namespace: str) -> Report:
-        baseline, setting, options = self._baseline, self._setting, self._setting.options
+        baseline = self._baseline
+        setting = self._setting
+        options = self._setting.options
         call = options.call(setting.command, baseline.pause_s(), random_namespace)
         start = Start(setting.scenario.code, call, options.namespace)
         self._ledger.judge_again()

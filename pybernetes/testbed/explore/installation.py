@@ -47,7 +47,8 @@ async def prepare(
 
 def _check_program(command: Command, options: Options) -> None:
     check_command(command)
-    program, cwd = os.fspath(command[0]), Path(options.cwd or "").absolute()
+    program = os.fspath(command[0])
+    cwd = Path(options.cwd or "").absolute()
     directories = os.get_exec_path({**os.environ, **(options.env or {})})
     path = os.pathsep.join(str(cwd / each) for each in directories)
     is_known = "$(" not in program + path  # a variable gets its value in each run

@@ -65,7 +65,9 @@ class Observer:
         start: Mapping[Key, Json],
         ignores: Ignores,
     ) -> None:
-        self._channel, self._start, self._ignores = channel, start, ignores
+        self._channel = channel
+        self._start = start
+        self._ignores = ignores
         self._spec = spec
         self.revision = 0
         """The revision up to which changes have been seen."""
@@ -82,10 +84,12 @@ class Observer:
         self.has_seen_kopf = False
         self.has_changed = asyncio.Event()
         """Set by each such change; the caller clears it."""
-        self._heard_at, self._silence_s = time.monotonic(), 0.0
+        self._heard_at = time.monotonic()
+        self._silence_s = 0.0
 
     def _end_silence(self) -> None:
-        before, self._heard_at = self._heard_at, time.monotonic()
+        before = self._heard_at
+        self._heard_at = time.monotonic()
         self._silence_s = max(self._silence_s, self._heard_at - before)
 
     async def ping(self) -> None:
@@ -147,15 +151,18 @@ class Observer:
         found = decode(event.kv.key, (event.prev_kv if is_deleted else event.kv).value, self._spec)
         if found is None:
             return
-        key, obj = found[0], None if is_deleted else found[1]
+        key = found[0]
+        obj = None if is_deleted else found[1]
         self._words.update(words_of(f"{key.namespace} {key.name}"))
         self.has_seen_kopf |= b"kopf" in event.kv.value and b"last-handled-conf" in event.kv.value
         if self._ignores.hides(key):
             return
         if key in self._derived or is_derived(found[1]):
-            old, self._derived[key] = self._derived.get(key), obj
+            old = self._derived.get(key)
+            self._derived[key] = obj
         else:
-            old, self._changed[key] = self._changed.get(key, self._start.get(key)), obj
+            old = self._changed.get(key, self._start.get(key))
+            self._changed[key] = obj
             if is_deleted and key in self._existing:
                 self._deleted.add(key)
         change = Change(

@@ -95,7 +95,8 @@ class Baseline:
     @property
     def confirmation_s(self) -> float:
         """How long a difference must last to be reported."""
-        options, stated_s = self._setting.options, self._stated_s
+        options = self._setting.options
+        stated_s = self._stated_s
         least_s = REQUEUE_S * RETRY_MARGIN if options.retry_delay_s is None else 0
         return max(stated_s + min(CONFIRMATION_S, stated_s), least_s)
 
@@ -117,7 +118,9 @@ class Baseline:
 
         Raises ExploreError and ValueError.
         """
-        runs, start, options = self.activities, self._setting.start, self._setting.options
+        runs = self.activities
+        start = self._setting.start
+        options = self._setting.options
         if not any(e.changed and is_compared_write(e) for each in runs[0] for e in each.requests):
             message = "the operator changed no object in the undisturbed runs"
             raise ExploreError(f"{message}\n{self._operator_report}")
@@ -223,8 +226,10 @@ class Baseline:
 
     async def _finish_step(self, run: Run) -> None:
         """Wait until an undisturbed step is over, and learn its pauses. Raises Stuck."""
-        step, began = len(run.activities), time.monotonic()
-        quiet_s, ignores = self._setting.options.quiet_s, self._setting.ignores
+        step = len(run.activities)
+        began = time.monotonic()
+        quiet_s = self._setting.options.quiet_s
+        ignores = self._setting.ignores
         if unmet := await run.until_asserted():
             raise Stuck(unmet[0])
         self.repeats_writes |= await run.rest(quiet_s) is not None
@@ -254,7 +259,8 @@ class Baseline:
     async def _settle(self, runs: list[Run], traces: list[list[State]]) -> None:
         """Record the state after a step. Runs that disagree get the time to catch up."""
         await _each(runs, self._finish_step)
-        step, deadline = len(traces[0]), time.monotonic() + self.confirmation_s
+        step = len(traces[0])
+        deadline = time.monotonic() + self.confirmation_s
         while True:
             for run, trace in zip(runs, traces, strict=True):
                 trace[step:] = [run.observer.state()]
@@ -271,7 +277,8 @@ class Baseline:
 
 async def record_baseline(setting: Setting, stage: Stage) -> Baseline:
     """Make all reference runs. Raises ExploreError."""
-    baseline, options = Baseline(setting), setting.options
+    baseline = Baseline(setting)
+    options = setting.options
     for count in [1] * options.references if options.jobs == 1 else [options.references]:
         await baseline.record(count, stage)
     return baseline

@@ -90,9 +90,13 @@ class Run:
         operator: Operator,
         stage: Stage,
     ) -> None:
-        self._options, self._ignores, self._stage = setting.options, setting.ignores, stage
-        self._connection, self._components = connection, components
-        self.observer, self.operator = observer, operator
+        self._options = setting.options
+        self._ignores = setting.ignores
+        self._stage = stage
+        self._connection = connection
+        self._components = components
+        self.observer = observer
+        self.operator = operator
         self.on_settle: Callable[[], Awaitable[object]] = lambda: self.rest(self._options.quiet_s)
         """What a scenario's own `settle` does."""
         target = Target(spec, connection, self._options.namespace, lambda: self.on_settle())
@@ -176,7 +180,8 @@ class Run:
     def end_step(self) -> None:
         """Record the current step."""
         self.activities.append(self.activity())
-        self._step_began, self._notes = time.monotonic(), []
+        self._step_began = time.monotonic()
+        self._notes = []
         self.observer.changes.clear()
         self.observer.history.clear()
 
@@ -188,7 +193,8 @@ class Run:
 
     async def until_asserted(self) -> list[Difference]:
         """Like `unmet`, but give the assertions their time."""
-        step, began = self.step, time.monotonic()
+        step = self.step
+        began = time.monotonic()
         timeout_s = step.timeout_s if isinstance(step, AssertedStep) else 0
         while (unmet := await self.unmet()) and time.monotonic() < began + timeout_s * slowdown():  # noqa: ASYNC110
             await asyncio.sleep(ASSERTION_S)
@@ -203,7 +209,8 @@ class Run:
 
         Returns False if there is no end to it.
         """
-        seen, deadline = self.progress(), time.monotonic() + pause_s
+        seen = self.progress()
+        deadline = time.monotonic() + pause_s
         limit = deadline + self._options.settle_s
         while (left_s := deadline - time.monotonic()) > 0 and deadline <= limit:
             await self.wait_for_change(left_s)

@@ -18,10 +18,12 @@ QUIET_S = 1.0
 SETTLE_S = 60.0
 REQUEST_S = 60.0
 """The deadline of a scenario's requests. It outlasts that of a webhook, whose error says more."""
-REFERENCES, REFERENCES_MAX = 3, 16
+REFERENCES = 3
+REFERENCES_MAX = 16
 JOBS_MAX = 48
 """Each run needs two of the host's networks."""
-RETRY_S, KOPF_RETRY_S = 5.0, 60.0
+RETRY_S = 5.0
+KOPF_RETRY_S = 60.0
 WEBHOOK_IS_DOWN = re.compile("failed calling webhook|conversion webhook for .* failed")
 
 

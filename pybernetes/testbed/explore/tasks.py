@@ -50,7 +50,8 @@ class Slots:
         live = min(max(working, cores * LIVE_PER_CORE), JOBS_MAX, _free_bytes() // RUN_BYTES)
         self.is_exclusive = jobs == 1
         self._free = working
-        self._freed, self._queue = asyncio.Event(), asyncio.Lock()
+        self._freed = asyncio.Event()
+        self._queue = asyncio.Lock()
         self.live = asyncio.Semaphore(max(1, live))
         """Held during the first run of a plan."""
         self.waiting = 0

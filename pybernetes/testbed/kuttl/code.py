@@ -49,7 +49,8 @@ def _kubectl(verb: str, reference: Reference, *arguments: str) -> str:
 
 
 def _apply(document: Document, *, exists: bool) -> str:
-    reference, tree = document.reference, document.tree
+    reference = document.reference
+    tree = document.tree
     if not exists:
         return f"pyb.apply({_quoted(document.path) if document.is_alone else tree}, force=True)"
     if reference.namespace:

@@ -71,7 +71,8 @@ class Case:
     def __init__(self, directory: Path, setup: Path, *, is_deployed: bool = False) -> None:
         """Read it. Raises one ValueError with all problems, and OSError."""
         self.directory = directory
-        self.suite, self.suite_path = TestSuite(), _suite_above(directory)
+        self.suite = TestSuite()
+        self.suite_path = _suite_above(directory)
         self.manifests: list[Document] = []
         """What the suite installs."""
         self.notes: list[str] = []
@@ -195,11 +196,13 @@ class Case:
         if (tree["kind"], role) == ("TestStep", "apply"):
             if step.step_path:
                 raise ValueError(f"the step already has one, in {step.step_path.name}")
-            step.step, step.step_path = self._parse(path, tree, TestStep), path
+            step.step = self._parse(path, tree, TestStep)
+            step.step_path = path
         elif (tree["kind"], role) == ("TestAssert", "assert"):
             if step.checks_path:
                 self.notes.append(f"{step.checks_path}: kuttl uses only a step's last TestAssert")
-            step.checks, step.checks_path = self._parse(path, tree, TestAssert), path
+            step.checks = self._parse(path, tree, TestAssert)
+            step.checks_path = path
             step.programs = step.checks.programs()
         else:
             raise ValueError(

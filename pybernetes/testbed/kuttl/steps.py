@@ -60,7 +60,9 @@ async def _locate(reference: Reference, target: Target, default: str) -> tuple[R
 
 async def _apply(document: Document, target: Target, default: str) -> None:
     """Create an object, or else send it as a merge patch."""
-    client, tree, reference = target.connection.client, document.tree, document.reference
+    client = target.connection.client
+    tree = document.tree
+    reference = document.reference
 
     async def write() -> Json:
         if reference.name:
@@ -80,7 +82,9 @@ async def _apply(document: Document, target: Target, default: str) -> None:
 
 class _Run:
     def __init__(self, case: Case, target: Target, directory: Path) -> None:
-        self._cwd, self._target, self._client = case.directory, target, target.connection.client
+        self._cwd = case.directory
+        self._target = target
+        self._client = target.connection.client
         self.timeout_s = case.suite.timeout if case.suite.timeout > 0 else TIMEOUT_S
         self._env = {
             **{name: value for name, value in os.environ.items() if not name.startswith(OVERRIDES)},
@@ -116,7 +120,8 @@ class _Run:
             await _within(timeout_s, wait)
 
     async def _delete(self, step: CaseStep, timeout_s: float) -> None:
-        source, target = f"{step.step_path}: delete", self._target
+        source = f"{step.step_path}: delete"
+        target = self._target
         found = []
         for reference in step.step.delete:
             with blaming(source, reference.kind, reference.api_version):
@@ -135,7 +140,8 @@ class _Run:
 
     async def _gone(self, resource: Resource, namespace: str, metadata: Json) -> None:
         """Differs: kuttl waits for the name to be free, and so races with a controller."""
-        client, name = self._client, f"metadata.name={metadata['name']}"
+        client = self._client
+        name = f"metadata.name={metadata['name']}"
         with suppress(NotFound):  # the CRD was deleted too
             while True:
                 items, since = await client.list_raw_at(resource, namespace, field_selector=name)
@@ -191,10 +197,12 @@ class _Run:
         try:
             for documents, is_error in ((step.asserts, False), (step.errors, True)):
                 for each in documents:
-                    tree, found = each.tree, await self._read(each.path, each.reference)
+                    tree = each.tree
+                    found = await self._read(each.path, each.reference)
                     if problem := violation(each.reference, tree, found, is_error=is_error):
                         return f"{each.path}: {problem}"
-            path, objects = step.checks_path, {}
+            path = step.checks_path
+            objects = {}
             for reference in step.checks.resource_refs:
                 if not (found := await self._read(path, reference)):
                     return f"{path}: resourceRefs: {reference.kind} {reference.name} is missing"

@@ -113,7 +113,9 @@ class Call:
             self._in_flight.close()
 
     async def _delay(self, hit: SetFault) -> None:
-        session, seconds, changed = self._session, hit.fault.seconds, asyncio.Event()
+        session = self._session
+        seconds = hit.fault.seconds
+        changed = asyncio.Event()
         session.faults.hit(hit)
         session.faults.listeners.append(changed.set)
         try:
@@ -155,10 +157,12 @@ class Call:
     async def _forward(self) -> bool:
         if (self._action, self.request.verb) == ("stale_list", "watch"):
             await self._list_stale()
-        session, (target, fields) = self._session, self._target_and_fields(self.request.verb)
+        session = self._session
+        target, fields = self._target_and_fields(self.request.verb)
         self._revision_before = session.log.revisions.get(self.request.group, 0)
         async with session.upstream.send(self._asked.method, target, fields, self._body) as answer:
-            head, body = answer.head, None
+            head = answer.head
+            body = None
             is_watch = self.request.verb == "watch" and head.status == 200
             if not is_watch and head.size is not None and head.size <= BODY_BYTES_MAX:
                 body = b"".join([chunk async for chunk in answer.exchange.body()])
@@ -187,7 +191,8 @@ class Call:
         if self._is_recorded:
             return
         self._is_recorded = True
-        request, is_ok = self.request, 200 <= code < 300
+        request = self.request
+        is_ok = 200 <= code < 300
         if is_ok and content.generate_name and content.name:
             request = replace(request, name=content.name, generate_name=content.generate_name)
         is_change = messages.has_changed(request.verb, content, self._revision_before)
@@ -218,7 +223,8 @@ class Call:
         self._reply.end()
 
     async def _relay_watch(self, answer: Response) -> None:
-        session, fields = self._session, end_to_end(answer.head.fields)
+        session = self._session
+        fields = end_to_end(answer.head.fields)
         is_protobuf = any(n.lower() == "content-type" and "protobuf" in v for n, v in fields)
         relay = WatchRelay(
             self.request, session.faults, session.log, session.activity, is_protobuf=is_protobuf

@@ -121,7 +121,8 @@ def _field(message: dict[int, int | bytes], number: int) -> bytes:
 
 def _content(obj: _Object) -> Content:
     metadata = obj.metadata or _Metadata()
-    name, version = metadata.name or "", metadata.resource_version or ""
+    name = metadata.name or ""
+    version = metadata.resource_version or ""
     prefix = names.generated(metadata.generate_name or "", RANDOM).removesuffix(RANDOM)
     # A StatefulSet's pods have a generateName too, but are named by the controller.
     is_generated = not name or name[: -len(RANDOM)] == prefix

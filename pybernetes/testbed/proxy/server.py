@@ -137,7 +137,8 @@ class FaultProxy:
         async with AsyncExitStack() as stack:
             directory = stack.enter_context(temporary_directory(prefix=f"{_NAME}-"))
             access = kubeconfigs.load(directory, self._upstream_kubeconfig)
-            self._upstream, self._namespace = Upstream(access), access.namespace
+            self._upstream = Upstream(access)
+            self._namespace = access.namespace
             stack.callback(self._upstream.close)
             context, ca = _certificate()
             loop = asyncio.get_running_loop()

@@ -86,7 +86,8 @@ class Upstream:
         if body or method not in ("GET", "HEAD"):
             fields.append(("Content-Length", str(len(body))))
         connection = await self._connection()
-        exchange, is_kept = Exchange(connection, method), False
+        exchange = Exchange(connection, method)
+        is_kept = False
         try:
             async with asyncio.timeout(HEAD_S):
                 await exchange.send_request(target, fields, body)

@@ -127,7 +127,8 @@ def _registers(
 
 
 def _register(call: Call) -> tuple[bytes, RegisterRequest, RegisterAnswer] | None:
-    request, response = call.request, call.answer
+    request = call.request
+    response = call.answer
     match request:
         case pb.PutRequest() if request.key.startswith(REGISTERS):
             return request.key, Write(request.value), True
@@ -137,7 +138,8 @@ def _register(call: Call) -> tuple[bytes, RegisterRequest, RegisterAnswer] | Non
             value = response.kvs[0].value if response and response.kvs else None
             return request.key, Read(), (value,)
         case pb.TxnRequest() if _is_compare_and_set(request):
-            (compare,), (write,) = request.compare, request.success
+            (compare,) = request.compare
+            (write,) = request.success
             expected = compare.value if compare.target == pb.Compare.VALUE else None
             swap = CompareAndSet(expected, write.request_put.value)
             return compare.key, swap, bool(response and response.succeeded)

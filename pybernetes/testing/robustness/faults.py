@@ -88,7 +88,8 @@ async def lossy(target: FaultTarget) -> None:
 
 async def slow(target: FaultTarget) -> None:
     """Limit a member's outgoing bandwidth."""
-    member, rate = await target.pick_member(), target.rng.choice((64, 256, 1024))
+    member = await target.pick_member()
+    rate = target.rng.choice((64, 256, 1024))
     async with target.network(f"slow {member.name} {rate} kbit/s") as wires:
         await asyncio.to_thread(wires.slow, member.name, rate)
         await asyncio.sleep(target.rng.uniform(0.5, 3))

@@ -57,7 +57,8 @@ def check_leases(
 def _lease_histories(calls: Iterable[Call]) -> dict[int, _LeaseHistory]:
     leases: dict[int, _LeaseHistory] = {}
     for call in calls:
-        request, is_ok = call.request, call.outcome is Outcome.OK
+        request = call.request
+        is_ok = call.outcome is Outcome.OK
         if isinstance(request, pb.LeaseGrantRequest):
             if is_ok:
                 leases.setdefault(call.answer.ID, _LeaseHistory()).confirmed.append(call)

@@ -120,7 +120,8 @@ class Member:
             self.exits.append(f"{self.name} did not end on signal {number}")
             self.process.kill()
             self.process.wait(STOP_S)
-        self.process, self.is_stopping = None, False
+        self.process = None
+        self.is_stopping = False
 
     def kill(self) -> None:
         """Kill the process and wait for it, even while another thread is stopping it."""
@@ -197,7 +198,8 @@ class Member:
         return environment
 
     def _command(self) -> tuple[str, ...]:
-        data, state = self.root / "data", "existing" if self.joins else "new"
+        data = self.root / "data"
+        state = "existing" if self.joins else "new"
         if self.kind is Kind.OURS:
             cluster = ",".join(f"{name}={peer}" for name, peer in self.cluster.items())
             return (
@@ -208,7 +210,8 @@ class Member:
                 "--watch-progress-notify-interval=500ms",
             )
         cluster = ",".join(f"{name}=http://{peer}" for name, peer in self.cluster.items())
-        client, peer = f"http://{self.client}", f"http://{self.peer}"
+        client = f"http://{self.client}"
+        peer = f"http://{self.peer}"
         return (
             *(
                 "etcd",

@@ -42,7 +42,8 @@ class MemberNetwork:
             raise
 
     def _create(self) -> None:
-        switch, outside = self._namespace("switch"), f"{self._prefix}h"
+        switch = self._namespace("switch")
+        outside = f"{self._prefix}h"
         _run_checked("ip", "netns", "add", switch)
         _run_checked("ip", "-n", switch, "link", "add", "bridge", "type", "bridge")
         _run_checked("ip", "-n", switch, "link", "set", "bridge", "up")

@@ -87,7 +87,8 @@ def _oneof(union: Any, name: str) -> Any:
 
 def _check_response(ordered: Ordered, call: Call) -> None:
     """Check a response at the revision in its header."""
-    revision, is_write = call.answer.header.revision, wrote(call.request, call.answer)
+    revision = call.answer.header.revision
+    is_write = wrote(call.request, call.answer)
     if not 0 < revision <= ordered.world.revision:
         ordered.add_violation(
             f"answered at revision {revision}, but the store ended at {ordered.world.revision}:"

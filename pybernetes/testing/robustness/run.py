@@ -87,7 +87,8 @@ async def run(plan: Plan, directory: Path) -> Report:
     """Execute a plan in an empty directory, cleaning up everything outside that directory."""
     started_s = time.monotonic()
     rng = random.Random(plan.seed)
-    history, recorded = History(), Record()
+    history = History()
+    recorded = Record()
     violations: list[str] = []
     async with AsyncExitStack() as resources:
         target, endpoints = await _set_up(plan, directory, rng, history, resources)
@@ -145,7 +146,8 @@ async def _set_up(
     async def leader() -> str | None:
         return await _leader(endpoints)
 
-    has_disks, has_clocks = bool(DISK & set(kinds)), bool(CLOCK & set(kinds))
+    has_disks = bool(DISK & set(kinds))
+    has_clocks = bool(CLOCK & set(kinds))
     target = FaultTarget(
         members, wires, leader, endpoints, history, rng, kinds, has_disks, has_clocks
     )
@@ -171,7 +173,9 @@ async def _stress(
     plan: Plan, target: FaultTarget, endpoints: Sequence[Endpoint], recorded: Record
 ) -> None:
     """Run load and faults, repair the cluster, and compare the members' final states."""
-    rng, history, bookmarks = target.rng, target.history, plan.promises.bookmarks
+    rng = target.rng
+    history = target.history
+    bookmarks = plan.promises.bookmarks
 
     def client(name: str) -> Client:
         return Client(name, endpoints, history, random.Random(rng.getrandbits(64)))

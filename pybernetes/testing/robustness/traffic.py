@@ -236,7 +236,8 @@ def _range(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     if rng.random() < 0.5:
         request.key = rng.choice(KEYS)
     else:
-        request.key, request.range_end = b"key/", b"key0"
+        request.key = b"key/"
+        request.range_end = b"key0"
         request.limit = rng.choice((0, 0, 2))
         request.keys_only = rng.random() < 0.2
         request.count_only = rng.random() < 0.1
@@ -278,7 +279,8 @@ async def lease(client: Client) -> None:
     """Attach keys to leases, renew them for a while, then revoke or abandon them; until
     cancelled.
     """
-    rng, number = client.rng, 0
+    rng = client.rng
+    number = 0
     while True:
         await asyncio.sleep(rng.uniform(0, 0.5))
         ttl_s = rng.choice((2, 3, 4))

@@ -118,7 +118,8 @@ def _random_watch(client: Client, complete_to: int) -> pb.WatchCreateRequest:
     if kind < 0.4:
         request.key = rng.choice((*KEYS, *REGISTER_KEYS))
     elif kind < 0.7:
-        request.key, request.range_end = b"key/", b"key0"
+        request.key = b"key/"
+        request.range_end = b"key0"
     else:
         request.key, request.range_end = LEASED, LEASED[:-1] + b"0"
     if rng.random() < 0.3:
@@ -132,7 +133,8 @@ async def _watch_together(
     client: Client, history: History, requests: Sequence[pb.WatchCreateRequest]
 ) -> None:
     """Open watches on one stream and record their responses, occasionally cancelling one."""
-    rng, endpoint = client.rng, client.endpoint
+    rng = client.rng
+    endpoint = client.endpoint
     watches: dict[int, WatchLog] = {}
     call = endpoint.watch.Watch()
     try:

@@ -69,7 +69,8 @@ def by_revision(events: Iterable[Event]) -> list[tuple[int, list[Event]]]:
 
 def check_watch(watch: WatchLog, ordered: Ordered, *, bookmarks: bool = True) -> Iterator[str]:
     """Yield the violations of a watch. Without `bookmarks`, progress notifications are ignored."""
-    world, request = ordered.world, watch.request
+    world = ordered.world
+    request = watch.request
     next_revision = request.start_revision
     for at_s, response in watch.responses:
         if response.created:

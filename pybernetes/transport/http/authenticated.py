@@ -45,7 +45,8 @@ def authenticated(
     async def decide(stream: ServerStream, buffer: _BufferedStream) -> None:
         try:
             peer = await check(stream.peer, stream.path.decode("latin-1"), stream.headers)
-            buffer.task, stream.checked_peer = None, peer
+            buffer.task = None
+            stream.checked_peer = peer
             buffer.release(grpc(stream) if peer is not None and stream.is_open else refuse(stream))
         except Exception as error:
             log.warning("cannot authenticate a call", error=repr(error))
@@ -74,7 +75,8 @@ class _BufferedStream:
 
     def release(self, handler: StreamHandler) -> None:
         self._handler = handler
-        chunks, self._chunks = self._chunks, []
+        chunks = self._chunks
+        self._chunks = []
         for chunk in chunks:
             handler.data_received(chunk)
         if self._has_ended:

@@ -54,7 +54,8 @@ class Exchange:
 
     async def head(self) -> Head:
         """Return the final response's head. Raises Unavailable without one, or Disconnected."""
-        reader, status = self._reader, 0
+        reader = self._reader
+        status = 0
         with _parsing():
             while status < 200 and status != SWITCHING_PROTOCOLS:
                 if not await self._receive():

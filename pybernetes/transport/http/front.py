@@ -134,7 +134,8 @@ class Front:
     async def drain(self, grace_s: float) -> None:
         """Stop accepting, give requests in flight `grace_s` seconds to finish, then abort them."""
         if self._server is not None:
-            listener, self._server = self._server, None
+            listener = self._server
+            self._server = None
             listener.close()
             if self._context is not None:  # a plain server would wait for its connections
                 await listener.wait_closed()

@@ -260,7 +260,8 @@ class Http1Connection(asyncio.Protocol):
 
     def throttle(self) -> None:
         """Pause or resume reading, depending on how much input is buffered."""
-        parser, limits = self._parser, self._limits
+        parser = self._parser
+        limits = self._limits
         if self.duplex is not None:
             is_full = self.duplex.unread_bytes > limits.unread_bytes_max
         elif self._awaited_body is not None or self._is_lingering:

@@ -184,7 +184,8 @@ class Http1Reply:
         """Encode the status line and headers, and decide whether to keep the connection alive."""
         assert not self.is_started
         self.is_started = True
-        connection, request = self._connection, self._request
+        connection = self._connection
+        request = self._request
         end = b"\r\n"
         if request is None:
             end = b"Connection: close\r\n\r\n"
@@ -207,7 +208,8 @@ class Http1Reply:
 
     async def _write_slices(self, data: bytes | memoryview) -> None:
         """Send a large body in zero-copy slices, with backpressure."""
-        connection, view = self._connection, memoryview(data)
+        connection = self._connection
+        view = memoryview(data)
         for start in range(0, len(view), WRITE_CHUNK_BYTES):
             await connection.writable()
             connection.transport.write(view[start : start + WRITE_CHUNK_BYTES])

@@ -152,7 +152,8 @@ class Http2Exchange:
         self._consume()
 
     def _consume(self) -> None:
-        size, self._unconsumed = self._unconsumed, 0
+        size = self._unconsumed
+        self._unconsumed = 0
         self._stream.consumed(size)
 
     # --- the reply ---
@@ -233,7 +234,8 @@ class Http2Exchange:
         return head
 
     async def _send(self, data: bytes | memoryview, *, end: bool) -> None:
-        stream, size = self._stream, len(data)
+        stream = self._stream
+        size = len(data)
         if size <= WRITE_CHUNK_BYTES:
             self.is_ended = end
             stream.send(data, end=end)

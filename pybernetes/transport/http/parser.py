@@ -70,7 +70,8 @@ class RequestParser:
 
     def resume(self) -> None:
         """Resume parsing as HTTP after an upgrade was declined."""
-        buffered, self.held = self.held, None
+        buffered = self.held
+        self.held = None
         if buffered:
             self.unread_bytes -= len(buffered)
             self.feed(bytes(buffered))
@@ -85,7 +86,8 @@ class RequestParser:
         """Stop parsing; an incomplete body fails with `error`."""
         self.is_over = True
         if self._body is not None:
-            body, self._body = self._body, None
+            body = self._body
+            self._body = None
             body.fail(error)
         elif self.error is None:
             self.error = error

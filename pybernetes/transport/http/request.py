@@ -126,7 +126,8 @@ class Body:
             raise _too_large(limit)
         if not self.is_complete and self._error is not None:
             raise self._error
-        chunks, self._chunks = self._chunks, []
+        chunks = self._chunks
+        self._chunks = []
         data = chunks[0] if len(chunks) == 1 else b"".join(chunks)
         self._flow.on_consumed(len(data))
         return data

@@ -33,7 +33,10 @@ from .request import Request
 GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 VERSION: Final = "13"
 
-NORMAL, GOING_AWAY, PROTOCOL_ERROR, TOO_BIG = 1000, 1001, 1002, 1009
+NORMAL = 1000
+GOING_AWAY = 1001
+PROTOCOL_ERROR = 1002
+TOO_BIG = 1009
 
 CLOSE_S: Final = 5.0
 """Timeout for the closing handshake."""

@@ -115,7 +115,8 @@ class Connection:
 
     def open(self, headers: Mapping[str, str], *, ends: bool = False) -> int:
         """Open a stream and return its ID."""
-        stream, self._next_id = self._next_id, self._next_id + 2
+        stream = self._next_id
+        self._next_id = self._next_id + 2
         payload = frames.pair(stream, 0) + b"\0\0" + self._headers_out.write(headers)
         self._out.append(frames.control(frames.SYN_STREAM, payload, frames.FIN if ends else 0))
         self._streams[stream] = _Stream(is_local_closed=ends)

@@ -86,7 +86,8 @@ class FrameReader:
         if len(buffer) < _HEAD.size:
             return None
         first, second = _HEAD.unpack_from(buffer)
-        flags, size = second >> 24, second & 0xFFFFFF
+        flags = second >> 24
+        size = second & 0xFFFFFF
         if first >> 31:
             return self._control(first, flags, size)
         del buffer[: _HEAD.size]
@@ -96,7 +97,8 @@ class FrameReader:
         return self._data_chunk() if buffer else None
 
     def _control(self, first: int, flags: int, size: int) -> Control | None:
-        version, kind = (first >> 16) & 0x7FFF, first & 0xFFFF
+        version = (first >> 16) & 0x7FFF
+        kind = first & 0xFFFF
         if version != VERSION:
             raise SpdyError(f"version {version} is not supported")
         if size > CONTROL_BYTES_MAX:

@@ -64,13 +64,17 @@ class _Signer:
 class CertificateApproval(_Signer):
     """Approving a CSR requires the `approve` verb on its signer."""
 
-    name, subresource, verb = "CertificateApproval", "approval", "approve"
+    name = "CertificateApproval"
+    subresource = "approval"
+    verb = "approve"
 
 
 class CertificateSigning(_Signer):
     """Signing a CSR requires the `sign` verb on its signer."""
 
-    name, subresource, verb = "CertificateSigning", "status", "sign"
+    name = "CertificateSigning"
+    subresource = "status"
+    verb = "sign"
 
     def concerns(self, attributes: Attributes) -> bool:
         """Return whether the certificate or the conditions change."""

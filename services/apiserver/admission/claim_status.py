@@ -33,10 +33,12 @@ class ResourceClaimStatus:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Invalid for each change that the user has no permission for."""
-        user, causes = attributes.user, []
+        user = attributes.user
+        causes = []
         if user is None:
             return
-        new, old = trees.members(attributes.new, "status"), trees.members(attributes.old, "status")
+        new = trees.members(attributes.new, "status")
+        old = trees.members(attributes.old, "status")
         verb = "patch" if attributes.is_patch else "update"
         is_binding = any(
             not equal(new.get(part), old.get(part)) for part in ("allocation", "reservedFor")
@@ -87,7 +89,8 @@ def _access(verb: str, subresource: str, namespace: str = "", name: str = "") ->
 
 def _changed_drivers(new: Json, old: Json) -> list[str]:
     """Return the drivers of the entries of `devices` that were added, changed or removed."""
-    after, before = trees.items(new, "devices"), trees.items(old, "devices")
+    after = trees.items(new, "devices")
+    before = trees.items(old, "devices")
     changed = (each for each in (*after, *before) if each not in after or each not in before)
     return sorted({each.get("driver") or "" for each in changed})
 

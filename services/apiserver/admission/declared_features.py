@@ -34,7 +34,8 @@ class NodeDeclaredFeatureValidator:
             msgspec.convert(trees.members(pod, "spec"), PodSpec)
             for pod in (attributes.old, attributes.new)
         )
-        name, required = new.node_name, declared_features.required_by_update(old, new)
+        name = new.node_name
+        required = declared_features.required_by_update(old, new)
         if not name or not required:
             return
         node = self._objects.of(NODES).get(paths.key(NODES, "", name))

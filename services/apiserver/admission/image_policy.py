@@ -78,7 +78,8 @@ class ImagePolicyWebhook:
 
     async def _status(self, spec: Json) -> Json:
         """Return the ImageReview status, from the cache or the webhook. Raises RemoteError."""
-        key, now_s = orjson.dumps(spec, option=orjson.OPT_SORT_KEYS), self._clock.monotonic_s()
+        key = orjson.dumps(spec, option=orjson.OPT_SORT_KEYS)
+        now_s = self._clock.monotonic_s()
         expires_s, status = self._cache.get(key, (0.0, {}))
         if now_s < expires_s:
             return status

@@ -41,7 +41,8 @@ class ManifestDirectory:
 
     def __init__(self, plugin: str, configuration: Json, settings: WebhookSettings) -> None:
         """Load the files. Raises ValueError."""
-        release, field = settings.resources.release, f"{plugin}: staticManifestsDir"
+        release = settings.resources.release
+        field = f"{plugin}: staticManifestsDir"
         self._path = Path(str(configuration["staticManifestsDir"]))
         if plugin not in _RESOURCES:
             raise ValueError(f"{field}: unknown field")
@@ -51,7 +52,8 @@ class ManifestDirectory:
         if not self._path.is_absolute():
             detail = "must be an absolute file path"
             raise ValueError(f'{field}: Invalid value: "{self._path}": {detail}')
-        self._resources, self._settings = _RESOURCES[plugin], settings
+        self._resources = _RESOURCES[plugin]
+        self._settings = settings
         self._preparer = Preparer(settings.clock, settings.ids, release)
         self._state: object = None
         self._load_if_changed()
@@ -103,7 +105,8 @@ class ManifestDirectory:
 
     def _objects(self, tree: Any) -> Iterator[tuple[Resource, Json]]:
         """Yield the defaulted and validated objects of a document, which may be a list."""
-        version, kind = trees.text(tree, "apiVersion"), trees.text(tree, "kind")
+        version = trees.text(tree, "apiVersion")
+        kind = trees.text(tree, "kind")
         if kind.endswith("List"):
             implied = {"apiVersion": version, "kind": kind.removesuffix("List")}
             for item in trees.items(tree, "items"):

@@ -15,7 +15,8 @@ from .summary import Objects
 
 async def namespace_entry(objects: Objects, name: str) -> Entry | None:
     """Return a namespace's cache entry, or None. A miss is retried on an up-to-date cache."""
-    cache, key = objects.of(NAMESPACES), paths.key(NAMESPACES, "", name)
+    cache = objects.of(NAMESPACES)
+    key = paths.key(NAMESPACES, "", name)
     entry = cache.get(key)
     if entry is None:
         await objects.fresh()

@@ -36,7 +36,8 @@ class DefaultIngressClass:
         """Give a new Ingress the default class, if there is one."""
         ingress = attributes.new
         assert ingress is not None
-        spec, annotations = trees.ensure(ingress, "spec"), trees.annotations_of(ingress)
+        spec = trees.ensure(ingress, "spec")
+        annotations = trees.annotations_of(ingress)
         has_class = (
             spec.get("ingressClassName") is not None or well_known.INGRESS_CLASS in annotations
         )

@@ -37,7 +37,8 @@ class NodeRestriction:
         node = name_of(user) if user is not None else None
         if user is None or node is None:
             return
-        resource, subresource = attributes.resource, attributes.subresource
+        resource = attributes.resource
+        subresource = attributes.subresource
         if not node:
             raise attributes.forbidden(f'could not determine node from user "{user.name}"')
         if resource == POD_CERTIFICATES:
@@ -79,7 +80,8 @@ class NodeRestriction:
     async def _object(self, resource: Resource, namespace: str, name: str) -> Json | None:
         if not name:
             return None
-        cache, key = self._caches.of(resource), paths.key(resource, namespace, name)
+        cache = self._caches.of(resource)
+        key = paths.key(resource, namespace, name)
         entry = cache.get(key)
         if entry is None:
             await self._caches.fresh()
@@ -130,7 +132,8 @@ class NodeRestriction:
 
     async def _csi_audiences(self, write: NodeWrite) -> list[str]:
         """Return the token audiences that the CSI drivers of the pod's volumes request."""
-        pod, audiences = write.pod or {}, list[str]()
+        pod = write.pod or {}
+        audiences = list[str]()
         names = {trees.text(each, "csi.driver") for each in trees.items(pod, "spec.volumes")}
         for resource, name in pod_references.of_pod(pod):
             if resource == pod_references.CLAIMS:

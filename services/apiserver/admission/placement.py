@@ -86,10 +86,8 @@ class PodNodeSelector:
     async def admit(self, attributes: Attributes) -> None:
         """Merge the namespace's selector into the pod's. Raises Forbidden on a conflict."""
         spec = trees.ensure(attributes.new or {}, "spec")
-        required, pod_selector = (
-            await self._namespace_selector(attributes),
-            trees.members(spec, "nodeSelector"),
-        )
+        required = await self._namespace_selector(attributes)
+        pod_selector = trees.members(spec, "nodeSelector")
         _check(attributes, required, pod_selector)
         spec["nodeSelector"] = {**required, **pod_selector}
         await self.validate(attributes)

@@ -29,7 +29,8 @@ class PodResizeValidator:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if requests exceed the node's allocatable or the node cannot resize."""
-        pod, name = attributes.new, trees.text(attributes.new, "spec.nodeName")
+        pod = attributes.new
+        name = trees.text(attributes.new, "spec.nodeName")
         generations = [trees.at(tree, "metadata.generation") for tree in (pod, attributes.old)]
         if pod is None or not name or generations[0] == generations[1]:
             return
@@ -53,7 +54,8 @@ class PodResizeValidator:
 def _shortages(pod: Json, allocatable: Json) -> Iterator[str]:
     requests = quota.pod_total({**pod, "status": {}}, "requests")
     for name, count in (("cpu", quantity.milli), ("memory", quantity.value)):
-        requested, available = count(requests.get(name, "0")), count(allocatable.get(name, "0"))
+        requested = count(requests.get(name, "0"))
+        available = count(allocatable.get(name, "0"))
         if requested > available:
             yield f"{name}, requested: {requested}, allocatable: {available}"
 

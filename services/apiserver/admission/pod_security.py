@@ -123,11 +123,13 @@ class PodSecurity:
         return True
 
     async def _validate_namespace(self, attributes: Attributes) -> None:
-        name, labels = trees.name_of(attributes.new), trees.labels_of(attributes.new)
+        name = trees.name_of(attributes.new)
+        labels = trees.labels_of(attributes.new)
         if attributes.old is not None and labels == trees.labels_of(attributes.old):
             return
         policy, faults = levels.policy_of(labels, self._default)
-        old, old_faults = self._default, None
+        old = self._default
+        old_faults = None
         if attributes.old is not None:
             old, old_faults = levels.policy_of(trees.labels_of(attributes.old), self._default)
         if faults and faults != old_faults:
@@ -153,7 +155,8 @@ class PodSecurity:
             for tree in (entry.tree() for entry in entries)
             if trees.text(tree, "spec.runtimeClassName") not in self._classes
         )
-        existing, checked = enforcement.ExistingPodsCheck(namespace, policy.enforce), 0
+        existing = enforcement.ExistingPodsCheck(namespace, policy.enforce)
+        checked = 0
         for pod in pods[:CHECKED_MAX]:
             existing.check(pod)
             checked += 1

@@ -18,7 +18,8 @@ from ..writing.admission_chain import Attributes
 class _PendingCheck(MissingInput):
     def __init__(self, checks: "AuthorizerChecks", check: AccessCheck) -> None:
         super().__init__(check)
-        self._checks, self._check = checks, check
+        self._checks = checks
+        self._check = check
 
     async def fetch(self) -> None:
         await self._checks.resolve(self._check)

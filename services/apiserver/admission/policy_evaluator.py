@@ -43,7 +43,8 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
                 continue
             if common is None:
                 common = await self.common(attributes, checks)
-            values, policy = await self.variables(case, attributes, common), case.hook.policy
+            values = await self.variables(case, attributes, common)
+            policy = case.hook.policy
             result = await run_decision(partial(policy.evaluate, values))
             for denial in result.denials:
                 denied += self._apply_actions(case, denial, audited)
@@ -61,7 +62,8 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
         self, case: Case[ValidatingPolicy], denial: Denial, audited: list[Json]
     ) -> Iterator[tuple[Case[ValidatingPolicy], Denial]]:
         """Apply the binding's validationActions to a failed validation; yield the denials."""
-        binding, name = case.binding, case.hook.name
+        binding = case.binding
+        name = case.hook.name
         assert binding is not None
         for action in binding.actions:
             if action == "Deny":

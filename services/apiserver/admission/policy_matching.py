@@ -154,11 +154,9 @@ class Cases(Generic[P]):
         return await run_decision(partial(self._variables, case, attributes, common))
 
     def _variables(self, case: Case[P], attributes: Attributes, common: Json) -> Json:
-        resource, subresource, namespace = (
-            case.resource,
-            attributes.subresource,
-            _namespace(attributes),
-        )
+        resource = case.resource
+        subresource = attributes.subresource
+        namespace = _namespace(attributes)
         new, old = (
             self.views.converted(each, subresource, attributes.resource, resource)
             for each in (attributes.new, attributes.old)

@@ -28,10 +28,8 @@ class PolicyMutator(Cases[MutatingPolicy]):
 
     async def mutate(self, attributes: Attributes) -> None:
         """Apply every matching policy. Raises ApiError if any of them fails."""
-        rounds, checks = (
-            attributes.rounds,
-            AuthorizerChecks(self.settings.authorizers(), attributes),
-        )
+        rounds = attributes.rounds
+        checks = AuthorizerChecks(self.settings.authorizers(), attributes)
         state = rounds.of("MutatingAdmissionPolicy")
         state.begin(attributes.new, is_second=rounds.is_second)
         common: Json | None = None
@@ -72,7 +70,8 @@ class PolicyMutator(Cases[MutatingPolicy]):
         checks: AuthorizerChecks,
     ) -> list[str]:
         """Apply a policy's mutations in order and return the error messages."""
-        policy, faults = case.hook.policy, []
+        policy = case.hook.policy
+        faults = []
         values = await self.variables(case, attributes, common)
         try:
             if not await run_decision(partial(policy.matches_conditions, values)):

@@ -40,7 +40,9 @@ class PolicyParamAccess:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Invalid if the write names params that the user may not read."""
-        user, new, old = attributes.user, attributes.new, attributes.old
+        user = attributes.user
+        new = attributes.new
+        old = attributes.old
         policies = _POLICIES.get(attributes.resource.plural)
         field = "spec.paramRef" if policies else "spec.paramKind"
         if user is None or MASTERS in user.groups or trees.at(new, field) is None:

@@ -39,11 +39,14 @@ class PublishedPorts:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden without the permission, and Invalid for a value that cannot be served."""
-        new, old = trees.annotations_of(attributes.new), trees.annotations_of(attributes.old)
+        new = trees.annotations_of(attributes.new)
+        old = trees.annotations_of(attributes.old)
         changed = [key for key in _ANNOTATIONS if new.get(key) not in (None, old.get(key))]
         if not changed:
             return
-        resource, name, user = attributes.resource, attributes.shown_name, attributes.user
+        resource = attributes.resource
+        name = attributes.shown_name
+        user = attributes.user
         access = Access(verb=VERB, resource="services", namespace=attributes.namespace, name=name)
         if user is not None and not (await self._authorizers.authorize(user, access)).allowed:
             reason = f'the annotation {changed[0]} needs the verb "{VERB}" on services'

@@ -97,7 +97,8 @@ class ResourceQuota:
 
     def _claim_usage(self, namespace: str, attributes: Attributes) -> quota.Amounts:
         """Return the usage of a new ResourceClaim, including extended resources."""
-        claim, now = attributes.new or {}, self._clock.now()
+        claim = attributes.new or {}
+        now = self._clock.now()
         classes = self._caches.of(DEVICE_CLASSES).select(paths.prefix(DEVICE_CLASSES), Selection())
         names = {
             each.name: trees.text(each.tree(), "spec.extendedResourceName") for each in classes

@@ -34,7 +34,9 @@ class RoleEscalation:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if the write grants permissions that the user does not hold."""
-        user, new, old = attributes.user, attributes.new, attributes.old
+        user = attributes.user
+        new = attributes.new
+        old = attributes.old
         if user is None or new is None or MASTERS in user.groups:
             return
         if old is not None and only_gc_fields_changed(new, old):

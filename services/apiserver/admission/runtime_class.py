@@ -51,7 +51,8 @@ class RuntimeClass:
         name = spec.get("runtimeClassName")
         if name is None:
             return None
-        cache, key = self._objects.of(CLASSES), paths.key(CLASSES, "", name)
+        cache = self._objects.of(CLASSES)
+        key = paths.key(CLASSES, "", name)
         entry = cache.get(key)
         if entry is None:
             await self._objects.fresh()

@@ -75,7 +75,8 @@ class ServiceAccount:
         return account
 
     async def _account(self, namespace: str, name: str) -> Json | None:
-        cache, key = self._caches.of(ACCOUNTS), paths.key(ACCOUNTS, namespace, name)
+        cache = self._caches.of(ACCOUNTS)
+        key = paths.key(ACCOUNTS, namespace, name)
         entry = cache.get(key)
         if entry is None:
             await self._caches.fresh()

@@ -57,7 +57,8 @@ def read_configurations(path: Path | None) -> dict[str, Json]:
         raise ValueError(f"{path}: expected an {_KIND} of {_VERSIONS[0]}")
     configurations = {}
     for plugin in tree.get("plugins") or ():
-        name, configuration = plugin.get("name") or "", plugin.get("configuration")
+        name = plugin.get("name") or ""
+        configuration = plugin.get("configuration")
         if configuration is None and plugin.get("path"):
             configuration = _load(path.parent / plugin["path"])
         configurations[name] = configuration or {}

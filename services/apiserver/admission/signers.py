@@ -20,7 +20,8 @@ from .certificates import GROUP, may_use_signer
 from .role_escalation import only_gc_fields_changed
 
 SKEW_MAX: Final = timedelta(minutes=5)
-_SIGNER, _START = "spec.signerName", "status.notBefore"
+_SIGNER = "spec.signerName"
+_START = "status.notBefore"
 
 
 class ClusterTrustBundleAttest:
@@ -36,7 +37,9 @@ class ClusterTrustBundleAttest:
         return is_bundle and verb in ("create", "update")
 
     async def validate(self, attributes: Attributes) -> None:
-        user, new, old = attributes.user, attributes.new, attributes.old
+        user = attributes.user
+        new = attributes.new
+        old = attributes.old
         signer = trees.text(new, _SIGNER)
         if user is None or not signer or (new and old and only_gc_fields_changed(new, old)):
             return
@@ -63,10 +66,13 @@ class PodCertificateSigning:
         return (verb, resource, subresource) == ("update", POD_CERTIFICATES, "status")
 
     async def validate(self, attributes: Attributes) -> None:
-        user, new, old = attributes.user, attributes.new, attributes.old
+        user = attributes.user
+        new = attributes.new
+        old = attributes.old
         if user is None or trees.members(new, "status") == trees.members(old, "status"):
             return
-        signer, start = trees.text(old, _SIGNER), trees.text(new, _START)
+        signer = trees.text(old, _SIGNER)
+        start = trees.text(new, _START)
         if start and abs(timestamps.parse(start) - self._clock.now()) >= SKEW_MAX:
             detail = "must be set to within 5 minutes of kube-apiserver's current time"
             cause = checks.invalid(_START, start, detail)

@@ -97,7 +97,8 @@ class PersistentVolumeClaimResize:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden unless the PVC is bound and its class allows volume expansion."""
-        new, old = attributes.new, attributes.old
+        new = attributes.new
+        old = attributes.old
         if new is None or old is None or not _grows(new, old):
             return
         if trees.text(old, "status.phase") != "Bound":
@@ -120,7 +121,8 @@ class PersistentVolumeClaimResize:
 
 
 def _grows(new: Json, old: Json) -> bool:
-    new_size, old_size = trees.at(new, _SIZE), trees.at(old, _SIZE)
+    new_size = trees.at(new, _SIZE)
+    old_size = trees.at(old, _SIZE)
     return new_size != old_size and quantity.parse(new_size or 0) > quantity.parse(old_size or 0)
 
 

@@ -43,7 +43,8 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
 
     ResourceQuota runs last, so that rejected writes are not charged.
     """
-    enabled, configurations = settings.enabled, settings.configurations
+    enabled = settings.enabled
+    configurations = settings.configurations
     yield ImmortalNamespaces()
     yield DeviceAdmins(caches)
     yield ResourceClaimStatus(settings.authorizers)

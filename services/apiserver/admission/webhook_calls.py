@@ -60,7 +60,8 @@ class WebhookCalls:
 
     async def matches_request(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
         """Return whether the selectors and matchConditions match. Raises NotFound, Forbidden."""
-        hook, target = invocation.hook, place_of(attributes)
+        hook = invocation.hook
+        target = place_of(attributes)
         if not hook.matcher.namespaces.is_everything and in_namespace(target):
             ns_labels = namespace_labels(target, attributes.new, await self._namespace(attributes))
             if not hook.matcher.namespaces.matches(ns_labels):
@@ -95,8 +96,11 @@ class WebhookCalls:
         """
         hook = invocation.hook
         labels = (hook.name, self._stage, attributes.verb.upper())
-        metrics, clock = self._settings.metrics, self._settings.clock
-        started_s, code, is_rejected = clock.monotonic_s(), 0, True
+        metrics = self._settings.metrics
+        clock = self._settings.clock
+        started_s = clock.monotonic_s()
+        code = 0
+        is_rejected = True
         try:
             verdict = await self._send_review(invocation, attributes)
             self._record(hook, attributes)
@@ -105,10 +109,12 @@ class WebhookCalls:
                 code = denial.http_code
                 metrics.rejected(labels, "no_error", code)
                 raise denial
-            code, is_rejected = 200, False
+            code = 200
+            is_rejected = False
             return verdict
         except _CallError as failure:
-            code, text = failure.code, f'failed calling webhook "{hook.name}": {failure}'
+            code = failure.code
+            text = f'failed calling webhook "{hook.name}": {failure}'
             self._record(hook, attributes, str(failure))
             is_rejected = not hook.may_fail
             if is_rejected:
@@ -165,11 +171,9 @@ class WebhookCalls:
 
     async def _request(self, invocation: Invocation[Hook], attributes: Attributes) -> Json:
         """Build the AdmissionRequest for a webhook."""
-        target, subresource, kind_of = (
-            invocation.resource,
-            attributes.subresource,
-            self.views.kind_of,
-        )
+        target = invocation.resource
+        subresource = attributes.subresource
+        kind_of = self.views.kind_of
         namespace = attributes.namespace
         if (attributes.resource.group, attributes.resource.plural) == OF_NAMESPACES:
             namespace = attributes.name

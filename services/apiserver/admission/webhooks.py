@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     from ..core.webhooks.reviews import Verdict
     from .webhook_calls import WebhookCalls
 
-_GROUP, _VERSION = "admissionregistration.k8s.io", "v1"
+_GROUP = "admissionregistration.k8s.io"
+_VERSION = "v1"
 MUTATING = Resource(
     _GROUP,
     _VERSION,
@@ -137,7 +138,9 @@ class MutatingWebhooks(_Webhooks):
 
         if not verdict.patch:
             return False
-        name, target, new = invocation.hook.name, invocation.resource, attributes.new
+        name = invocation.hook.name
+        target = invocation.resource
+        new = attributes.new
         if new is None:
             raise internal(
                 f'admission webhook "{name}" attempted to modify the object, '

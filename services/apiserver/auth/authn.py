@@ -129,7 +129,8 @@ class CertificateIdentity:
 def certificate_identity(certificate: bytes) -> CertificateIdentity:
     """Return the user and validity period of a DER certificate. Raises Unauthorized."""
     try:
-        names, validity = names_of(certificate), validity_of(certificate)
+        names = names_of(certificate)
+        validity = validity_of(certificate)
     except ValueError as error:
         raise Unauthorized(str(error)) from error
     if len(names.user_ids) > 1 or names.user_ids == ("",):

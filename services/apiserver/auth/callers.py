@@ -17,7 +17,8 @@ from .authn import ANONYMOUS, UNSECURED, Authenticators, User, bearer, certifica
 from .authz import PUBLIC_PATHS
 from .front_proxy import FrontProxy
 
-HOUR_S, DAY_S = 3_600.0, 86_400.0
+HOUR_S = 3_600.0
+DAY_S = 86_400.0
 EXPIRATIONS_S = (
     *(hours * HOUR_S for hours in (0, 0.5, 1, 2, 6, 12)),
     *(days * DAY_S for days in (1, 2, 4, 7, 30, 90, 180, 360)),

@@ -44,7 +44,8 @@ class TokenCache:
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Authenticate a token. Raises Unauthorized; failures are not cached."""
-        key, now_s = (token, tuple(audiences)), self._clock.monotonic_s()
+        key = (token, tuple(audiences))
+        now_s = self._clock.monotonic_s()
         cached = self._cache.get(key)
         if cached is None or now_s >= cached[1]:
             identity = await self._inner.identify(token, audiences)
@@ -85,7 +86,8 @@ def external_authenticators(
     Raises ValueError for invalid settings.
     """
     authenticators: list[TokenAuthenticator] = []
-    anonymous, flag_issuers = None, _from_flags(options, (own_issuer,))
+    anonymous = None
+    flag_issuers = _from_flags(options, (own_issuer,))
     if file := options.authentication_config:
         if options.oidc_issuer_url:
             raise ValueError("authentication-config file and oidc-* flags are mutually exclusive")
@@ -135,7 +137,8 @@ def _from_file(
 
 
 def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> list[Issuer]:
-    url, audience = options.oidc_issuer_url, options.oidc_client_id
+    url = options.oidc_issuer_url
+    audience = options.oidc_client_id
     if options.has_oidc_flags and not (url and audience):
         raise ValueError(
             "oidc-issuer-url and oidc-client-id must be specified together when any oidc-* flags "
@@ -143,7 +146,8 @@ def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> l
         )
     if not url:
         return []
-    claim, prefix = options.oidc_username_claim, options.oidc_username_prefix
+    claim = options.oidc_username_claim
+    prefix = options.oidc_username_prefix
     if not prefix and claim != "email":
         prefix = f"{url}#"
     required = [each.partition("=") for each in options.oidc_required_claim]

@@ -23,7 +23,8 @@ class FrontProxy:
         """Raises ValueError if every client with a certificate would count as a proxy."""
         ca_file = options.requestheader_client_ca_file
         assert ca_file is not None
-        self._bundle, self._pair = ca_bundle(ca_file), key_pair(tls.cert, tls.key)
+        self._bundle = ca_bundle(ca_file)
+        self._pair = key_pair(tls.cert, tls.key)
         self._ca = self._bundle.newest()
         self._verifier = ClientCertVerifier(self._ca, self._pair)
         self._allowed = frozenset(options.requestheader_allowed_names)

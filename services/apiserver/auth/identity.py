@@ -50,7 +50,8 @@ def identity_of(
 
     Raises ValueError for invalid settings.
     """
-    issuer, signer = config.service_account_issuer, Signer(config.service_account_key)
+    issuer = config.service_account_issuer
+    signer = Signer(config.service_account_key)
     uses = TokenUses(resources, registry, clock)
     chain: list[TokenAuthenticator] = [
         StaticTokens(load_tokens(config.token_file), (issuer,)),
@@ -93,7 +94,8 @@ def _callers(
     tls: TlsFiles | None,
     conditions: Json | None,
 ) -> Callers:
-    anonymous, proxy = PUBLIC, None
+    anonymous = PUBLIC
+    proxy = None
     if config.anonymous_auth is not None:
         anonymous = Anonymous(everywhere=config.anonymous_auth)
     if conditions is not None:

@@ -17,7 +17,8 @@ from ..core.auth.impersonation import ImpersonatedUser, Mode, Requirement, modes
 from .authn import ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User, service_account_groups
 from .authz import Authorizers, denied
 
-_PREFIX, _EXTRA = b"impersonate-", "impersonate-extra-"
+_PREFIX = b"impersonate-"
+_EXTRA = "impersonate-extra-"
 
 _last_mode: BoundedCache[str, str] = BoundedCache()
 """The last successful impersonation mode by user; tried first to save authorization checks."""
@@ -104,7 +105,8 @@ async def _check_requirement(
 
 
 def _parse_headers(pairs: Sequence[tuple[str, str]]) -> ImpersonatedUser:
-    name, uid = "", ""
+    name = ""
+    uid = ""
     groups: list[str] = []
     extra: dict[str, list[str]] = {}
     for header, value in pairs:

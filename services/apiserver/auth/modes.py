@@ -100,10 +100,8 @@ def _webhook_authorizer(settings: Webhook, clock: Clock, closing: AsyncExitStack
 
 
 def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
-    modes, file = (
-        options.authorization_mode or DEFAULT_MODES,
-        options.authorization_webhook_config_file,
-    )
+    modes = options.authorization_mode or DEFAULT_MODES
+    file = options.authorization_webhook_config_file
     for mode in modes:
         if mode not in MODES:
             raise ValueError(f'authorization-mode "{mode}" is not a valid mode')

@@ -17,7 +17,8 @@ from ..storage.cache import Caches
 from ..storage.feed import Feed, ObjectChange
 from .authz import Permissions, refreshed
 
-GROUP, PREFIX = "system:nodes", "system:node:"
+GROUP = "system:nodes"
+PREFIX = "system:node:"
 _PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 _VOLUMES = Resource("", "v1", "PersistentVolume", "persistentvolumes", namespaced=False)
 _ATTACHMENTS = Resource(

@@ -140,7 +140,8 @@ class OpenIdTokens:
         """
         if (source := groups_source(issuer, claims)) is None:
             return {}
-        name, (endpoint, access_token) = issuer.groups.claim, source
+        name = issuer.groups.claim
+        endpoint, access_token = source
         headers = {"Accept": "application/jwt, */*"}
         if access_token:
             headers["Authorization"] = f"Bearer {access_token}"
@@ -163,7 +164,8 @@ class OpenIdTokens:
             return issuer, keys
         if not url.startswith("https://"):
             raise ValueError("the response is not a JWT with an https issuer")
-        signer, cache_key = replace(issuer, url=url, discovery_url=""), (issuer.url, url)
+        signer = replace(issuer, url=url, discovery_url="")
+        cache_key = (issuer.url, url)
         if cache_key not in self._claim_keys:
             if len(self._claim_keys) >= CLAIM_ISSUERS_MAX:
                 raise ValueError(f"more than {CLAIM_ISSUERS_MAX} issuers of distributed claims")

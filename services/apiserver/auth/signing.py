@@ -79,7 +79,8 @@ class Signer:
         import jwt
 
         keys = self.keys()
-        key, headers = keys.private, {"kid": keys.key_id}
+        key = keys.private
+        headers = {"kid": keys.key_id}
         return jwt.encode(claims, key, algorithm=_algorithm(key.public_key()), headers=headers)
 
     def verify(self, token: str) -> Json:

@@ -33,8 +33,10 @@ class TokenUses:
         """Record a token's use. Raises Unauthorized if it has been marked as invalid."""
         if trees.text(secret, "type") != well_known.SERVICE_ACCOUNT_SECRET:
             return
-        labels, today = trees.labels_of(secret), self._clock.now().date()
-        namespace, name = trees.namespace_of(secret), trees.name_of(secret)
+        labels = trees.labels_of(secret)
+        today = self._clock.now().date()
+        namespace = trees.namespace_of(secret)
+        name = trees.name_of(secret)
         if labels.get(well_known.TOKEN_LAST_USED) not in (
             str(today),
             str(today + timedelta(days=1)),

@@ -142,7 +142,8 @@ class TokenRequests:
         kind = trees.text(reference, "kind")
         if trees.text(reference, "apiVersion").rpartition("/")[0] or kind not in _BOUND:
             raise BadRequest(f"cannot bind token to object of type {trees.gvk_text(reference)}")
-        name, uid = trees.text(reference, "name"), trees.text(reference, "uid")
+        name = trees.text(reference, "name")
+        uid = trees.text(reference, "uid")
         bound_object = (await self._objects.find(_BOUND[kind], namespace, name)).tree()
         if kind == "Pod" and trees.text(bound_object, "spec.serviceAccountName") != account:
             raise BadRequest(

@@ -63,7 +63,8 @@ class ResourceMetrics:
         prefix = paths.collection(PODS, selection.namespace)
         for entry in self._caches.of(PODS).select(prefix, selection):
             pod = entry.tree()
-            node, uid = trees.text(pod, "spec.nodeName"), trees.text(pod, "metadata.uid")
+            node = trees.text(pod, "spec.nodeName")
+            uid = trees.text(pod, "metadata.uid")
             if node and trees.text(pod, "status.phase") == "Running":
                 pods[uid] = pod
                 by_node.setdefault(node, []).append(uid)

@@ -70,7 +70,8 @@ class SealedLogs:
 
         try:
             raw = base64.urlsafe_b64decode(sealed)
-            nonce, rest = raw[:NONCE_BYTES], raw[NONCE_BYTES:]
+            nonce = raw[:NONCE_BYTES]
+            rest = raw[NONCE_BYTES:]
             return self._cipher().decrypt(nonce, rest, f"{namespace}/{pod}".encode())
         except (ValueError, InvalidTag):
             text = f'the sealed log is not of pod "{pod}", or the cluster\'s keys were rotated'

@@ -23,7 +23,8 @@ class TlsPipe:
 
     def __init__(self, inner: Pipe, context: ssl.SSLContext, host: str) -> None:
         self._inner = inner
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host or None)
 
     async def handshake(self) -> None:

@@ -184,11 +184,10 @@ class Bootstrap:
 
     async def put(self, group: str, version: str, plural: str, namespace: str, tree: Json) -> None:
         """Create or update an object."""
-        resource_type, name = self._resources.find(group, version, plural), trees.name_of(tree)
-        existing, desired = (
-            self._cached(resource_type, namespace, name),
-            complete_object(resource_type, tree),
-        )
+        resource_type = self._resources.find(group, version, plural)
+        name = trees.name_of(tree)
+        existing = self._cached(resource_type, namespace, name)
+        desired = complete_object(resource_type, tree)
         if existing is not None and existing == {**desired, "metadata": existing["metadata"]}:
             return
         with skipped_on_error(f"{plural}/{name}"):

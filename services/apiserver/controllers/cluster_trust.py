@@ -29,7 +29,8 @@ from ..writing.registry import Options, Registry
 from .bootstrap import complete_object
 from .housekeeping import reconcile_on_wake
 
-NAMESPACE, NAME = "kube-system", "extension-apiserver-authentication"
+NAMESPACE = "kube-system"
+NAME = "extension-apiserver-authentication"
 REWATCH_DELAY_S = 1.0
 """Delay before the ConfigMap watch is restarted."""
 

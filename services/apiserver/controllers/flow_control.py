@@ -113,7 +113,8 @@ class ConfigController:
                     continue  # the watch will trigger another reconcile
                 log.info("created", resource=resource_type.resource.plural, name=name)
             elif (updated := reconciled(existing[name], default)) is not None:
-                key, now_s = (resource_type.resource.plural, name), self._clock.monotonic_s()
+                key = (resource_type.resource.plural, name)
+                now_s = self._clock.monotonic_s()
                 if _is_from_a_server(existing[name]) and now_s < self._next_restore_s.get(key, 0.0):
                     self._postpone(key, self._next_restore_s[key] - now_s)
                     continue

@@ -62,7 +62,8 @@ class Repair:
 
     async def reconcile(self) -> None:
         """Repair once. Raises only if the store is unavailable."""
-        caches, revision = self._caches, self._caches.revision
+        caches = self._caches
+        revision = self._caches.revision
         claimed = {key for key in caches.claims if key.startswith(PORTS)}
         addresses = {entry.key: entry for entry in self._entries(IP_ADDRESSES)}
         is_complete = not caches.unreadable.of(SERVICES)
@@ -84,7 +85,8 @@ class Repair:
                     await self._report(service, reason, message)
         with skipped_on_error("unused claims"):
             ours = {key for key in addresses.keys() - used if _is_ours(addresses[key].tree())}
-            before, self._unused = self._unused, (claimed - used) | ours if is_complete else set()
+            before = self._unused
+            self._unused = (claimed - used) | ours if is_complete else set()
             for key in sorted(before & self._unused):
                 await self._release(key, revision)
 
@@ -98,7 +100,8 @@ class Repair:
             log.warning("released an unused claim", key=key)
 
     def _faults(self, keys: set[str], shared: set[str]) -> Iterator[tuple[str, str]]:
-        first, last = self._allocation.node_ports.first, self._allocation.node_ports.last
+        first = self._allocation.node_ports.first
+        last = self._allocation.node_ports.last
         for key in sorted(each for each in keys if each.startswith(PORTS)):
             port = int(key.removeprefix(PORTS))
             if not first <= port <= last:

@@ -15,8 +15,12 @@ from pybernetes.machinery.errors import ApiError, Internal
 
 from .rules import ips
 
-_BAND_ADDRESSES_MIN, _BAND_ADDRESSES_MAX, _BAND_ADDRESSES_STEP = 16, 256, 16
-_BAND_PORTS_MIN, _BAND_PORTS_MAX, _BAND_PORTS_STEP = 16, 128, 32
+_BAND_ADDRESSES_MIN = 16
+_BAND_ADDRESSES_MAX = 256
+_BAND_ADDRESSES_STEP = 16
+_BAND_PORTS_MIN = 16
+_BAND_PORTS_MAX = 128
+_BAND_PORTS_STEP = 32
 _RANDOM_TRIES = 16  # random probes suffice in a mostly free range; then scan
 
 
@@ -77,7 +81,8 @@ class NodePorts:
     def __init__(self, first: int, last: int) -> None:
         if not 0 < first <= last <= 65535:
             raise ValueError(f"expected a range of ports, got {first}-{last}")
-        self.first, self.last = first, last
+        self.first = first
+        self.last = last
         self._size = last - first + 1
         self._static = static_band(self._size, _BAND_PORTS_MIN, _BAND_PORTS_MAX, _BAND_PORTS_STEP)
 

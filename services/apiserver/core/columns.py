@@ -23,7 +23,9 @@ Value = Callable[[Json, datetime], Cell]
 """Computes a cell from an object and the current time."""
 
 _LISTED_MAX = 3
-_MINUTE_S, _HOUR_S, _DAY_S = 60, 3600, 86400
+_MINUTE_S = 60
+_HOUR_S = 3600
+_DAY_S = 86400
 _YEAR_DAYS = 365
 
 
@@ -104,7 +106,9 @@ def human_duration(seconds: float) -> str:
         return "0s" if total == -1 else "<invalid>"
     if total < 2 * _MINUTE_S:
         return f"{total}s"
-    minutes, hours, days = total // _MINUTE_S, total // _HOUR_S, total // _DAY_S
+    minutes = total // _MINUTE_S
+    hours = total // _HOUR_S
+    days = total // _DAY_S
     if minutes < 10:
         return _two(minutes, "m", total % _MINUTE_S, "s")
     if minutes < 3 * 60:

@@ -23,7 +23,8 @@ LEASES: Final[Mapping[str, str]] = MappingProxyType(
 def of_lease(name: str, lease: Json | None, now: datetime) -> Json:
     """Return a component's status from its Lease, which is None if it does not exist."""
     lease_name = f"the Lease {NAMESPACE}/{LEASES[name]}"
-    renewed, holder = trees.text(lease, "spec.renewTime"), trees.text(lease, "spec.holderIdentity")
+    renewed = trees.text(lease, "spec.renewTime")
+    holder = trees.text(lease, "spec.holderIdentity")
     if not renewed:
         return _status(name, "Unknown", f"{lease_name} does not exist")
     until = timestamps.parse(renewed) + timedelta(

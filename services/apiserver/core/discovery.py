@@ -204,7 +204,8 @@ class Discovery:
         return fragment
 
     def _aggregate_group(self, group: str) -> Json:
-        local, remote = self._groups.get(group, {}), self._remote_versions(group)
+        local = self._groups.get(group, {})
+        remote = self._remote_versions(group)
         return {
             "metadata": {"name": group, "creationTimestamp": None},
             "versions": [
@@ -268,10 +269,8 @@ def _subresource(served: Served, name: str, subresource: Subresource) -> Json:
         "verbs": list(subresource.verbs),
     }
     if _is_foreign(served, subresource):
-        subresource_entry["group"], subresource_entry["version"] = (
-            subresource.group,
-            subresource.version,
-        )
+        subresource_entry["group"] = subresource.group
+        subresource_entry["version"] = subresource.version
     return subresource_entry
 
 

@@ -203,7 +203,8 @@ def _key_causes(path: str, key: Json, sizes: Sequence[int]) -> Iterator[Cause]:
 
 
 def _kms_causes(path: str, kms: Json, names: set[str]) -> Iterator[Cause]:
-    name, endpoint = trees.text(kms, "name"), trees.text(kms, "endpoint")
+    name = trees.text(kms, "name")
+    endpoint = trees.text(kms, "endpoint")
     version: Any = kms.get("apiVersion") or "v1"
     if not name:
         yield checks.required(f"{path}.name", "name is a mandatory field for a provider")

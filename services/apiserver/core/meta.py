@@ -98,7 +98,8 @@ def prepare_metadata_for_update(
     it was read at, or none for an unconditional update. Raises BadRequest if the object does not
     match the request, and Conflict if it is stale.
     """
-    metadata, old_metadata = trees.ensure(new, "metadata"), trees.members(old, "metadata")
+    metadata = trees.ensure(new, "metadata")
+    old_metadata = trees.members(old, "metadata")
     match_request_namespace(metadata, resource, namespace)
     match_request_name(metadata, name)
     check_preconditions({"resourceVersion": named_version(metadata)}, old, resource)
@@ -149,7 +150,8 @@ def check_preconditions(
 ) -> None:
     """Raise Conflict unless the object matches the UID and resourceVersion preconditions."""
     expected = preconditions or {}
-    uid, version = expected.get("uid"), expected.get("resourceVersion")
+    uid = expected.get("uid")
+    version = expected.get("resourceVersion")
     name = trees.name_of(current)
     current_value = trees.text(current, "metadata.uid")
     if uid and uid != current_value:
@@ -187,7 +189,8 @@ def validate_metadata(obj: Json, resource: Resource, strategy: Strategy) -> Caus
 
 def validate_metadata_update(new: Json, old: Json, strategy: Strategy) -> Causes:
     """Forbid changing immutable metadata, and adding finalizers to a terminating object."""
-    after, before = trees.members(new, "metadata"), trees.members(old, "metadata")
+    after = trees.members(new, "metadata")
+    before = trees.members(old, "metadata")
     for key in ("name", "namespace", "uid", "creationTimestamp", *_SERVER_ONLY):
         yield from checks.immutable(f"metadata.{key}", after.get(key), before.get(key))
     if before.get("deletionTimestamp"):
@@ -244,7 +247,8 @@ def _validate_annotations(annotations: Mapping[str, str]) -> Causes:
 
 
 def _validate_owners(references: list[Json]) -> Causes:
-    field, controller = "metadata.ownerReferences", ""
+    field = "metadata.ownerReferences"
+    controller = ""
     for reference in references:
         api_version = reference.get("apiVersion") or ""
         if not api_version.rpartition("/")[2] or api_version.count("/") > 1:

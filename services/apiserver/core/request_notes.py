@@ -57,7 +57,8 @@ def annotate(key: str, value: str) -> None:
 @contextmanager
 def waiting(now_s: Callable[[], float]) -> Iterator[None]:
     """Exclude the time of a block from the request's latency SLI."""
-    notes, started_s = current() or begin(), now_s()
+    notes = current() or begin()
+    started_s = now_s()
     try:
         yield
     finally:

@@ -34,7 +34,8 @@ def groups(local: Sequence[Target], nodes: Iterable[Json]) -> Iterator[Json]:
     yield from map(_group, local)
     direct = {(each.job, each.instance) for each in local}
     for node in nodes:
-        name, address = node["metadata"]["name"], agent_address(node)
+        name = node["metadata"]["name"]
+        address = agent_address(node)
         if not address:
             continue
         for path in KUBELET_PATHS:

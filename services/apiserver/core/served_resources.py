@@ -159,7 +159,8 @@ def deprecation_warning(served: ResourceType, release: Release) -> str:
 def _implemented(scheme: Scheme, release: Release) -> Iterator[ResourceType]:
     older = release.without("strategies")
     for resource_type in scheme.resources():
-        group, plural = resource_type.resource.group, resource_type.resource.plural
+        group = resource_type.resource.group
+        plural = resource_type.resource.plural
         if not release.serves(group, plural, resource_type.resource.version):
             continue
         fields = {

@@ -31,11 +31,13 @@ class Filters:
         pairs = impersonation.pairs_of(headers)
         if not pairs:
             return user
-        authorizers, account = self._authorizers, None
+        authorizers = self._authorizers
+        account = None
         if accounts_first:
             account = await impersonation.as_service_account(user, pairs, authorizers)
         if account is not None:
-            user, constraint = account, ""
+            user = account
+            constraint = ""
         else:
             user, constraint = await impersonation.impersonated(user, access, pairs, authorizers)
         if self._auditor is not None:

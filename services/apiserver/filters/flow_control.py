@@ -65,11 +65,13 @@ class FlowControl:
         self.levels = levels_of(levels, self._seats)
         fallback = self.levels["catch-all"]
         self._schemas = schemas_of(schemas)
-        previous, self.flows = self.flows, {}
+        previous = self.flows
+        self.flows = {}
         for schema in self._schemas:
             flow = Flow(schema, self.levels.get(schema.level, fallback))
             if (before := previous.get(schema.name)) is not None:
-                flow.dispatched, flow.rejected = before.dispatched, before.rejected
+                flow.dispatched = before.dispatched
+                flow.rejected = before.rejected
                 flow.waits = before.waits
             self.flows[schema.name] = flow
         self._cache.clear()
@@ -103,7 +105,8 @@ class FlowControl:
             flow.dispatched += 1
             return
         loop = asyncio.get_running_loop()
-        started_s, waiting = loop.time(), loop.create_future()
+        started_s = loop.time()
+        waiting = loop.create_future()
         if not level.enqueue(
             waiting, width, f"{flow.schema.name}/{flow.schema.flow(user, access)}"
         ):

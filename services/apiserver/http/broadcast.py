@@ -76,7 +76,8 @@ class Broadcast:
 
     async def run(self) -> None:
         """Stream events until the watch ends or the client disconnects."""
-        reply, watch = self._reply, self._watch
+        reply = self._reply
+        watch = self._watch
         loop = asyncio.get_running_loop()
         try:
             reply.start(200, self._headers)

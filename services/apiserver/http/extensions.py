@@ -78,7 +78,8 @@ class Extensions:
             return None
         if not conditions.is_available(apiservice):
             raise errors.Unavailable("the server is currently unable to handle the request")
-        namespace, name = service["namespace"], service["name"]
+        namespace = service["namespace"]
+        name = service["name"]
         port = service.get("port") or HTTPS_PORT
         services = resources.find("", "v1", "services")
         backing = orjson.loads(await self._operations.get(Target(services, namespace, name), "0"))

@@ -115,10 +115,13 @@ class Handler:
         """Return the response to a request. Raises ApiError for an error response."""
         path = parse(request.path)
         if path is None:
-            access, version, verb = _path_access(request.method.lower(), request.path), "", ""
+            access = _path_access(request.method.lower(), request.path)
+            version = ""
+            verb = ""
             route = _Route(access, None)
         else:
-            verb, version = verb_of(request.method, path, request.query), path.version
+            verb = verb_of(request.method, path, request.query)
+            version = path.version
             route = self._routes.get((verb, request.path)) or self._route(verb, request.path, path)
             access = route.access
         user = await self._user_of(request, access, version)
@@ -184,7 +187,8 @@ class Handler:
     async def _user_of(self, request: Request, access: Access, version: str) -> User:
         """Return the authenticated or impersonated user. Raises Unauthorized or Forbidden."""
         headers = request.headers
-        peer, token = request.peer, ""
+        peer = request.peer
+        token = ""
         if sockets.is_websocket_request(request) and peer.certificate is None:
             token = sockets.bearer(request)
         try:

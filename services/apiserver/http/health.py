@@ -87,7 +87,8 @@ class Health:
             ((one, type_), int(one not in problems)) for type_ in CHECKS for one in CHECKS[type_]
         ]
         self._results.update((*labels, "success" if is_up else "error") for labels, is_up in states)
-        labels, results = ("name", "type"), self._results.items()
+        labels = ("name", "type")
+        results = self._results.items()
         return exposition(
             [
                 labelled("kubernetes_healthcheck", "1 if a check passes.", labels, states),

@@ -27,7 +27,8 @@ class KubeletProxying(Proxying):
     @asynccontextmanager
     async def connected(self) -> AsyncGenerator[Pipe, None]:
         """Connect to the node with mutual TLS."""
-        host, port = self._upstream.host, self._upstream.port
+        host = self._upstream.host
+        port = self._upstream.port
         async with AsyncExitStack() as stack:
             try:
                 pipe = await stack.enter_async_context(dialled(host, port))

@@ -18,7 +18,8 @@ from pybernetes.transport.http.opening import Opening, Socket
 
 from ..wire.messages import Request, Upgrade
 
-BINARY, BASE64 = "binary.k8s.io", "base64.binary.k8s.io"
+BINARY = "binary.k8s.io"
+BASE64 = "base64.binary.k8s.io"
 PROTOCOLS: Final = (BINARY, BASE64, *channels.WEBSOCKET_PROTOCOLS)
 """The supported subprotocols; the default is BINARY."""
 

@@ -13,7 +13,8 @@ from pybernetes.machinery.resource import Json
 from ..auth.signing import Signer
 from ..wire.messages import JSON_TYPE, Request, Response
 
-CONFIGURATION, KEYS = "/.well-known/openid-configuration", "/openid/v1/jwks"
+CONFIGURATION = "/.well-known/openid-configuration"
+KEYS = "/openid/v1/jwks"
 _KEYS_TYPE = "application/jwk-set+json"
 _CACHED = ("Cache-Control", "public, max-age=3600")
 

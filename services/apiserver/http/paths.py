@@ -32,9 +32,13 @@ def parse(path: str) -> ResourcePath | None:
     """Parse a resource path; None for a non-resource path."""
     parts = path.strip("/").split("/")
     if parts[0] == "api" and len(parts) >= 3:
-        group, version, parts = "", parts[1], parts[2:]
+        group = ""
+        version = parts[1]
+        parts = parts[2:]
     elif parts[0] == "apis" and len(parts) >= 4:
-        group, version, parts = parts[1], parts[2], parts[3:]
+        group = parts[1]
+        version = parts[2]
+        parts = parts[3:]
     else:
         return None
     is_watch = parts[0] == "watch" and len(parts) > 1
@@ -42,7 +46,8 @@ def parse(path: str) -> ResourcePath | None:
         parts = parts[1:]
     namespace = ""
     if parts[0] == "namespaces" and len(parts) >= 3 and parts[2] not in _NAMESPACE_SUBRESOURCES:
-        namespace, parts = parts[1], parts[2:]
+        namespace = parts[1]
+        parts = parts[2:]
     resource, name, subresource, *rest = [*parts, "", ""][: max(len(parts), 3)]
     if is_watch:  # only collections and objects are watched
         subresource, rest = "", [one for one in (subresource, *rest) if one]

@@ -109,7 +109,8 @@ class Recorder:
         verb = _VERBS.get(method, _OTHER)
         dry_run = ""
         if path is None:
-            labelled, scope = _endpoint(request.path), ""
+            labelled = _endpoint(request.path)
+            scope = ""
         else:
             labelled = path if self._is_served(path) else _UNKNOWN_RESOURCE
             scope = "resource" if path.name or method == "POST" else "cluster"
@@ -136,7 +137,9 @@ class Recorder:
         scope = "resource" if access.name or verb == "POST" else "cluster"
         if access.namespace and scope == "cluster":
             scope = "namespace"
-        group, version, resource = access.group, access.version, access.resource
+        group = access.group
+        version = access.version
+        resource = access.resource
         key = (verb, group, version, resource, access.subresource, scope, dry_run)
         if (cached_series := self._series.get(key)) is not None:
             return cached_series
@@ -182,7 +185,9 @@ class Recording:
     def _stream(self, series: Series) -> None:
         """Move the request from the in-flight count to the long-running count."""
         self._recorder.inflight[self._kind] -= 1
-        self._code, self._kind, self._series = 200, "", series
+        self._code = 200
+        self._kind = ""
+        self._series = series
         series.running += 1
 
     def end(self) -> None:
@@ -194,7 +199,8 @@ class Recording:
             return
         if not self._kind:
             series.running -= 1
-        codes, code = series.codes, self._code
+        codes = series.codes
+        code = self._code
         codes[code] = codes.get(code, 0) + 1
         duration_s = self._recorder.now_s() - self._started_s
         series.seconds.observe(duration_s)
@@ -203,7 +209,8 @@ class Recording:
             duration_s = max(0.0, duration_s - notes.waited_s)
             series.throttled += notes.is_throttled
             # reset, since a later read may inherit the request notes
-            notes.waited_s, notes.is_throttled = 0.0, False
+            notes.waited_s = 0.0
+            notes.is_throttled = False
         series.sli_seconds.observe(duration_s)
 
 

@@ -207,7 +207,8 @@ class Renderer:
         }
 
     def _table(self, objects: Iterable[Json], metadata: Json) -> Json:
-        with_columns, self._has_columns = not self._has_columns, True
+        with_columns = not self._has_columns
+        self._has_columns = True
         rendered = table.of(
             objects,
             self._strategy,
@@ -248,7 +249,8 @@ def _unparsed(part: msgspec.Raw) -> orjson.Fragment:
 
 async def json_list(list_result: Listed, served: ResourceType) -> ListBody:
     """Return a list as JSON."""
-    encoding, metadata = json_items_of(served), list_result.metadata
+    encoding = json_items_of(served)
+    metadata = list_result.metadata
     if isinstance(served, CustomResource):
         metadata = {"continue": "", **metadata}
     head = b'{"kind":"%b","apiVersion":"%b","metadata":%b,"items":[' % (

@@ -238,7 +238,8 @@ async def _send_stream(reply: Reply, response: Stream, extra_headers: Headers) -
 
 
 async def _run_upgrade(opening: HttpOpening, response: Upgrade, extra_headers: Headers) -> None:
-    request, reply = opening.request, opening.reply
+    request = opening.request
+    reply = opening.reply
     try:
         await response.run(opening)
     except ApiError as error:

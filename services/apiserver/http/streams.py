@@ -149,7 +149,8 @@ class Streams:
 
 def console_start(pod: Json, query: Query, *, is_exec: bool) -> tuple[str, pb.ExecStart]:
     """Return the node and the first message of an exec or attach session. Raises BadRequest."""
-    start, node = _start(pod, query, is_exec=is_exec), _node_of(pod)
+    start = _start(pod, query, is_exec=is_exec)
+    node = _node_of(pod)
     phase = trees.text(pod, "status.phase")
     if phase in _TERMINAL_PHASES:
         action = "exec into a container" if is_exec else "attach to a container"
@@ -162,7 +163,8 @@ def forward_start(pod: Json) -> tuple[str, pb.ForwardStart]:
 
     Raises BadRequest.
     """
-    node, phase = _node_of(pod), trees.text(pod, "status.phase")
+    node = _node_of(pod)
+    phase = trees.text(pod, "status.phase")
     if phase != "Running":
         raise BadRequest(f"unable to forward port because pod is not running. phase={phase}")
     return node, pb.ForwardStart(
@@ -212,7 +214,8 @@ def _start(pod: Json, query: Query, *, is_exec: bool) -> pb.ExecStart:
     command = query.all("command") if is_exec else []
     if is_exec and not command:
         raise BadRequest("you must specify at least 1 command for the container")
-    tty, stderr = query.flag("tty"), query.flag("stderr")
+    tty = query.flag("tty")
+    stderr = query.flag("stderr")
     spec = spec_of(pod, container)
     if not is_exec:
         tty = tty and bool(spec.get("tty"))

@@ -62,7 +62,8 @@ class Upstreams:
                     await self._operations.get(Target(pods, namespace, endpoint.pod))
                 )
                 if endpoint.host in (each["ip"] for each in trees.items(pod, "status.podIPs")):
-                    node, uid = trees.text(pod, "spec.nodeName"), trees.text(pod, "metadata.uid")
+                    node = trees.text(pod, "spec.nodeName")
+                    uid = trees.text(pod, "metadata.uid")
                     return replace(endpoint, node=node, pod_uid=uid)
         raise Unavailable(f'no endpoints available for service "{proxy_name.name}"')
 

@@ -19,7 +19,8 @@ from ..wire.negotiate import Form, accepted
 from .render import response
 
 COMPONENT = "apiserver"
-GROUP, VERSIONS = "config.k8s.io", ("v1beta1", "v1alpha1")
+GROUP = "config.k8s.io"
+VERSIONS = ("v1beta1", "v1alpha1")
 _API_PATHS = ("/api", "/apis", "/openapi", "/openid", "/.well-known")
 _NOTICE = "Warning: This page is for debugging, and its format may change."
 

@@ -61,7 +61,8 @@ class Conversions:
 
     async def convert(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
         """Convert objects of one CRD to one version with its webhook. Raises Unexplained."""
-        crd, first = missing[0].versions.crd_name, missing[0].obj
+        crd = missing[0].versions.crd_name
+        first = missing[0].obj
         request = first["kind"], trees.text(first, "metadata.namespace")
         outcome = Outcome("customresourcedefinitions", crd, "", *request)
         try:
@@ -72,8 +73,10 @@ class Conversions:
         self._record(outcome)
 
     async def _call(self, missing: Sequence[Unconverted], *, is_list: bool) -> None:
-        objects, target = missing[0].versions, missing[0].wanted
-        first, webhook = missing[0].obj, trees.members(objects.conversion, "webhook")
+        objects = missing[0].versions
+        target = missing[0].wanted
+        first = missing[0].obj
+        webhook = trees.members(objects.conversion, "webhook")
         subject = f"{first['apiVersion']}, Kind={first['kind']}"
         if is_list:
             subject = f"{target}, Kind={objects.list_kind}"
@@ -125,7 +128,8 @@ async def _convert(
     missing: list[tuple[Entry, Unconverted]], served: CustomResource, *, is_list: bool
 ) -> None:
     """Convert entries that have no conversion in flight yet."""
-    converter, done = missing[0][1].converter, asyncio.Event()
+    converter = missing[0][1].converter
+    done = asyncio.Event()
     pending = [(entry, served.form) for entry, _ in missing]
     converter.in_flight.update(dict.fromkeys(pending, done))
     try:

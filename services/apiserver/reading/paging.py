@@ -54,7 +54,8 @@ class Token:
         """Decode a token. Raises BadRequest if it is invalid."""
         try:
             raw = orjson.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
-            revision, start = raw["rv"], raw["start"]
+            revision = raw["rv"]
+            start = raw["start"]
         except (ValueError, binascii.Error, KeyError, TypeError):
             raise BadRequest("continue key is not valid: unable to decode") from None
         is_known = raw.get("v") == _FORMAT and isinstance(start, str)

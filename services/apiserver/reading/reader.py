@@ -228,7 +228,8 @@ class Reader:
             return Listed(tuple(cache.segments(prefix)), cache.revision)
         # Also before the scan, during which an object that the snapshot lacks may be repaired.
         self._caches.unreadable.check(stored, selection.namespace, selection.name)
-        objects, revision = cache.snapshot(), cache.revision
+        objects = cache.snapshot()
+        revision = cache.revision
         result_page = await page(
             objects, prefix, selection, options.limit, start, options.page_bytes
         )
@@ -245,7 +246,8 @@ class Reader:
         selection: Selection,
         options: ListOptions,
     ) -> Listed:
-        limit, size = options.limit, 0
+        limit = options.limit
+        size = 0
         items: list[Entry] = []
         async with aclosing(self._etcd.scan(prefix + start, prefix_end(prefix), revision)) as pages:
             async for result_page in pages:

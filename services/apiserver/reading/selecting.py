@@ -33,7 +33,8 @@ def selection(
 
 def _checked(parsed: FieldSelector, served: ResourceType) -> FieldSelector:
     """Validate a field selector and translate its fields to the storage version's paths."""
-    strategy, resource = strategies.of(served), served.resource
+    strategy = strategies.of(served)
+    resource = served.resource
     supported = {_NAME, *strategy.selectable_fields({})}
     if resource.namespaced:
         supported.add(_NAMESPACE)

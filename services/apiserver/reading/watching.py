@@ -103,7 +103,8 @@ class Watch:
 
     def initial_batches(self) -> Iterator[Batch]:
         """Yield the initial events in batches, then the initial-events-end bookmark."""
-        initial, self._initial = self._initial, []
+        initial = self._initial
+        self._initial = []
         self._counter.count += len(initial)
         for start in range(0, len(initial), INITIAL_BATCH_SIZE):
             yield [

@@ -14,7 +14,8 @@ from pybernetes.schema.scheme import PROTOS
 
 @cache
 def _loaded() -> tuple[descriptor_pool.DescriptorPool, list[str]]:
-    pool, names = descriptor_pool.DescriptorPool(), []
+    pool = descriptor_pool.DescriptorPool()
+    names = []
     for name in ("kube.fds", "services.fds"):
         for file in descriptor_pb2.FileDescriptorSet.FromString((PROTOS / name).read_bytes()).file:
             pool.AddSerializedFile(file.SerializeToString())
@@ -42,7 +43,8 @@ def head_class() -> Any:
     """Return a class that parses only `metadata.name` and `metadata.namespace` of any object."""
     file = descriptor_pb2.FileDescriptorProto(name="head.proto", syntax="proto3")
     text = descriptor_pb2.FieldDescriptorProto.TYPE_STRING
-    metadata, head = file.message_type.add(name="Metadata"), file.message_type.add(name="Head")
+    metadata = file.message_type.add(name="Metadata")
+    head = file.message_type.add(name="Head")
     metadata.field.add(name="name", number=1, type=text)
     metadata.field.add(name="namespace", number=3, type=text)
     head.field.add(name="metadata", number=1, type_name=".Metadata")

@@ -30,7 +30,8 @@ def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metada
     """Return the code, message and trailers for a handler's exception."""
     if not isinstance(error, ApiError):
         return rpc_server.failure(error, method)
-    code, message = grpc.StatusCode[error.grpc_code], _truncate(error.message, MESSAGE_BYTES_MAX)
+    code = grpc.StatusCode[error.grpc_code]
+    message = _truncate(error.message, MESSAGE_BYTES_MAX)
     bytes_left = TRAILER_BYTES_MAX - _encoded_size(message)
     status = b"" if method.startswith("/kube.") else _status(error, bytes_left)
     details = _details(error, code, message, bytes_left - len(status))

@@ -76,7 +76,8 @@ class Call:
 
     def release(self) -> None:
         """Release the call's API Priority and Fairness seats."""
-        release, self.release_seats = self.release_seats, None
+        release = self.release_seats
+        self.release_seats = None
         if release is not None:
             release()
 
@@ -147,7 +148,8 @@ class Gate:
             else await self._identify(peer, headers, access, uri)
         )
         recording = CallRecording(self._recorder, access, is_dry_run=is_dry_run)
-        auditor, call = self._auditor, Call(context, self._auditor, recording)
+        auditor = self._auditor
+        call = Call(context, self._auditor, recording)
         try:
             if auditor is not None:
                 info = self._request_info(peer, headers, uri())

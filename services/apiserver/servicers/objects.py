@@ -82,7 +82,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         ref = request.ref
         async with self._call(ref, "get", context, None) as call:
             target = await self._target(call, ref, "get", b"")
-            payload, version = payload_of(request.payload, target), request.resource_version
+            payload = payload_of(request.payload, target)
+            version = request.resource_version
             if target.subresource == "scale":
                 body = payload.of_json(await self._operations.get(target, version))
             else:
@@ -142,7 +143,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         """Create an object, or a subresource such as a binding."""
         body = request.object
         async with self._write(request, "create", context, body) as (call, target):
-            payload, options = payload_of(request.payload, target), _options(request.options)
+            payload = payload_of(request.payload, target)
+            options = _options(request.options)
             # admission needs the namespace
             if target.served.resource.namespaced and not target.namespace:
                 request_body = read(
@@ -159,7 +161,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         """Replace an object."""
         body = request.object
         async with self._write(request, "update", context, body) as (call, target):
-            payload, options = payload_of(request.payload, target), _options(request.options)
+            payload = payload_of(request.payload, target)
+            options = _options(request.options)
             written = await self._operations.update(target, body, options, payload.media_type)
             return _reply(call, written, payload)
 
@@ -190,7 +193,9 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         self, request: pb.DeleteCollectionRequest, context: Context
     ) -> pb.ObjectReply:
         """Delete the selected objects, also those of an aggregated API server."""
-        ref, verb, body = request.ref, "deletecollection", request.options
+        ref = request.ref
+        verb = "deletecollection"
+        body = request.options
         async with self._call(ref, verb, context, request.selection) as call:
             payload = payload_of(request.payload)
             media_type = _media_type(body, payload)
@@ -200,7 +205,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                 extension = await self._extension(ref.group, ref.version, call.user)
                 if extension is None or ref.name or ref.subresource:
                     raise
-                path, query = rest_path(ref), self._deletion_query(request, media_type)
+                path = rest_path(ref)
+                query = self._deletion_query(request, media_type)
                 await extension.fetch(f"{path}?{query}" if query else path, "DELETE")
             else:
                 await self._operations.delete_collection(

@@ -64,7 +64,8 @@ class PodStreams:
         if not (request.namespace and request.name):
             raise BadRequest("namespace and name are required")
         ref = pb.ResourceRef(version="v1", resource="pods", subresource=self._subresource)
-        ref.namespace, ref.name = request.namespace, request.name
+        ref.namespace = request.namespace
+        ref.name = request.name
         async with self._objects.authorized(ref, verb, context, query=query) as (call, target):
             try:
                 yield call, await self._streams.pod(target, query)

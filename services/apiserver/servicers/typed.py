@@ -77,7 +77,9 @@ class CustomCalls:
         ref = pb.ResourceRef(
             group=resource_ref.group, version=resource_ref.version, resource=resource_ref.resource
         )
-        ref.subresource, ref.namespace, ref.name = resource_ref.subresource, namespace, name
+        ref.subresource = resource_ref.subresource
+        ref.namespace = namespace
+        ref.name = name
         return ref
 
     def _parse_write(self, raw: bytes, *, is_create: bool = False) -> tuple[pb.ResourceRef, bytes]:
@@ -139,7 +141,8 @@ class CustomCalls:
         )
         async with aclosing(self._objects.Watch(forwarded, context)) as events:
             async for event in events:
-                kind, item = delimited(event.type.encode()), delimited(self._item(event.object))
+                kind = delimited(event.type.encode())
+                item = delimited(self._item(event.object))
                 yield b"".join((_FIELD_1, kind, _FIELD_2, item))
 
     async def Create(self, raw: bytes, context: Context) -> bytes:

@@ -65,7 +65,9 @@ class _Ports:
     """The node ports that one write takes. `rng` is None in a dry run."""
 
     def __init__(self, range_: NodePorts, used: Container[int], rng: random.Random | None) -> None:
-        self._range, self._used, self._rng = range_, used, rng
+        self._range = range_
+        self._used = used
+        self._rng = rng
         self._taken: set[int] = set()
 
     def __contains__(self, number: object) -> bool:
@@ -119,7 +121,8 @@ class Allocation:
         """Allocate what the new Service needs; add the claims and releases to the transaction."""
         if new is not None:
             self.allocate(old, new, *claims, dry_run=dry_run)
-        allocated, needed = self.claims_of(old), self.claims_of(new)
+        allocated = self.claims_of(old)
+        needed = self.claims_of(new)
         for key in sorted(needed.keys() - allocated.keys()):
             transaction.guards[key] = 0
             transaction.puts[key] = needed[key]()
@@ -209,14 +212,16 @@ class Allocation:
 
 def _allocate_ports(new: Json, old: Json | None, free: _Ports) -> None:
     """In a new Service, the ports of one number share a node port, and no others may."""
-    ports, is_new = trees.items(new, "spec.ports"), old is None
+    ports = trees.items(new, "spec.ports")
+    is_new = old is None
     shared = {x.get("port"): x["nodePort"] for x in reversed(ports) if x.get("nodePort")}
     for port in services.ports_without_node_port(new) if is_new else ():
         if port.get("port") in shared:
             port["nodePort"] = shared[port.get("port")]
     seen = {(0, number) for number in services.node_ports(old or {})}
     for index, port in enumerate(ports):
-        number, owner = port.get("nodePort"), port.get("port") if is_new else 0
+        number = port.get("nodePort")
+        owner = port.get("port") if is_new else 0
         if number and (owner, number) not in seen:
             if why := free.take(number):
                 raise _invalid(new, f"spec.ports[{index}].nodePort", number, why)

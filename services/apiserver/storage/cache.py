@@ -155,8 +155,10 @@ class Caches:
 
     def use_versions(self, resource: Resource, versions: StoredVersions, revision: int) -> None:
         """Record a CRD's versions as of a revision; objects in other versions are unreadable."""
-        owner, cache = (resource.group, resource.plural), self.of(resource)
-        before, self._versions[owner] = self._versions.get(owner), versions
+        owner = (resource.group, resource.plural)
+        cache = self.of(resource)
+        before = self._versions.get(owner)
+        self._versions[owner] = versions
         if before is not None and before.api_versions == versions.api_versions:
             return
         expired = cache.last_change_of(lambda entry: versions.fault(entry.raw))
@@ -314,7 +316,8 @@ class Caches:
                         await self._advanced.wait()
                     # clear only now: the revision may advance during the request
                     self._advanced.clear()
-                    silent_s, wait_s = 0.0, PROGRESS_AFTER_S
+                    silent_s = 0.0
+                    wait_s = PROGRESS_AFTER_S
                     continue
                 except TimeoutError:
                     silent_s += wait_s

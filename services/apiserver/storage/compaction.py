@@ -57,7 +57,8 @@ async def compact_regularly(
     while True:
         await wait_one_interval(interval_s, written_bytes)
         try:
-            previous, revision = revision, await etcd.current_revision()
+            previous = revision
+            revision = await etcd.current_revision()
             if previous:
                 forget(previous)  # also if this user may not compact
                 await etcd.compact(previous)

@@ -9,11 +9,18 @@ from collections.abc import Mapping, Sequence
 
 from pybernetes.schema.wire_parts import varint
 
-_COMPARE, _SUCCESS, _FAILURE = b"\x0a", b"\x12", b"\x1a"
-_RANGE, _PUT, _DELETE = b"\x0a", b"\x12", b"\x1a"
-_KEY, _VALUE, _LEASE = b"\x0a", b"\x12", b"\x18"
+_COMPARE = b"\x0a"
+_SUCCESS = b"\x12"
+_FAILURE = b"\x1a"
+_RANGE = b"\x0a"
+_PUT = b"\x12"
+_DELETE = b"\x1a"
+_KEY = b"\x0a"
+_VALUE = b"\x12"
+_LEASE = b"\x18"
 _TARGET_MOD = b"\x10\x02"
-_COMPARED_KEY, _MOD_REVISION = b"\x1a", b"\x30"
+_COMPARED_KEY = b"\x1a"
+_MOD_REVISION = b"\x30"
 
 
 def encode(

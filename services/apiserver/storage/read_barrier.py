@@ -28,7 +28,8 @@ class ReadBarrier:
         while True:
             await self._is_requested.wait()
             self._is_requested.clear()
-            waiters, self._waiters = self._waiters, []
+            waiters = self._waiters
+            self._waiters = []
             try:
                 revision = await self._etcd.current_revision()
             except ApiError as error:

@@ -86,7 +86,8 @@ class UnreadableObjects:
             only = by_key.get(paths.key(resource, namespace, name))
             entries = [] if only is None else [only]
         else:
-            prefix, suffix = paths.collection(resource, namespace), f"/{name}" if name else ""
+            prefix = paths.collection(resource, namespace)
+            suffix = f"/{name}" if name else ""
             entries = [
                 each
                 for key, each in by_key.items()

@@ -160,7 +160,8 @@ def _protobuf_unsupported(type_: Type) -> BadRequest:
 
 def _of_custom_kind(value: Json, type_: Type) -> Json:
     """Check the apiVersion and kind of a custom resource; unlike built-ins it must set both."""
-    version, kind = value.get("apiVersion") or "", value.get("kind") or ""
+    version = value.get("apiVersion") or ""
+    kind = value.get("kind") or ""
     if not kind:
         raise JsonError(f"Object 'Kind' is missing in '{orjson.dumps(value).decode()}'")
     if version != type_.api_version:
@@ -184,10 +185,12 @@ def _mismatch_message(actual: str, expected: str) -> str:
 def _of_kind(value: Json, type_: Type) -> Json:
     if type_.handling is not None:
         return _of_custom_kind(value, type_)
-    expected, short = type_.api_version, type_.short_name
+    expected = type_.api_version
+    short = type_.short_name
     version = value.get("apiVersion") or expected
     kind = value.get("kind") or short
-    value["apiVersion"], value["kind"] = version, kind
+    value["apiVersion"] = version
+    value["kind"] = kind
     if (version, kind) == _OLD_EVICTION and kind == short:  # clients have long sent it
         value["apiVersion"] = version = expected
     if version == expected and kind == short:
@@ -270,7 +273,8 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
             case protobuf.MEDIA_TYPE:
                 if type_.handling is not None:
                     raise _protobuf_unsupported(type_)
-                value, repeated = protobuf.decode(body, type_), ()
+                value = protobuf.decode(body, type_)
+                repeated = ()
                 text = json_bodies.check(value, len(body))
             case _:
                 raise unsupported(READABLE)

@@ -60,7 +60,8 @@ def check(value: Any, size: int) -> bytes:
 
 
 def _nodes(value: Any) -> int:
-    count, stack = 0, [value]
+    count = 0
+    stack = [value]
     while stack and count <= NODES_MAX:
         each = stack.pop()
         count += 1
@@ -149,7 +150,8 @@ def syntax_error(text: bytes) -> str | None:
 
 def _scan(text: bytes) -> bool:
     """Return whether the end was reached within SCAN_STEPS_MAX. Raises _Fault."""
-    at, open_ = 0, list[bytes]()
+    at = 0
+    open_ = list[bytes]()
     state = "value"
     for _ in range(SCAN_STEPS_MAX):
         at = _space(text, at)
@@ -171,19 +173,24 @@ def _scan(text: bytes) -> bool:
         elif state == "colon":
             if char != b":":
                 raise _unexpected(text, at, "after object key")
-            state, at = "value", at + 1
+            state = "value"
+            at = at + 1
         elif (state == "first key" and char == b"}") or (state == "first item" and char == b"]"):
             open_.pop()
-            state, at = "after", at + 1
+            state = "after"
+            at = at + 1
         elif state in ("key", "first key"):
             if char != b'"':
                 raise _unexpected(text, at, "looking for beginning of object key string")
-            state, at = "colon", _string(text, at)
+            state = "colon"
+            at = _string(text, at)
         elif char in (b"{", b"["):
             open_.append(char)
-            state, at = "first key" if char == b"{" else "first item", at + 1
+            state = "first key" if char == b"{" else "first item"
+            at = at + 1
         else:
-            state, at = "after", _scalar(text, at)
+            state = "after"
+            at = _scalar(text, at)
     return False
 
 

@@ -63,7 +63,10 @@ def _check_values(type_: Type, raw: bytes) -> None:
     """
     if len(raw) <= NODES_MAX * NODE_BYTES_MIN:
         return
-    count, at, end, fields = 0, 0, len(raw), _fields(type_)
+    count = 0
+    at = 0
+    end = len(raw)
+    fields = _fields(type_)
     outer: list[tuple[int, _Fields]] = []
     try:
         while at < end or outer:
@@ -102,7 +105,8 @@ def _is_value(field: Field) -> bool:
 
 def encode(tree: Json) -> bytes | None:
     """Return the body that carries an object, None if its kind has no message."""
-    api_version, kind = str(tree.get("apiVersion", "")), str(tree.get("kind", ""))
+    api_version = str(tree.get("apiVersion", ""))
+    kind = str(tree.get("kind", ""))
     type_ = _type_of(api_version, kind)
     return wire.wrap(api_version, kind, wire.encode(type_, tree)) if type_ is not None else None
 

@@ -151,7 +151,8 @@ class FirstWorker(CoordinatedWorker):
 
         A worker that fails in the API server's own startup stops the API server.
         """
-        health, has_started = Supervised(), self._have_started[number]
+        health = Supervised()
+        has_started = self._have_started[number]
         while not self._stopping.is_set():
             health.started_s = time.monotonic()
             code = await self._run(number, health)
@@ -194,10 +195,13 @@ class FirstWorker(CoordinatedWorker):
         return code
 
     async def _spawn(self, number: int, health: Supervised, closing: ExitStack) -> _Child:
-        config, load, pipe = self._config, _Load(), asyncio.subprocess.PIPE
+        config = self._config
+        load = _Load()
+        pipe = asyncio.subprocess.PIPE
         closing.callback(os.close, load.closed)
         with ExitStack() as theirs:
-            kept, passed = {}, {}
+            kept = {}
+            passed = {}
             for name in {"control", *config.rest_addresses, config.grpc_listen}:
                 here, there = sockets.pair()
                 kept[name] = closing.enter_context(here)

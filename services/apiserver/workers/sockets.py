@@ -76,7 +76,8 @@ def notify(control: socket.socket, state: str) -> None:
 
 async def ask(control: socket.socket, question: bytes, timeout_s: float = ANSWER_S) -> bytes:
     """Return the answer of the worker at the other end; empty if it has died or hangs."""
-    loop, chunks = asyncio.get_running_loop(), []
+    loop = asyncio.get_running_loop()
+    chunks = []
     try:
         ours, theirs = socket.socketpair(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         with ours:
@@ -93,7 +94,8 @@ async def ask(control: socket.socket, question: bytes, timeout_s: float = ANSWER
 
 async def listen(control: socket.socket, answer: Answer, note: Callable[[str], None]) -> None:
     """Answer questions, and pass other messages to `note`, until the other end is closed."""
-    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    is_readable = asyncio.Event()
     async with TaskGroup() as replies:
         loop.add_reader(control.fileno(), is_readable.set)
         try:

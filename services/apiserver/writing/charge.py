@@ -29,7 +29,8 @@ class Charge:
         A deleted quota is reported with an empty value and its last revision.
         """
         await lock.acquire()
-        self._lock, self._on_result = lock, on_result
+        self._lock = lock
+        self._on_result = on_result
 
     def end(self) -> None:
         """Release the lock and discard the pending updates."""

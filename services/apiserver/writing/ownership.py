@@ -66,7 +66,8 @@ class Ownership:
 
         Sending one empty entry resets managedFields; the next apply restarts tracking.
         """
-        stored, supplied = _entries(old), _entries(new)
+        stored = _entries(old)
+        supplied = _entries(new)
         managers = entries.read(stored, is_stored=True)
         # a patch includes the stored ones
         if not subresource and supplied is not None and supplied != stored:

@@ -79,7 +79,8 @@ class Patch:
     ) -> Decoded:
         """Return the patched object, ready for its strategy. Raises BadRequest or Invalid."""
         is_strategic = self._type is PatchType.STRATEGIC
-        shared, entries = self._merged(old), trees.at(old, _ENTRIES)
+        shared = self._merged(old)
+        entries = trees.at(old, _ENTRIES)
 
         def make_error(why: str) -> Invalid:
             if is_strategic:

@@ -153,7 +153,8 @@ class Registry:
 
         `version` is the resourceVersion that was sent; it must be empty, which is checked last.
         """
-        charge, resource = attrs.charge, served.resource
+        charge = attrs.charge
+        resource = served.resource
         if (allocated := self._transactor.allocated(resource, None, new, attrs.dry_run)) is not new:
             attrs = replace(attrs, new=allocated)
 
@@ -237,7 +238,8 @@ class Registry:
             tree, entries[:] = self._preparer.ownership.applied(
                 written_as, live, config, options.manager, subresource, force=options.force
             )
-            error, unchanged = partial(inconvertible, config), unchanged_members(tree, live)
+            error = partial(inconvertible, config)
+            unchanged = unchanged_members(tree, live)
             ignore = FieldValidation.IGNORE
             decoded = normalised(_copy(tree), written_as.type, ignore, (), error, unchanged)
             if isinstance(written_as, CustomResource):
@@ -314,7 +316,8 @@ class Registry:
         warnings = deletion.warnings(delete_options, resource)
         with warn_on_error(warnings):
             outcome = await write(decide, dry_run=dry_run, review=review.validation)
-        is_removed, strategy = outcome.is_removed, strategies.of(served)
+        is_removed = outcome.is_removed
+        strategy = strategies.of(served)
         may_be_due = strategy.has_grace_period and not is_removed
         if may_be_due and deletion.is_removable(orjson.loads(outcome.raw), strategy):
             is_removed = True

@@ -38,7 +38,8 @@ def deleting(
     served: ResourceType, name: str, options: Json, review: Review, clock: Clock
 ) -> Decide:
     """Return the decision of a normal deletion. `options` is a DeleteOptions."""
-    resource, strategy = served.resource, strategies.of(served)
+    resource = served.resource
+    strategy = strategies.of(served)
 
     def decide(old: Json | None) -> Decision:
         if old is None:

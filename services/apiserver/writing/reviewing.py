@@ -26,7 +26,8 @@ class Review:
     """The admission state of one write."""
 
     def __init__(self, chain: Chain, attributes: Attributes, served: ResourceType) -> None:
-        resource, strategy = served.resource, strategies.of(served)
+        resource = served.resource
+        strategy = strategies.of(served)
         may_create = (
             attributes.verb == "update"
             and not attributes.subresource
@@ -67,7 +68,8 @@ class Review:
 
     def desired(self, old: Json | None, want: Want) -> Json:
         """Return the desired object, after mutating admission."""
-        admitted, self._admitted = self._admitted, None
+        admitted = self._admitted
+        self._admitted = None
         return want(old) if admitted is None else admitted
 
     @property

@@ -68,7 +68,9 @@ class Update:
 
     def want(self, old: Json | None) -> Json:
         """Return the client's object, and compute its managedFields before admission changes it."""
-        attrs, change, served = self._attrs, self._change, self._served
+        attrs = self._attrs
+        change = self._change
+        served = self._served
         may_create = strategies.of(served).creates_on_update and not attrs.subresource
         if old is None and (change.is_patch or not may_create):
             raise errors.not_found(served.resource, attrs.name)
@@ -87,7 +89,8 @@ class Update:
         if change.applied is not None:
             self._entries = list(change.applied)
         else:
-            written_as, manager = scale.written_as(served, attrs.subresource), self._options.manager
+            written_as = scale.written_as(served, attrs.subresource)
+            manager = self._options.manager
             self._entries = self._preparer.managers(
                 written_as, old, new, manager, attrs.subresource
             )
@@ -95,7 +98,8 @@ class Update:
 
     def decide(self, old: Json | None) -> Decision:
         """Return the decision on the stored object, in its storage version."""
-        served, version = self._served, trees.text(old, "metadata.resourceVersion")
+        served = self._served
+        version = trees.text(old, "metadata.resourceVersion")
         if version in self._pending:
             return Store(versions.to_storage(self._pending[version], served))
         current = None if old is None else versions.from_storage(old, served)
@@ -118,7 +122,8 @@ class Update:
         return Store(stored)
 
     def _replaced(self, old: Json | None, new: Json) -> Decision:
-        attrs, entries = self._attrs, self._entries
+        attrs = self._attrs
+        entries = self._entries
         if old is not None and self._is_scale:
             metadata = trees.ensure(new, "metadata")
             meta.match_request_namespace(metadata, attrs.resource, attrs.namespace)

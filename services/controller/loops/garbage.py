@@ -136,7 +136,8 @@ class GarbageCollector:
         """
         superseded = []
         for key, informer in self._context.caches.unfiltered().items():
-            resource, is_typed = informer.kind.resource, not is_metadata_only(informer.kind)
+            resource = informer.kind.resource
+            is_typed = not is_metadata_only(informer.kind)
             # the quota controller starts informers too, and their CRD may be gone by now
             if key not in self._informers and is_typed:
                 continue

@@ -27,7 +27,8 @@ def hold(hierarchy: Hierarchy, root: str) -> int:
 
     The lock comes first: agents start together, and one may be clearing while we create.
     """
-    directory, lock_fd = hierarchy.directory(root), None
+    directory = hierarchy.directory(root)
+    lock_fd = None
     while lock_fd is None:
         with suppress(FileExistsError):  # exist_ok raises if it is removed at that moment
             directory.mkdir(parents=True)

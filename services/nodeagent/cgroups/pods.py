@@ -101,7 +101,8 @@ class PodGroups:
 
     def not_enforced(self, pod_group: str, limits: Limits) -> str:
         """Describe which of a container's limits are not enforced; empty if all are."""
-        ignored, reason = resources_of(limits), self.disabled_reason or "the pod has no cgroup"
+        ignored = resources_of(limits)
+        reason = self.disabled_reason or "the pod has no cgroup"
         if pod_group and self._hierarchy is not None:
             ignored, reason = self.unenforced(ignored)
         return f"{' and '.join(ignored)} limits are not enforced: {reason}" if ignored else ""
@@ -167,7 +168,8 @@ class PodGroups:
         """Create or update a pod's cgroup; return its path, or "" without cgroups."""
         if self._hierarchy is None or self.disabled_reason:
             return ""
-        group, values = f"{self._root}/{pod_path(pod)}", self._values_of(pod)
+        group = f"{self._root}/{pod_path(pod)}"
+        values = self._values_of(pod)
         with self.timings.timed("create"):
             self._hierarchy.make(group, values)
         self._pod_values[pod.metadata.uid] = values
@@ -327,7 +329,9 @@ class PodGroups:
 def open_groups(config: Config, settings: Settings) -> PodGroups:
     """Set up this node's cgroups; log the reason if they are unavailable."""
     root = settings.cgroup_root.rstrip("/") or _default_root(config)
-    hierarchy, disabled_reason, lock_fd = None, "", None
+    hierarchy = None
+    disabled_reason = ""
+    lock_fd = None
     size = Limits(
         cpu_milli=node_size.cpu_milli(config.node_cpu),
         memory_bytes=node_size.memory_kib(config.node_memory) * KIB,

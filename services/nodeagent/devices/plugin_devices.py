@@ -71,7 +71,8 @@ class PluginDevices:
         self._resources = {name: _Resource() for name in saved.resources}
         self._pods = dict(saved.pods)
         self._waiting: set[str] = set()
-        self._allocating, self._saving = asyncio.Lock(), asyncio.Lock()
+        self._allocating = asyncio.Lock()
+        self._saving = asyncio.Lock()
 
     async def serve(
         self, directory: str, listener: socket.socket, first: socket.socket | None
@@ -105,7 +106,8 @@ class PluginDevices:
 
     async def allocate(self, pod: Pod) -> None:
         """Give all containers of a pod their devices, or none. Raises Rejected, or StartError."""
-        uid, needed = pod.metadata.uid, [*allocation.requests(pod, self._resources)]
+        uid = pod.metadata.uid
+        needed = [*allocation.requests(pod, self._resources)]
         if not needed:
             return
         async with self._allocating:
@@ -161,11 +163,9 @@ class PluginDevices:
         reusable: dict[str, set[str]] = {name: set() for name in free}
         edits = []
         for each in needed:
-            plugin, included, available = (
-                plugins[each.resource],
-                reusable[each.resource],
-                free[each.resource],
-            )
+            plugin = plugins[each.resource]
+            included = reusable[each.resource]
+            available = free[each.resource]
             best = (
                 await plugin.preferred(each.count, included, available)
                 if len(included) < each.count
@@ -174,7 +174,8 @@ class PluginDevices:
             ids = allocation.choose(each.count, included, best, available)
             available.difference_update(ids)
             (included.update if each.is_temporary else included.difference_update)(ids)
-            response, pre_start = await plugin.allocate(ids), plugin.options.pre_start_required
+            response = await plugin.allocate(ids)
+            pre_start = plugin.options.pre_start_required
             edits.append(Allocation(each.container, each.resource, ids, response, pre_start))
         return tuple(edits)
 
@@ -200,7 +201,8 @@ class PluginDevices:
         try:
             async for devices in plugin.watch():
                 if state.plugin is None or devices != state.devices:
-                    state.plugin, state.devices = plugin, devices
+                    state.plugin = plugin
+                    state.devices = devices
                     self._changed(plugin.resource)
         finally:
             await plugin.close()
@@ -223,7 +225,8 @@ class PluginDevices:
         self._wake()
 
     def _wake(self) -> None:
-        waiting, self._waiting = self._waiting, set()
+        waiting = self._waiting
+        self._waiting = set()
         for uid in sorted(waiting):
             self._node.on_pod(uid)
 

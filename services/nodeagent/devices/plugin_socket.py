@@ -41,7 +41,8 @@ class PluginSocket:
 
     async def run(self) -> None:
         """Serve registrations until cancelled."""
-        loop, directory = asyncio.get_running_loop(), self._data_dir / DIRECTORY
+        loop = asyncio.get_running_loop()
+        directory = self._data_dir / DIRECTORY
         public_paths.create_directory(directory)
         with (
             short_path(directory) as short_directory,

@@ -201,7 +201,8 @@ class PodDevices:
         return claim
 
     async def _prepared(self, claim: ResourceClaim, pod: Pod) -> Sequence[pb.Device]:
-        meta, uid = claim.metadata, pod.metadata.uid
+        meta = claim.metadata
+        uid = pod.metadata.uid
         entry = self._checkpoint.get(meta.uid) or Prepared(
             namespace=meta.namespace,
             name=meta.name,

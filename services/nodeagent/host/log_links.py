@@ -19,7 +19,8 @@ from pybernetes.logs import get_logger
 
 from . import public_paths
 
-PODS, CONTAINERS = "pods", "containers"
+PODS = "pods"
+CONTAINERS = "containers"
 NAME_BYTES_MAX: Final = 255
 SUFFIX: Final = ".log"
 
@@ -48,7 +49,8 @@ def add(link: Path, container_id: str) -> None:
 
 
 def _add(link: Path, container_id: str) -> None:
-    root, directory = link.parents[3], link.parent
+    root = link.parents[3]
+    directory = link.parent
     namespace, pod, _ = directory.parent.name.split("_", 2)
     for each in (directory, root / CONTAINERS):
         _refuse_symlinks(each)

@@ -132,7 +132,8 @@ def _thread(pid: int, tid: int) -> Thread | None:
     state = status["State"][0].replace("Z", "X") if "VmSize" in status else "X"
     memory = status.get("VmSize", ""), status.get("VmRSS", "")
     sleeps = int(status.get("voluntary_ctxt_switches", 0))  # not in gVisor
-    parent, tracer = int(status["PPid"]), int(status["TracerPid"])
+    parent = int(status["PPid"])
+    tracer = int(status["TracerPid"])
     return Thread(status["Name"], pid, parent, tracer, state, memory, sleeps)
 
 

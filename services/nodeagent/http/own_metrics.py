@@ -46,7 +46,8 @@ class OwnMetrics:
         self._clock = clock
 
     def collect(self) -> "Iterator[Metric]":
-        pods, actions = list(self._pods()), self._actions
+        pods = list(self._pods())
+        actions = self._actions
         running = sum(pod.status.phase == "Running" for pod in pods)
         yield labelled(
             "kubelet_node_name", "The node's name.", ("node",), [((actions.config.node_name,), 1)]
@@ -101,7 +102,8 @@ class OwnMetrics:
 def _certificate(file: Path) -> bytes:
     """Return the first certificate (DER) of a PEM file that may also hold a chain and key."""
     text = file.read_text()
-    begin, end = text.index(ssl.PEM_HEADER), text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)
+    begin = text.index(ssl.PEM_HEADER)
+    end = text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)
     return ssl.PEM_cert_to_DER_cert(text[begin:end])
 
 

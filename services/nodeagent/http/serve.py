@@ -51,7 +51,9 @@ async def serve(
 
     Without certificates, only gRPC is served. Raises OSError.
     """
-    config, runtime, counts = actions.config, actions.runtime, actions.prober.counts
+    config = actions.config
+    runtime = actions.runtime
+    counts = actions.prober.counts
     agent = NodeAgent(
         runtime=runtime,
         pods=pods,

@@ -102,7 +102,8 @@ class KubeletServer:
         except Unauthorized as error:
             log.info("authentication failed", path=request.path, why=error.message)
             raise RequestError(401, "Unauthorized") from None
-        verb, needed = VERBS.get(request.method, ""), subresources(request.path)
+        verb = VERBS.get(request.method, "")
+        needed = subresources(request.path)
         for subresource in needed:
             access = Access(verb, resource="nodes", subresource=subresource, name=self._node_name)
             try:

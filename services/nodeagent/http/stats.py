@@ -63,7 +63,8 @@ class StatsProvider:
         return await asyncio.to_thread(self._format_cadvisor, pods, measurement)
 
     def _format_cadvisor(self, pods: Sequence[Pod], measurement: Measurement) -> bytes:
-        now, machine = self._clock.now(), measure(self._config)
+        now = self._clock.now()
+        machine = measure(self._config)
         traffic = self._traffic(pods, measurement)
         usage: dict[str, dict[str, Usage]] = {}
         for run, run_usage in measurement.usage.items():

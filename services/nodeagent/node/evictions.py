@@ -127,7 +127,8 @@ class Evictions:
     async def _update_pressure(self) -> Mapping[str, Availability]:
         """Update the pressure state, and call `on_change` if the conditions changed."""
         availability = pressure.observe(await self._statistics.node())
-        before, now_s = self._pressure, self._clock.monotonic_s()
+        before = self._pressure
+        now_s = self._clock.monotonic_s()
         transition_s = self._settings.eviction_pressure_transition_period
         self._pressure = pressure.evaluate(
             before, self._thresholds, availability, now_s, transition_s

@@ -203,7 +203,8 @@ class Heartbeat:
         if check is not None and check.inputs == inputs and self._is_current(check):
             self.on_node(node := check.node)
         else:
-            check, node = None, await self._ensure_node()
+            check = None
+            node = await self._ensure_node()
             if not self._config.release.disables("1.37"):
                 meta = ObjectMeta(name=node.metadata.name, uid=node.metadata.uid)
                 self.node_ref = self._evictions.node_ref = Node(metadata=meta)
@@ -243,11 +244,14 @@ class Heartbeat:
                 patch_type=PatchType.STRATEGIC,
                 subresource="status",
             )
-            last.reported_at, last.desired, last.stored = now, desired, written.status
+            last.reported_at = now
+            last.desired = desired
+            last.stored = written.status
             self._emit_events(node, machine, node_conditions)
 
     async def _status(self, machine: Machine, node: Node) -> Json:
-        config, runtime = self._config, self._runtime
+        config = self._config
+        runtime = self._runtime
         resources = report.with_devices(
             report.capacity_of(machine, self._settings, config.release), self.devices()
         )
@@ -274,7 +278,8 @@ class Heartbeat:
 
     async def _node_images(self) -> Sequence[Json]:
         """Return the node's images, refreshing the cache when it has expired."""
-        cache, now_s = self._images, self._clock.monotonic_s()
+        cache = self._images
+        now_s = self._clock.monotonic_s()
         if now_s - cache.fetched_at_s >= IMAGES_TTL_S:
             with suppress(ConnectionError):  # reported through `runtime.fault`
                 images = await self._runtime.images()
@@ -284,7 +289,8 @@ class Heartbeat:
 
     def _emit_events(self, node: Node, machine: Machine, node_conditions: Sequence[Json]) -> None:
         """Emit events for a reboot and for condition changes."""
-        name, boot = self._config.node_name, node.status.node_info.boot_id
+        name = self._config.node_name
+        boot = node.status.node_info.boot_id
         if boot not in ("", machine.boot_id):
             text = f"Node {name} has been rebooted, boot id: {machine.boot_id}"
             self._recorder.event(self.node_ref, "Warning", "Rebooted", text)
@@ -297,7 +303,8 @@ class Heartbeat:
 
     async def _ensure_node(self) -> Node:
         """Fetch and repair the Node; create it if it is missing and --register-node is set."""
-        name, neighbors = self._config.node_name, self._neighbors()
+        name = self._config.node_name
+        neighbors = self._neighbors()
         try:
             node = await self._client.get(Node, name)
         except NotFound:

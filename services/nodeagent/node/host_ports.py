@@ -36,7 +36,8 @@ class HostPorts:
         """Return the annotation; a value of None removes it. Empty until addresses are restored."""
         if not self._addresses.is_restored:
             return {}
-        by_pod, shares_network = self._addresses.by_pod, self._shares_network
+        by_pod = self._addresses.by_pod
+        shares_network = self._shares_network
         ports = [*claims(self._pods(), by_pod, shares_network=shares_network), *self.fixed]
         self._text = host_ports.encode(ports) if ports else None
         return {host_ports.ANNOTATION: self._text}

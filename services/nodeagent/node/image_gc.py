@@ -71,7 +71,8 @@ class ImageGarbageCollector:
 
     async def collect(self) -> None:
         """Remove images that exceed the maximum age, or until disk usage is low enough."""
-        now, disk = self._clock.now(), await self._disk()
+        now = self._clock.now()
+        disk = await self._disk()
         surplus = surplus_bytes(disk, self._policy)
         target_free_bytes = disk.free_bytes + surplus if surplus else 0
         self._runtime.remove_nameless_images()  # another cluster's container may have held one
@@ -85,7 +86,8 @@ class ImageGarbageCollector:
 
     async def _candidates(self) -> Sequence[Image]:
         """Return the images that may be removed, least recently used first."""
-        images, now = await self._runtime.images(), self._clock.now()
+        images = await self._runtime.images()
+        now = self._clock.now()
         self._first_seen = {each.id: self._first_seen.get(each.id, now) for each in images}
         return removable(images, (), self._first_seen, self._policy, now)
 

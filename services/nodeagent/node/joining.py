@@ -54,8 +54,10 @@ async def bootstrap_credentials(
     """
     directory = kubeconfig_path.parent / "pki"
     directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-    client, serving = KeyFiles(directory, CLIENT), KeyFiles(directory, SERVING)
-    validity, has_joined = client.validity(), await in_thread(kubeconfig_path.exists)
+    client = KeyFiles(directory, CLIENT)
+    serving = KeyFiles(directory, SERVING)
+    validity = client.validity()
+    has_joined = await in_thread(kubeconfig_path.exists)
     try:
         if validity is None or validity[1] <= clock.now() or not has_joined:
             await _join(config, clock, client, kubeconfig_path)

@@ -142,7 +142,8 @@ class Plugins:
         async with dial(f"unix:{short_socket}", None) as channel:
             stub = pb_grpc.RegistrationStub(channel)
             info = await stub.GetInfo(pb.InfoRequest(), timeout=TIMEOUT_S)
-            registration, message = None, ""
+            registration = None
+            message = ""
             if (kind := self._kinds.get(info.type)) is None:
                 message = f"no handler registered for plugin type: {info.type} at socket {path}"
             else:

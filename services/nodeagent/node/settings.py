@@ -49,7 +49,8 @@ def overlaid(config: Config, settings: Settings) -> Config:
 
     Raises ValueError for values that are invalid as flags.
     """
-    defaults, file_values = Config(), settings.flags()
+    defaults = Config()
+    file_values = settings.flags()
     changes = {
         name: value
         for name, value in file_values.items()

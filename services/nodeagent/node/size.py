@@ -26,9 +26,11 @@ async def enforce_size(groups: PodGroups, runtime: ContainerRuntime) -> dict[str
     sized = resources_of(groups.size)
     ignored, reason = groups.unenforced(sized)
     if not runtime.uses_pod_cgroups:
-        ignored, reason = sized, SYSTEMD_DRIVER
+        ignored = sized
+        reason = SYSTEMD_DRIVER
     elif "cpu" in sized and not has_quota and not ignored:
-        ignored, reason = ["cpu"], ENGINE_ON_V1
+        ignored = ["cpu"]
+        reason = ENGINE_ON_V1
     if not ignored or runtime.name == "fake":
         return {SIZE_NOT_ENFORCED: None}
     text = f"the node's {' and '.join(ignored)} capacity is not enforced by cgroups: {reason}"

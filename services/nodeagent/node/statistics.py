@@ -134,7 +134,8 @@ class Statistics:
         disk: Disk,
     ) -> PodStats:
         """Build a pod's statistics; `storage` is None if disk usage was not requested."""
-        uid, now = pod.metadata.uid, self._clock.now()
+        uid = pod.metadata.uid
+        now = self._clock.now()
         statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
         started_at = {
             each.name: each.state.running.started_at for each in statuses if each.state.running
@@ -172,7 +173,8 @@ class Statistics:
 
     def _read_node(self, containers: Usage | None) -> Node:
         """Read the node's counters; `containers` is the pods' total if they have no cgroups."""
-        meminfo, (pids, pids_max) = machine.meminfo().splitlines(), machine.pid_usage()
+        meminfo = machine.meminfo().splitlines()
+        pids, pids_max = machine.pid_usage()
         data_dir = self._config.data_dir
         runtime_dir = self._runtime.image_folder or self._runtime.folder
         size_bytes = self._groups.size.memory_bytes

@@ -243,7 +243,8 @@ class PodActions:
         if points := mount_points.nested(pod, container, bound.mounts):
             await in_thread(mount_points.create, points)
         command, arguments = env.command(container, variables)
-        identity, effective = identity_of(pod, container), with_effective_resources(pod)
+        identity = identity_of(pod, container)
+        effective = with_effective_resources(pod)
         return replace(
             self._image_config(pod, container, references),
             attempt=attempt,
@@ -362,7 +363,8 @@ class PodActions:
 
         Return False if a driver is unavailable; the pod's deletion would wait for it.
         """
-        uid, failures = pod.metadata.uid, {}
+        uid = pod.metadata.uid
+        failures = {}
         try:
             await self.volumes.release(uid)
         except OSError as error:

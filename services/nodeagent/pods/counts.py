@@ -40,7 +40,8 @@ STARTS_S: Final = (
     *(120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600),
 )
 PROBE: Final = ("probe_type", "container", "pod", "namespace")
-SUCCESSFUL, FAILED = "successful", "failed"
+SUCCESSFUL = "successful"
+FAILED = "failed"
 
 ProbeLabels = tuple[str, str, str, str]
 """Label values for `PROBE`."""

@@ -18,7 +18,8 @@ def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
     sources = [each.value_from for each in container.env if each.value_from is not None]
     contents: dict[tuple[str, str], str] = {}
     for ref in (each.file_key_ref for each in sources if each.file_key_ref is not None):
-        volume, path = ref.volume_name, ref.path
+        volume = ref.volume_name
+        path = ref.path
         try:
             contents[volume, path] = _text(root / volume, path)
         except FileNotFoundError:

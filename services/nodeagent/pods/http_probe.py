@@ -159,7 +159,8 @@ async def _read_response(stream: asyncio.StreamReader) -> Response:
         status, head = await _read_head(stream)
     if status < 200:
         return Response(status)
-    reader, body = ResponseReader(head_bytes_max=len(head)), b""
+    reader = ResponseReader(head_bytes_max=len(head))
+    body = b""
     reader.pending = head
     reader.read_head(b"GET")
     with suppress(OSError, HttpError):  # the status is already known

@@ -124,7 +124,8 @@ class PodManager:
 
     def follow_static(self, pods: Iterable[Pod]) -> None:
         """Set the desired static pods; stop those that were removed or changed."""
-        before, self._static = self._static, {each.metadata.uid: each for each in pods}
+        before = self._static
+        self._static = {each.metadata.uid: each for each in pods}
         for uid, pod in before.items():  # a manifest may keep its UID when it is edited
             if self._static.get(uid) != pod and uid in self._workers:
                 self._workers[uid].end()
@@ -263,7 +264,8 @@ class PodManager:
 
     def _admit_resize(self, pod: Pod) -> str:
         """Admit a pod's resize; return why it is deferred, or "" if it fits."""
-        uid, message = pod.metadata.uid, ""
+        uid = pod.metadata.uid
+        message = ""
         if not requests_increase(pod):
             self._granted.pop(uid, None)
         elif self._granted.get(uid) != pod.spec:

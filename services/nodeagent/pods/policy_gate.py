@@ -31,12 +31,16 @@ from ..config import Config
 from ..core.pods.mirrors import is_static
 from ..runtime.protocol import ContainerRuntime, StartError
 
-NETLINK_NETFILTER, GET_TABLE, GET_ELEMENT, NESTED = 12, 10 << 8 | 1, 10 << 8 | 13, 0x8000
+NETLINK_NETFILTER = 12
+GET_TABLE = 10 << 8 | 1
+GET_ELEMENT = 10 << 8 | 13
+NESTED = 0x8000
 NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL, errno.EPERM)
 BRIDGE_FILTER: Final = Path("/proc/sys/net/bridge")
 WAIT_S: Final = 10.0
 """How long to wait for the proxy before emitting a pod event and retrying with backoff."""
-POLL_INITIAL_S, POLL_MAX_S = 0.002, 0.05
+POLL_INITIAL_S = 0.002
+POLL_MAX_S = 0.05
 WAITING: Final = "the proxy has not applied the pod's NetworkPolicies yet; is it running?"
 
 
@@ -64,14 +68,16 @@ class PolicyGate:
         """
         if self._unsupported_reason or is_static(pod) or not await self._is_needed(pod):
             return
-        meta, status = pod.metadata, {"podIP": ip, "podIPs": [{"ip": ip}]}
+        meta = pod.metadata
+        status = {"podIP": ip, "podIPs": [{"ip": ip}]}
         patch = {"metadata": {"uid": meta.uid}, "status": status}
         await self._client.patch(
             Pod, meta.name, patch, meta.namespace, patch_type=PatchType.MERGE, subresource="status"
         )
         element = policy_table.pod_key(IPv4Address(ip).packed, pod.metadata.uid)
         key = _nested(3, _nested(1, _nested(1, netlink.attribute(1, element))))
-        loop, polls = asyncio.get_running_loop(), 0
+        loop = asyncio.get_running_loop()
+        polls = 0
         deadline_s = loop.time() + WAIT_S
         while not self._exists(GET_ELEMENT, self._table + _text(2, policy_table.PODS) + key):
             if loop.time() > deadline_s:

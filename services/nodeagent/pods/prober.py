@@ -109,7 +109,8 @@ class Prober:
         return success, "" if success else f"HTTP probe failed with statuscode: {response.status}"
 
     async def _tcp(self, container: Container, action: TCPSocketAction, ip: str) -> Result:
-        host, port = action.host or ip, port_number(container, action.port)
+        host = action.host or ip
+        port = port_number(container, action.port)
         try:
             _, writer = await connections.open_connection(self.socket_for, host, port)
         except ConnectionRefusedError:
@@ -188,11 +189,14 @@ async def probe_loop(
     def errored(text: str) -> None:
         warn("Unhealthy", f"{kind.value} probe errored and resulted in unknown state: {text}")
 
-    verdict, counts = initial_verdict, prober.counts
-    labels, uid = probe_labels(pod, container.name, kind), pod.metadata.uid
+    verdict = initial_verdict
+    counts = prober.counts
+    labels = probe_labels(pod, container.name, kind)
+    uid = pod.metadata.uid
     try:
         while True:
-            timeout_s, started_s = float(probe.timeout_seconds or 1), perf_counter()
+            timeout_s = float(probe.timeout_seconds or 1)
+            started_s = perf_counter()
             with contained("probe", errored, pod=pod.metadata.name):
                 perform = partial(prober.perform, uid, container, probe, ip, timeout_s)
                 success, output = await prober.freezer.undisturbed(uid, perform)

@@ -73,7 +73,8 @@ class PodProbes:
                 state = self._begin(pod, observed, container, run, now)
                 if _needs_startup_check(pod, container, run, state):
                     state.is_starting = True
-                    work, name = self._await_startup(state, run.pid), f"Readiness-{run.name}"
+                    work = self._await_startup(state, run.pid)
+                    name = f"Readiness-{run.name}"
                     state.tasks.append(self.tasks.create_task(work, name=name))
             if is_ending or pod.metadata.deletion_timestamp is not None:
                 state.cancel_all_but_readiness()

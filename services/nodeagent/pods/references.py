@@ -73,7 +73,8 @@ class ReferenceReader:
             except TimeoutError:
                 raise Unavailable("the Services have not been listed yet") from None
         maps, secrets = referenced_names(pod)
-        namespace, uid = pod.metadata.namespace, pod.metadata.uid
+        namespace = pod.metadata.namespace
+        uid = pod.metadata.uid
         watched: list[Key] = [(ConfigMap, namespace, name) for name in sorted(maps)]
         watched += [(Secret, namespace, name) for name in sorted(secrets)]
         self._sources.follow(uid, watched)

@@ -39,7 +39,8 @@ class Reporter:
 
     async def report(self, inputs: Inputs, plan: Plan) -> Pod:
         """Compute the status and write it if it changed; return the updated pod."""
-        pod, runtime = inputs.pod, self._actions.runtime
+        pod = inputs.pod
+        runtime = self._actions.runtime
         runs = [run for runs in inputs.observed.runs.values() for run in runs]
         self._users = users(pod, runs, self._users)
         for run in runs:

@@ -53,7 +53,8 @@ class Simulator:
 
     async def steer(self, inputs: Inputs) -> tuple[Inputs, Outlook]:
         """Exit the containers that are due; return the pod's new inputs, and its outlook."""
-        pod, uid = inputs.pod, inputs.pod.metadata.uid
+        pod = inputs.pod
+        uid = inputs.pod.metadata.uid
         if not (is_static(pod) or is_terminal(pod) or pod.metadata.deletion_timestamp):
             await self._config_maps.synced.wait()
             if inputs.observed == Observed():
@@ -80,7 +81,8 @@ class Simulator:
         """Wait for the current rules: a new pod may arrive before a rule that preceded it."""
         cache = self._config_maps
         while True:
-            revision, cached = cache.revision, cache.get(namespace, CONFIG_MAP)
+            revision = cache.revision
+            cached = cache.get(namespace, CONFIG_MAP)
             try:
                 stored = await self._client.get(ConfigMap, CONFIG_MAP, namespace)
             except NotFound:
@@ -107,7 +109,8 @@ class Simulator:
         """Recreate the containers of the previous agent process from their pod's status."""
         if self._pods.synced.is_set() or pod is None or is_mirror(pod) or is_terminal(pod):
             return
-        uid, ip = pod.metadata.uid, pod.status.pod_ip
+        uid = pod.metadata.uid
+        ip = pod.status.pod_ip
         if ip and pod.spec.host_network and ip == self._config.node_ip:
             self._runtime.restore(pod.metadata, observed_of(pod))
         elif ip and ip_address(ip) in ip_network(self._config.pod_cidr):

@@ -20,7 +20,8 @@ Source: the kubelet's relist period, after which it first sees a new container.
 """
 EXITED_MAX_S: Final = 5.0
 """How long a runtime may take to report an exit; after that, the pid was not the container's."""
-POLL_MIN_S, POLL_MAX_S = 0.002, 0.02
+POLL_MIN_S = 0.002
+POLL_MAX_S = 0.02
 SLEEPING: Final = "S"
 EXITED: Final = frozenset("ZX")
 
@@ -28,7 +29,9 @@ EXITED: Final = frozenset("ZX")
 async def wait_until_started(pid: int) -> None:
     """Return when the container whose main process is `pid` has finished starting."""
     loop = asyncio.get_running_loop()
-    started_s, pause_s, was_idle = loop.time(), POLL_MIN_S, False
+    started_s = loop.time()
+    pause_s = POLL_MIN_S
+    was_idle = False
     while True:
         state = _state(pid, pid)
         is_idle = state == SLEEPING and all(each == SLEEPING for each in _thread_states(pid))

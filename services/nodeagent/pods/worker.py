@@ -132,7 +132,8 @@ class PodWorker:
         """Accept a newer pod. A deletion or changed grace period interrupts the current sync."""
         if int(pod.metadata.resource_version) <= int(self._pod.metadata.resource_version):
             return
-        before, self._pod = self._pod, pod
+        before = self._pod
+        self._pod = pod
         if pod.metadata.generation != before.metadata.generation:
             self._failures = {}  # the new spec may fix the failures
         self._poked.set()
@@ -210,12 +211,14 @@ class PodWorker:
 
     async def _wait(self, plan: Plan) -> None:
         """Wait for a wake-up or for the next scheduled sync."""
-        self._pending, self._is_waiting = self._pending_reason(plan), True
+        self._pending = self._pending_reason(plan)
+        self._is_waiting = True
         self._progress.moved()
         with suppress(TimeoutError):
             async with timers.timeout(self._wait_s(plan)):
                 await self._poked.wait()
-        self._pending, self._is_waiting = "syncing", False
+        self._pending = "syncing"
+        self._is_waiting = False
 
     def _pending_reason(self, plan: Plan) -> str:
         """Return why the pod has not converged although there is no step to perform now."""
@@ -315,7 +318,8 @@ class PodWorker:
         # a container has not started until its postStart hook is done
         if self._starting is not None:
             observed = observed.without(self._starting.name, self._starting.attempt)
-        now, is_ending = self._clock.now(), self._pod_failure is not None
+        now = self._clock.now()
+        is_ending = self._pod_failure is not None
         inputs = Inputs(
             pod=self._actions.supported(self._pod),
             observed=observed,
@@ -411,7 +415,8 @@ class PodWorker:
                 await self._start(step, observed)
 
     async def _start(self, step: StartContainer, observed: Observed) -> None:
-        run, self._starting = observed.newest(step.name), step
+        run = observed.newest(step.name)
+        self._starting = step
         containers = all_containers(with_effective_resources(self._pod))
         container = next(each for each in containers if each.name == step.name)
         self._started_with[step.name] = container.resources
@@ -432,13 +437,15 @@ class PodWorker:
 
     def _failing_as(self, reason: str) -> AbstractContextManager[None]:
         """Convert any error of a step to a StartError, so that the other steps continue."""
-        convert, expected = raising(partial(StartError, reason)), (StartError, Rejected, ApiError)
+        convert = raising(partial(StartError, reason))
+        expected = (StartError, Rejected, ApiError)
         return contained("step", convert, passing=expected, pod=self._pod.metadata.name)
 
     def _record_failure(self, step: Step, name: str, error: StartError) -> None:
         """Record a failed container or sandbox step, and emit an event."""
         self._counts.failed(OPERATIONS[type(step)])
-        before, now = self._failures.get(name), self._clock.now()
+        before = self._failures.get(name)
+        now = self._clock.now()
         image = next((each.image for each in all_containers(self._pod) if each.name == name), "")
         self._failures[name] = next_failure(before, error.reason, str(error), now, image)
         detail = error.reason if error.reason == PULL_FAILED else str(error)

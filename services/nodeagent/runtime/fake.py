@@ -42,7 +42,8 @@ from .pulling import reference_of
 from .refusals import granted_capabilities, refuse_root
 
 KEPT_RUNS = 2
-KILLED, TERMINATED = 137, 143
+KILLED = 137
+TERMINATED = 143
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,7 +53,8 @@ class Pulls:
 
     async def ensure(self, store: ImageStore, config: ContainerConfig, emit: EmitEvent) -> Image:
         """Return a container's image, applying its imagePullPolicy. Raises StartError."""
-        name, policy = f'"{config.image}"', config.pull_policy
+        name = f'"{config.image}"'
+        policy = config.pull_policy
         image = await store.find_image(config.image)
         if image is not None and (policy != "Always" or self._is_current(store, config, image)):
             present_message = "already present on machine and can be accessed by the pod"

@@ -119,7 +119,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             raise BadRequest("you must specify at least 1 command for the container")
         pod, name = await self._container(start.container)
         self._require_container(pod)
-        uid, command = pod.metadata.uid, list(start.command)
+        uid = pod.metadata.uid
+        command = list(start.command)
 
         async def open_session() -> ExecSession:
             async with self._freezer.changing(uid):
@@ -256,7 +257,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             return exited[-1]
         if runs:
             return runs[-1]
-        subject, waiting = f'container "{name}" in pod "{pod.metadata.name}"', status.state.waiting
+        subject = f'container "{name}" in pod "{pod.metadata.name}"'
+        waiting = status.state.waiting
         if (ended := status.state.terminated) is not None:
             lost = ", and its log is no longer on the node" if ended.container_id else ""
             raise BadRequest(f"{subject} is terminated{lost}")

@@ -27,7 +27,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     """Register the nodes, then start running their pods."""
     settings = read(config.config, config.nodes)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
-    clock, rng = cluster_clock(), random.Random()
+    clock = cluster_clock()
+    rng = random.Random()
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
     progress = Progress()
     client = ObjectsClient(channel, field_manager="simulated-nodes", progress=progress)

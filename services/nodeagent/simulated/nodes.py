@@ -143,7 +143,8 @@ class Nodes:
 
     async def _sync(self, name: str) -> None:
         """Bring a node and its Lease up to date."""
-        node, block = self._cache.get("", name), self._blocks.get(name)
+        node = self._cache.get("", name)
+        block = self._blocks.get(name)
         if node is None or block is None:
             return
         if nodes.is_surplus(node, self._settings):
@@ -173,7 +174,8 @@ class Nodes:
 
     async def _beat(self, node: Node) -> None:
         """Renew a node's Lease if it is due, and schedule the next renewal."""
-        name, now_s = node.metadata.name, self._clock.monotonic_s()
+        name = node.metadata.name
+        now_s = self._clock.monotonic_s()
         if self._due_s.get(name, now_s) <= now_s:
             is_first = name not in self._due_s
             await self._renew(node, self._settings.silence_s, is_new=not node.status.conditions)
@@ -188,7 +190,8 @@ class Nodes:
 
     async def _renew(self, node: Node, duration_s: int, *, is_new: bool = False) -> None:
         """Renew a node's Lease, creating it if necessary."""
-        name, uid = node.metadata.name, node.metadata.uid
+        name = node.metadata.name
+        uid = node.metadata.uid
         spec: Json = {
             "holderIdentity": name,
             "leaseDurationSeconds": duration_s,

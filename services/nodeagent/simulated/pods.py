@@ -169,7 +169,8 @@ class Pods:
     # --- feed handler ---
 
     def on_pod(self, pod: Pod) -> None:
-        uid, block = pod.metadata.uid, self._nodes.block(pod.spec.node_name)
+        uid = pod.metadata.uid
+        block = self._nodes.block(pod.spec.node_name)
         if block is None:
             self._missed.add(pod.spec.node_name)
             return
@@ -217,7 +218,8 @@ class Pods:
 
     async def _sync(self, uid: str) -> None:
         """Bring a pod's status up to date, or remove the pod."""
-        pod, tracked = self._pending.pop(uid, None), self._tracked.get(uid)
+        pod = self._pending.pop(uid, None)
+        tracked = self._tracked.get(uid)
         if tracked is None or (pod and int(pod.metadata.resource_version) <= tracked.revision):
             return
         if not self._nodes.is_reachable(tracked.node):
@@ -230,7 +232,8 @@ class Pods:
         if pod is None or pod.metadata.uid != uid:
             self.forget(uid)
             return
-        now, behaviour = self._clock.now(), behaviour_of(pod, self.rules)
+        now = self._clock.now()
+        behaviour = behaviour_of(pod, self.rules)
         state = advance(pod, behaviour, self._ips(pod, tracked), now)
         self._set_usage(tracked, usage_of(state.status, behaviour))
         if not state.is_removed or pod.metadata.finalizers:  # otherwise the pod is deleted at once
@@ -271,7 +274,8 @@ class Pods:
         return PodIps(ip, block.node_ip)
 
     def _free_address(self, tracked: TrackedPod) -> None:
-        block, offset = self._nodes.block(tracked.node), tracked.offset
+        block = self._nodes.block(tracked.node)
+        offset = tracked.offset
         tracked.offset = None
         if block and offset is not None:
             block.release(offset)

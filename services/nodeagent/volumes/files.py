@@ -117,7 +117,8 @@ def bind(
     owners: OwnerKeeping,
 ) -> list[BoundMount]:
     """Return a container's bind mounts; `warn` is told of lost propagation. Raises ConfigError."""
-    bind_mounts, nested = [], []
+    bind_mounts = []
+    nested = []
     outside = [each for each in contents if isinstance(each, Host | Local)]
     provisioned = {x.name: x.path for x in outside if isinstance(x, Local) and x.may_create}
     on_host = {each.name for each in outside} - provisioned.keys()
@@ -163,7 +164,8 @@ def _sources(
         if mount.volume not in volume_paths:
             text = f'cannot find volume "{mount.volume}" to mount into container "{container}"'
             raise ConfigError(text)
-        source, (first, _, rest) = volume_paths[mount.volume], mount.sub_path.partition("/")
+        source = volume_paths[mount.volume]
+        first, _, rest = mount.sub_path.partition("/")
         if source != data_dir / kubelet_dir.REST or first not in ("", *kubelet_dir.ENTRIES):
             yield mount, source
         elif first:
@@ -298,7 +300,8 @@ def _propagation(source: Path, mount: Mount, root: Path, warn: Callable[[str], N
 
     Differs: HostToContainer on a private mount of the host is a warning, not an error.
     """
-    holder, only_receives = mounting.mount_of(source), mount.propagation == "HostToContainer"
+    holder = mounting.mount_of(source)
+    only_receives = mount.propagation == "HostToContainer"
     if holder.is_shared:
         return mount.propagation
     if not (source.is_relative_to(root) and is_root()):

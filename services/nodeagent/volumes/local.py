@@ -100,7 +100,8 @@ class LocalVolumes:
 
     async def _fill(self, volume: PersistentVolume) -> None:
         """Copy a PV's source, and report the result in its annotations."""
-        name, failure = volume.metadata.name, ""
+        name = volume.metadata.name
+        failure = ""
         try:
             await self._copy(source_of(volume), volume)
             provisioned.mark_used(self._data_dir)
@@ -113,7 +114,8 @@ class LocalVolumes:
 
     async def _copy(self, source_name: str, volume: PersistentVolume) -> None:
         """Create a PV's directory as a copy, unless it exists. Raises OSError, ConfigError."""
-        source, target = self._volumes.get("", source_name), self._root / volume.metadata.name
+        source = self._volumes.get("", source_name)
+        target = self._root / volume.metadata.name
         if target.exists():
             return
         if source is None:

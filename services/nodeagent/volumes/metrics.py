@@ -21,8 +21,10 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
 MOUNTS_S: Final = (0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0)
-DESIRED, ACTUAL = "desired_state_of_world", "actual_state_of_world"
-SUCCESS, FAILURE = "success", "fail-unknown"
+DESIRED = "desired_state_of_world"
+ACTUAL = "actual_state_of_world"
+SUCCESS = "success"
+FAILURE = "fail-unknown"
 
 
 class VolumeMetrics:
@@ -51,7 +53,8 @@ class VolumeMetrics:
     @contextmanager
     def mounting(self, uid: str, volume: str) -> Iterator[None]:
         """Measure the enclosed mount of a resolved volume, unless it is already set up."""
-        plugin, started_s = self._plugins[uid][volume], perf_counter()
+        plugin = self._plugins[uid][volume]
+        started_s = perf_counter()
         try:
             yield
         except Exception:

@@ -17,7 +17,8 @@ from pybernetes.linux import ownership_records
 from pybernetes.linux.files import O_PATH, path_of
 from pybernetes.linux.ownership_records import Ownership
 
-READ_BITS, WRITE_BITS = 0o440, 0o660
+READ_BITS = 0o440
+WRITE_BITS = 0o660
 ON_ROOT_MISMATCH = "OnRootMismatch"
 DIRECTORY_BITS = stat.S_ISGID | 0o110
 """Extra mode bits for directories; setgid makes new files inherit the group."""
@@ -39,7 +40,8 @@ def set_group(
     """Set the group of a tree; the root comes last, because it marks the tree as done."""
     if group is None or not (is_root() or owners.are_recorded):
         return
-    group, mode = nearest_gid(group), READ_BITS if read_only else WRITE_BITS
+    group = nearest_gid(group)
+    mode = READ_BITS if read_only else WRITE_BITS
     if deep and path.is_dir():
         for _, names, files, directory in os.fwalk(path, topdown=False):
             for name in (*files, *names):

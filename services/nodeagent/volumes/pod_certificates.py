@@ -94,7 +94,8 @@ class PodCertificates:
         return state
 
     async def _request(self, pod: Pod, source: PodCertificateProjection) -> Pending:
-        namespace, name = pod.metadata.namespace, pod.spec.service_account_name or "default"
+        namespace = pod.metadata.namespace
+        name = pod.spec.service_account_name or "default"
         account = await self._client.get(ServiceAccount, name, namespace)
         node = await self._client.get(Node, self._node_name)
         key, csr = await asyncio.to_thread(new_key, source.key_type)  # seconds for RSA

@@ -135,7 +135,8 @@ class PodVolumes:
         container_mounts = mounts(container, variables, volumes.resolved)
         if self._config.runtime == "fake":
             return ContainerVolumes()
-        root, warnings = self._root(pod), list[str]()
+        root = self._root(pod)
+        warnings = list[str]()
         bound = await in_thread(
             files.bind,
             root,
@@ -156,7 +157,8 @@ class PodVolumes:
 
     async def refresh(self, pod: Pod, references: References, ip: str) -> None:
         """Bring the files of ConfigMaps and Secrets up to date. Raises ConfigError."""
-        uid, resolved = pod.metadata.uid, self._contents(pod, references, ip, is_mounted=True)
+        uid = pod.metadata.uid
+        resolved = self._contents(pod, references, ip, is_mounted=True)
         self.metrics.in_use(uid)  # its containers are running
         written = [each for each in resolved if isinstance(each, Written) and not each.error]
         if self._written.get(uid) != written:
@@ -220,7 +222,8 @@ class PodVolumes:
         """Give a provisioned PV its directory, which the first mount creates. Raises NotMounted."""
         if not isinstance(content, Local):
             return content
-        volume, data_dir = references.persistent_volumes[content.volume], self._config.data_dir
+        volume = references.persistent_volumes[content.volume]
+        data_dir = self._config.data_dir
         if volume is None or not provisioned.is_managed(volume):
             return content
 
@@ -242,14 +245,16 @@ class PodVolumes:
         return content
 
     async def _prepare(self, pod: Pod, resolved: Sequence[Content]) -> dict[str, Path]:
-        uid, group = pod.metadata.uid, fs_group(pod)
+        uid = pod.metadata.uid
+        group = fs_group(pod)
         policy = (
             ownership.ON_ROOT_MISMATCH if uid in self._fs_group_applied else fs_group_policy(pod)
         )
         written = [each for each in resolved if isinstance(each, Written)]
         if self._config.runtime == "fake":  # fake containers read no files
             resolved = [each for each in resolved if each not in written]
-        root, track_mount = self._root(pod), partial(self.metrics.mounting, uid)
+        root = self._root(pod)
+        track_mount = partial(self.metrics.mounting, uid)
         volume_paths = await in_thread(
             files.prepare,
             root,
@@ -273,7 +278,8 @@ class PodVolumes:
 
     async def _image(self, pod: Pod, volume: Image, references: References) -> Path:
         """Mount an image volume and return its path. Raises StartError or NotMounted."""
-        uid, target = pod.metadata.uid, self._root(pod) / volume.name
+        uid = pod.metadata.uid
+        target = self._root(pod) / volume.name
         is_new = not await in_thread(layers.is_mounted, target, self._runtime.owners)
         names = [each.name for each in pod.spec.image_pull_secrets]
         logins = logins_of(secret_data(references, name, optional=True) for name in names)

@@ -13,7 +13,8 @@ from pybernetes.engine.host import recorded_volumes
 
 from ..core.pods.environment import ConfigError
 
-ROOT, USED = "local-volumes", "used-volumes"
+ROOT = "local-volumes"
+USED = "used-volumes"
 
 
 def root_of(data_dir: Path) -> Path:
@@ -23,7 +24,8 @@ def root_of(data_dir: Path) -> Path:
 
 def is_managed(volume: PersistentVolume) -> bool:
     """Return whether a PV's directory is one that a node agent creates and removes."""
-    source, meta = volume.spec.local, volume.metadata
+    source = volume.spec.local
+    meta = volume.metadata
     is_in_root = source is not None and source.path.endswith(f"/{ROOT}/{meta.name}")
     return is_in_root and local_volumes.NODE in meta.labels
 
@@ -34,7 +36,8 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
     Raises ConfigError if its data is lost or elsewhere, and OSError.
     """
     assert volume.spec.local is not None
-    path, recorded = root_of(data_dir) / volume.metadata.name, Path(volume.spec.local.path)
+    path = root_of(data_dir) / volume.metadata.name
+    recorded = Path(volume.spec.local.path)
     has_old = recorded != path and os.path.exists(recorded)
     if not path.exists():
         if has_old or _marker(data_dir, path.name).exists():

@@ -51,7 +51,8 @@ class Tokens:
     def follow(self, node: Node, running: Callable[[], Iterable[Pod]]) -> set[str]:
         """Check the Node for a request to refresh all tokens; return the UIDs of pods to sync."""
         generation = node.metadata.annotations.get(REFRESH_TOKENS, "")
-        is_new, self._generation = generation != self._generation, generation
+        is_new = generation != self._generation
+        self._generation = generation
         if is_new or self._outdated:
             uids = {pod.metadata.uid for pod in running() if token_keys(pod)}
             self._outdated = uids if is_new else self._outdated & uids
@@ -69,7 +70,8 @@ class Tokens:
             return {}
         tokens = self._cache.setdefault(pod.metadata.uid, {})
         for key in keys:
-            cached, now = tokens.get(key), self._clock.now()
+            cached = tokens.get(key)
+            now = self._clock.now()
             if cached is not None and now < cached.refresh_at and self._is_current(cached):
                 continue
             try:

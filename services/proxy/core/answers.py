@@ -100,7 +100,8 @@ def _error_code(zone: Zone, query: Query) -> int:
 def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
     """Follow CNAMEs through the zone; also return whether the result depends on `rotation`."""
     aliases: list[bytes] = []
-    name, owner = query.name, wire.OWNER_IS_QUESTION
+    name = query.name
+    owner = wire.OWNER_IS_QUESTION
     for _ in range(ALIASES_MAX):
         try:
             target = zone.target_of(name) if zone.target_of else Target(name, name, {})

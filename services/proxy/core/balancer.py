@@ -51,7 +51,8 @@ class Balancer:
     def swap(self, route: Route) -> None:
         """Replace the route."""
         self._backends = route.backends
-        self._by_client, self._front = route.clients, route.front
+        self._by_client = route.clients
+        self._front = route.front
         self._affinity_s = route.affinity_s
         if not route.affinity_s:
             self._clients.clear()
@@ -99,5 +100,6 @@ class Balancer:
         first = int(self._rng.random() * count)
         second = int(self._rng.random() * (count - 1))
         second += second >= first
-        one, other = candidates[first], candidates[second]
+        one = candidates[first]
+        other = candidates[second]
         return one if self._load.of(one) <= self._load.of(other) else other

@@ -26,7 +26,9 @@ class Endpoints:
         self._for_zone: _Index = {}
         all_have_node_hints = all_have_zone_hints = True
         for backend, endpoint in _backends(port, slices):
-            conditions, hints, node = endpoint.conditions, endpoint.hints, endpoint.node_name or ""
+            conditions = endpoint.conditions
+            hints = endpoint.hints
+            node = endpoint.node_name or ""
             if is_ready(conditions):
                 self._ready.setdefault(node, []).append(backend)
                 all_have_node_hints &= bool(hints and hints.for_nodes)

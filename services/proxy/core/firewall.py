@@ -55,7 +55,8 @@ def tunnel(pods: IPv4Network, port: int, peers: Iterable[IPv4Address]) -> list[n
 
     Packets that enter the tunnel get a source in the pod network, so replies take the same path.
     """
-    table, vni = tunnel_table(pods), tunnel_id(pods).to_bytes(VNI_BYTES)
+    table = tunnel_table(pods)
+    vni = tunnel_id(pods).to_bytes(VNI_BYTES)
     is_cluster_vxlan = nft.protocol(UDP_PROTOCOL) + nft.destination_port()
     is_cluster_vxlan += nft.compare(port.to_bytes(2))
     is_cluster_vxlan += nft.transport_bytes(VNI_OFFSET_BYTES, VNI_BYTES) + nft.compare(vni)
@@ -89,7 +90,9 @@ def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]
     need a route. The chains run after routing, so that another bridge can carry the same
     addresses, as kind's does.
     """
-    table, accept, drop = isolation_table(bridge), nft.verdict(nft.ACCEPT), nft.verdict(nft.DROP)
+    table = isolation_table(bridge)
+    accept = nft.verdict(nft.ACCEPT)
+    drop = nft.verdict(nft.DROP)
     accept_rules = [
         *(each + accept for each in arrives_locally(bridge)),
         nft.conntrack(nft.CT_DIRECTION) + nft.compare(nft.CT_REPLY) + accept,
@@ -114,8 +117,10 @@ def nat(
 
     The proxy puts that address into its socket's priority; see `client_addresses`.
     """
-    table, accept = nat_table(pods), nft.verdict(nft.ACCEPT)
-    from_pods, to_pods = nft.source() + nft.within(pods), nft.destination() + nft.within(pods)
+    table = nat_table(pods)
+    accept = nft.verdict(nft.ACCEPT)
+    from_pods = nft.source() + nft.within(pods)
+    to_pods = nft.destination() + nft.within(pods)
     has_client = nft.priority_as_address() + nft.compare(CLIENT_ADDRESS_MIN.packed, nft.AT_LEAST)
     rules = [to_pods + has_client + nft.priority_as_address() + nft.snat()] if keeps_clients else []
     rules += [

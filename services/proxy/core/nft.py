@@ -11,21 +11,56 @@ from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
-NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, NEW_RULE = 0, 1, 2, 3, 6
-GET_CHAIN, DELETE_CHAIN, GET_RULE, DELETE_RULE = 4, 5, 7, 8
-NEW_SET, NEW_ELEMENTS, ADDRESS_TYPE = 9, 12, 7
-IF_EMPTY, CREATE, APPEND, NESTED = 0x100, 0x400, 0x800, 0x8000
+NEW_TABLE = 0
+GET_TABLE = 1
+DELETE_TABLE = 2
+NEW_CHAIN = 3
+NEW_RULE = 6
+GET_CHAIN = 4
+DELETE_CHAIN = 5
+GET_RULE = 7
+DELETE_RULE = 8
+NEW_SET = 9
+NEW_ELEMENTS = 12
+ADDRESS_TYPE = 7
+IF_EMPTY = 0x100
+CREATE = 0x400
+APPEND = 0x800
+NESTED = 0x8000
 PREROUTING, INPUT, FORWARD, OUTPUT, POSTROUTING = range(5)
-PRIORITY_RAW, PRIORITY_DNAT, PRIORITY_FILTER, PRIORITY_SNAT = -300, -100, 0, 100
-DROP, ACCEPT = 0, 1
-VERDICT_REGISTER, REGISTER, PORT_REGISTER = 0, 1, 2
-EQUAL, NOT_EQUAL, AT_LEAST = 0, 1, 5
-META_PRIORITY, META_IIFNAME, META_OIFNAME, META_NFPROTO, META_L4PROTO = 2, 6, 7, 15, 16
-NETWORK_HEADER, TRANSPORT_HEADER = 1, 2
-CT_STATE, CT_INVALID, CT_ESTABLISHED, CT_RELATED = 0, 1, 2, 4
-CT_DIRECTION, CT_REPLY, CT_STATUS, STATUS_DNAT = 1, b"\1", 2, 0x20
-SOCKET_TRANSPARENT, SOCKET_WILDCARD = 0, 2
-SNAT, DNAT, INET, IPV4 = 0, 1, 1, 2
+PRIORITY_RAW = -300
+PRIORITY_DNAT = -100
+PRIORITY_FILTER = 0
+PRIORITY_SNAT = 100
+DROP = 0
+ACCEPT = 1
+VERDICT_REGISTER = 0
+REGISTER = 1
+PORT_REGISTER = 2
+EQUAL = 0
+NOT_EQUAL = 1
+AT_LEAST = 5
+META_PRIORITY = 2
+META_IIFNAME = 6
+META_OIFNAME = 7
+META_NFPROTO = 15
+META_L4PROTO = 16
+NETWORK_HEADER = 1
+TRANSPORT_HEADER = 2
+CT_STATE = 0
+CT_INVALID = 1
+CT_ESTABLISHED = 2
+CT_RELATED = 4
+CT_DIRECTION = 1
+CT_REPLY = b"\1"
+CT_STATUS = 2
+STATUS_DNAT = 0x20
+SOCKET_TRANSPARENT = 0
+SOCKET_WILDCARD = 2
+SNAT = 0
+DNAT = 1
+INET = 1
+IPV4 = 2
 FAMILIES = {INET: "inet", IPV4: "ip"}
 RANDOM_PORTS = 0x10
 HOST_TO_NETWORK = 1
@@ -42,13 +77,17 @@ def encode(attributes: Attributes) -> bytes:
     for number, value in attributes.items():
         match value:
             case dict():
-                kind, raw = number | NESTED, encode(value)
+                kind = number | NESTED
+                raw = encode(value)
             case int():
-                kind, raw = number, struct.pack(">i", value)
+                kind = number
+                raw = struct.pack(">i", value)
             case str():
-                kind, raw = number, value.encode() + b"\0"
+                kind = number
+                raw = value.encode() + b"\0"
             case _:
-                kind, raw = number, value
+                kind = number
+                raw = value
         parts += [_ATTRIBUTE.pack(_ATTRIBUTE.size + len(raw), kind), raw, bytes(-len(raw) % 4)]
     return b"".join(parts)
 

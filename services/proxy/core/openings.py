@@ -263,7 +263,8 @@ def iptables_changes(
         denies = f"-P {chain} DROP" in listing or any(map(_DENIES.match, lines))
         denies |= chain == "FORWARD" and not all(each.endswith(" -j ACCEPT") for each in lines)
         if chain != "INPUT" and (limits := _egress_limits(listing, pods, openings)):
-            desired, denies = desired + limits if chain == "FORWARD" else desired, True
+            desired = desired + limits if chain == "FORWARD" else desired
+            denies = True
     # Rules stay while a chain is open, as it is during `ufw reload`.
     desired = desired if denies or owned else []
     end = _catch_all_index(tags, [bool(_ENDS.match(each)) for each in lines])
@@ -303,7 +304,8 @@ def nftables_changes(
     head = is_ipv4 if chain.family == nft.INET else b""
     for each in desired:
         comment = _tag(pods, each).encode() + b"\0"
-        flags, content = nft.CREATE, location | {7: bytes([0, len(comment)]) + comment}
+        flags = nft.CREATE
+        content = location | {7: bytes([0, len(comment)]) + comment}
         content[4] = head + each.expressions + nft.verdict(nft.ACCEPT)
         if each.is_last and end < len(tags):
             content[6] = chain.rules[end].handle
@@ -315,7 +317,8 @@ def nftables_changes(
 
 def guard(table: str, pods: IPv4Network, openings: Iterable[Opening]) -> list[nft.Message]:
     """Return a table that limits pods to the `openings`, where firewalld trusts their bridge."""
-    accept, inputs = nft.verdict(nft.ACCEPT), [item for item in openings if item.hook == nft.INPUT]
+    accept = nft.verdict(nft.ACCEPT)
+    inputs = [item for item in openings if item.hook == nft.INPUT]
     bridge = inputs[0].interface_in
     from_pods = Opening(nft.INPUT, None if bridge else pods, None, bridge or ANY_BRIDGE)
     rules = [

@@ -53,7 +53,8 @@ def names_of(
     names: dict[bytes, RecordSets] = {}
     for name, name_targets in targets.items():
         try:
-            encoded, sets = wire.encode_name(name), address_records(t.address for t in name_targets)
+            encoded = wire.encode_name(name)
+            sets = address_records(t.address for t in name_targets)
             if with_port := [each for each in name_targets if each.port]:
                 sets[wire.SRV] = _srv(with_port)
         except ValueError:  # too long for DNS: a port name may have 63 characters without its "_"

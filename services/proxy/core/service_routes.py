@@ -101,7 +101,8 @@ class ServiceRoutes:
         return self._results
 
     def _cluster_ip(self, port: ServicePort, endpoints: Endpoints) -> None:
-        spec, clients = self._service.spec, endpoints.cluster(self._nodes.local_names)
+        spec = self._service.spec
+        clients = endpoints.cluster(self._nodes.local_names)
         is_local = spec.internal_traffic_policy == "Local"
         address = cluster_ips.preferred(spec.cluster_ip, spec.cluster_ips)
         is_outside_service_cidr = _parse_ipv4(address) not in self._networks.services
@@ -117,7 +118,8 @@ class ServiceRoutes:
         for name, node in self._nodes.by_name.items():
             clients: Clients | Backends = endpoints.cluster([name])
             if self._is_local:  # the traffic policy never blocks the node's own pods or its host
-                local, cluster = endpoints.local([name]), endpoints.cluster([name])
+                local = endpoints.local([name])
+                cluster = endpoints.cluster([name])
                 clients = Clients(self._nodes, {name: cluster, HOST: local or cluster}, local)
             self._add(Rank.ALLOCATED, port, node.address, port.node_port, clients)
         external = self._external_clients(endpoints)
@@ -138,7 +140,8 @@ class ServiceRoutes:
                 self._add(rank, port, address, port.port, allowed, Origin.EXTERNAL)
 
     def _address_problem(self, text: str, rank: Rank) -> str:
-        address, networks = _parse_ipv4(text), self._networks
+        address = _parse_ipv4(text)
+        networks = self._networks
         if text in self._nodes.addresses:
             return ""
         if address.is_unspecified:
@@ -218,7 +221,8 @@ class ServiceRoutes:
 
 
 def _is_proxied(service: Service) -> bool:
-    spec, labels = service.spec, service.metadata.labels
+    spec = service.spec
+    labels = service.metadata.labels
     address = cluster_ips.preferred(spec.cluster_ip, spec.cluster_ips)
     if spec.type == "ExternalName" or address in ("", "None") or ":" in address:
         return False

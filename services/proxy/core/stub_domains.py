@@ -15,7 +15,8 @@ from pybernetes.machinery import names
 from . import wire
 from .resolvers import RESOLVERS_MAX, ROOT, Forwarding, Server
 
-STUB_DOMAINS, UPSTREAM = "stubDomains", "upstreamNameservers"
+STUB_DOMAINS = "stubDomains"
+UPSTREAM = "upstreamNameservers"
 
 T = TypeVar("T")
 

@@ -12,7 +12,8 @@ from pybernetes.primitives.memo import memoized
 from .nodes import HOST, Nodes
 
 LOOPBACK = "127.0.0.1"
-TCP, UDP = "TCP", "UDP"
+TCP = "TCP"
+UDP = "UDP"
 PROTOCOLS = (TCP, UDP)
 
 
@@ -194,7 +195,8 @@ class Table:
             else:
                 self.routes[front] = route
         refusals = sorted(self._new_refusals, key=str)
-        self._stale, self._new_refusals = {}, []
+        self._stale = {}
+        self._new_refusals = []
         return Changes(changed, refusals)
 
     def _resolve(self, front: Front) -> Route | None:

@@ -10,15 +10,30 @@ from collections.abc import Sequence
 
 from pybernetes.primitives.dataclass import dataclass
 
-A, NS, CNAME, SOA, PTR, MX, TXT, AAAA, SRV, OPT = 1, 2, 5, 6, 12, 15, 16, 28, 33, 41
-IXFR, AXFR = 251, 252
+A = 1
+NS = 2
+CNAME = 5
+SOA = 6
+PTR = 12
+MX = 15
+TXT = 16
+AAAA = 28
+SRV = 33
+OPT = 41
+IXFR = 251
+AXFR = 252
 CLASS_IN = 1
 
 NO_ERROR, FORMAT_ERROR, SERVER_FAILURE, NAME_ERROR, NOT_IMPLEMENTED, REFUSED = range(6)
 BAD_VERSION = 16
 
-RESPONSE, OPCODE, AUTHORITATIVE, TRUNCATED = 0x8000, 0x7800, 0x0400, 0x0200
-RECURSION_DESIRED, RECURSION_AVAILABLE, CHECKING_DISABLED = 0x0100, 0x0080, 0x0010
+RESPONSE = 0x8000
+OPCODE = 0x7800
+AUTHORITATIVE = 0x0400
+TRUNCATED = 0x0200
+RECURSION_DESIRED = 0x0100
+RECURSION_AVAILABLE = 0x0080
+CHECKING_DISABLED = 0x0010
 DNSSEC_OK = 0x8000
 
 IPV4_BYTES = 4
@@ -102,7 +117,9 @@ def encode_name(name: str) -> bytes:
 
 def labels_of(name: bytes) -> list[str]:
     """Split a name in wire form."""
-    labels, offset, text = [], 0, name.decode("latin-1")
+    labels = []
+    offset = 0
+    text = name.decode("latin-1")
     while length := name[offset]:
         labels.append(text[offset + 1 : offset + 1 + length])
         offset += 1 + length
@@ -135,7 +152,9 @@ def parse_query(message: bytes, *, by_tcp: bool) -> Query:
         raise Malformed("no type and class")
     qtype, qclass = struct.unpack_from(">HH", message, end)
     end += 4
-    udp_bytes, version, edns_flags = 0, None, 0
+    udp_bytes = 0
+    version = None
+    edns_flags = 0
     if additional and message.startswith(b"\0\0\x29", end):
         if len(message) < end + _OPT.size:
             raise Malformed("truncated OPT record")
@@ -241,7 +260,8 @@ def build_answer(
         room -= len(each)
         if room < 0:
             flags |= TRUNCATED
-            answers, authority = answers[:count], ()
+            answers = answers[:count]
+            authority = ()
             break
     if sum(map(len, additional)) > room:
         additional = ()
@@ -265,7 +285,8 @@ def _opt(code: int, flags: int) -> bytes:
 def _expanded(message: bytes, rtype: int, start: int, end: int) -> bytes:
     """Return a record's data without compression pointers. Raises Malformed."""
     offset, count = _NAMES_IN_DATA.get(rtype, (0, 0))
-    data, position = message[start : start + offset], start + offset
+    data = message[start : start + offset]
+    position = start + offset
     for _ in range(count):
         name, position = decode_name(message, position)
         data += name

@@ -117,7 +117,8 @@ class Zone:
 
     def lookup(self, name: bytes) -> RecordSets | Missing:
         """Return the records of a lower-case wire name."""
-        labels, depth = wire.labels_of(name), len(self._apex_labels)
+        labels = wire.labels_of(name)
+        depth = len(self._apex_labels)
         if labels[-depth:] != self._apex_labels:
             if len(labels) == 1 and labels[0] in self._nodes:
                 return address_records([packed(self._nodes[labels[0]])])

@@ -74,7 +74,8 @@ class DatagramBatch:
 
     def reply(self, replies: Sequence[bytes | None]) -> None:
         """Send each datagram's reply, if it has one. A reply that cannot be sent is dropped."""
-        memory, first = self._memory, 0
+        memory = self._memory
+        first = 0
         for number, reply in enumerate(replies):
             if reply is None:
                 self._send(first, number)

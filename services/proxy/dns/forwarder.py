@@ -65,7 +65,8 @@ class Resolvers:
         except OSError as error:
             if self._addresses or self._stamp is not None:
                 log.warning("no resolvers", path=str(self._path), error=str(error))
-            self._addresses, self._stamp = (), None
+            self._addresses = ()
+            self._stamp = None
         return [(address, self._port) for address in self._addresses]
 
 
@@ -89,13 +90,15 @@ class Forwarder:
     def forward(self, verdict: Forward | Chase, message: bytes, send: Send) -> None:
         """Forward a query and respond through `send`, possibly asynchronously."""
         query = verdict.query
-        name, timeout_s = query.name, RESOLVER_TIMEOUT_S
+        name = query.name
+        timeout_s = RESOLVER_TIMEOUT_S
         if isinstance(verdict, Chase):
             name = verdict.forwarded_as
             message = wire.build_query(query.ident, verdict.target, query.qtype)
         servers = resolvers.servers_for(self.forwarding, name) or tuple(self._host.addresses())
         if isinstance(verdict, Chase) and verdict.fallback:
-            servers, timeout_s = servers[:1], FALLBACK_TIMEOUT_S
+            servers = servers[:1]
+            timeout_s = FALLBACK_TIMEOUT_S
         if name in self._probes:
             self._probes[name] = True
             send(_response(verdict, None))
@@ -133,7 +136,8 @@ class Forwarder:
 
     async def _exchange(self, server: Server, request: _Request) -> bytes | None:
         """Send a query with a random ID from a new source port, to resist spoofing."""
-        query, by_tcp = self._rng.randbytes(2) + request.body, request.by_tcp
+        query = self._rng.randbytes(2) + request.body
+        by_tcp = request.by_tcp
         kind = socket.SOCK_STREAM if by_tcp else socket.SOCK_DGRAM
         try:
             with self._socket(server[0], kind) as sock:
@@ -179,7 +183,8 @@ async def _by_udp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
 
 
 async def _by_tcp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
-    loop, received = asyncio.get_running_loop(), b""
+    loop = asyncio.get_running_loop()
+    received = b""
     await loop.sock_connect(sock, server)
     await loop.sock_sendall(sock, len(query).to_bytes(2) + query)
     while len(received) < (end := 2 + int.from_bytes(received[:2])):

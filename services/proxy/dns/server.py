@@ -132,7 +132,8 @@ class DnsServer:
         batch.reply(responses)
 
     async def _bind(self) -> tuple[socket.socket, socket.socket]:
-        last_error, network = "", self._network
+        last_error = ""
+        network = self._network
         place = Place(self.address, self.port, partial(network.socket_for, self.address))
         while True:
             try:
@@ -209,7 +210,8 @@ class _TcpClient(asyncio.Protocol):
             end = 2 + int.from_bytes(self._buffer[:2], "big")
             if len(self._buffer) < end:
                 break
-            message, self._buffer = self._buffer[2:end], self._buffer[end:]
+            message = self._buffer[2:end]
+            self._buffer = self._buffer[end:]
             self._server.receive(message, self._send, by_tcp=True)
         if len(self._buffer) > TCP_BUFFER_BYTES_MAX:
             self.end()

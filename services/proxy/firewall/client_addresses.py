@@ -40,7 +40,8 @@ class ClientAddresses:
 
     def preserve(self, sock: socket.socket, client_ip: str, backend_ip: str) -> None:
         """Mark an unconnected socket with the client's IP, if that can be preserved."""
-        client, backend = self._classify(client_ip), self._classify(backend_ip)
+        client = self._classify(client_ip)
+        backend = self._classify(backend_ip)
         if not client.priority or not backend.is_in_pod_network or client_ip == backend_ip:
             return
         if backend.is_remote_pod and (client.is_remote_pod or not client.is_in_pod_network):

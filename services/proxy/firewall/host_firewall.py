@@ -113,9 +113,11 @@ class HostFirewall:
     def _apply_nftables(
         self, chains: Sequence[Chain], desired: Sequence[Opening]
     ) -> Iterator[Restriction]:
-        first, denying = chains[0], [each for each in chains if each.denies]
+        first = chains[0]
+        denying = [each for each in chains if each.denies]
         script = "; ".join(openings.manual_rules(denying, self._bridge))
-        cause, fix = "", f"sudo nft {shlex.quote(script)}"
+        cause = ""
+        fix = f"sudo nft {shlex.quote(script)}"
         is_kill_switch = any(each.hook == nft.OUTPUT for each in denying)
         if is_kill_switch and desired:  # pods must not bypass the host's own egress restrictions
             cause = "is left unchanged because it also restricts the host's own connections"
@@ -174,7 +176,8 @@ class HostFirewall:
 
 def active() -> list[str]:
     """Return the names of the firewalls that deny by default. Raises PermissionError."""
-    chains, names = filter_chains(), []
+    chains = filter_chains()
+    names = []
     if "legacy" in _backends(chains) and any(x.endswith(" DROP") for x in _iptables("legacy")):
         names.append("iptables-legacy")
     for chain in (each for each in chains if each.denies):

@@ -28,9 +28,14 @@ from pybernetes.linux.netlink import (
 from ..core import nft
 from ..core.openings import Chain, Rule
 
-NETLINK_NETFILTER, SUBSYSTEM, NOTIFICATIONS = 12, 10, 7
-BATCH_BEGIN, BATCH_END = 16, 17
-SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NETLINK_CAP_ACK = 270, 1, 10
+NETLINK_NETFILTER = 12
+SUBSYSTEM = 10
+NOTIFICATIONS = 7
+BATCH_BEGIN = 16
+BATCH_END = 17
+SOL_NETLINK = 270
+NETLINK_ADD_MEMBERSHIP = 1
+NETLINK_CAP_ACK = 10
 SO_SNDBUFFORCE: Final = 32
 NFGENMSG: Final = struct.Struct(">BBH")
 """The nfgenmsg header: family, version, subsystem."""
@@ -61,7 +66,8 @@ class Nftables:
         """Return the base chains of other programs that can drop IPv4 packets. Blocks."""
         base_chains = []
         for family, chain in self._dump(nft.GET_CHAIN, {}):
-            table, name = _text(chain[1]), _text(chain[3])
+            table = _text(chain[1])
+            name = _text(chain[3])
             is_filter = family in nft.FAMILIES and _text(chain.get(7, b"")) == "filter"
             if is_filter and not table.startswith(TABLE_PREFIX):
                 hook = int.from_bytes(attributes_in(chain[4])[1])

@@ -115,7 +115,8 @@ class Firewall:
         cancelled.
         """
         services, pods, load_balancers = cluster_networks(self._config)
-        last_error, reported = "", None
+        last_error = ""
+        reported = None
         while True:
             self._changed.clear()
             local = {services, load_balancers or services, *self._extra_networks}
@@ -124,7 +125,8 @@ class Firewall:
                 restrictions = await asyncio.to_thread(self._host.apply, desired)
                 if restrictions != reported:
                     self._report(restrictions)
-                last_error, reported = "", restrictions
+                last_error = ""
+                reported = restrictions
             except OSError as error:
                 if str(error) != last_error:
                     log.error("the host's firewall may drop the packets of pods", error=str(error))

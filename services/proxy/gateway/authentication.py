@@ -66,7 +66,8 @@ class Authentication:
             raise access.challenge(auth)
 
     async def _ask(self, auth: ExternalAuth) -> Fields:
-        request, client = access.auth_request(auth, self._routed), _AuthClient()
+        request = access.auth_request(auth, self._routed)
+        client = _AuthClient()
         try:
             async with asyncio.timeout(self._rule.read_timeout_s or AUTH_TIMEOUT_S):
                 await self._send(auth, request, client)
@@ -82,7 +83,9 @@ class Authentication:
         return access.identity(auth, client.response, self._routed)
 
     async def _send(self, auth: ExternalAuth, request: Request, client: "_AuthClient") -> None:
-        gateway, origin, target = self._gateway, self._routed.origin, auth.target
+        gateway = self._gateway
+        origin = self._routed.origin
+        target = auth.target
         if target is None:
             self._serve(self._router, request, client, is_own_host="$" in auth.authority)
             return

@@ -126,7 +126,8 @@ class Http1Backend(BatchingProtocol):
 
     def data_received(self, data: bytes) -> None:
         """Forward the response."""
-        exchange, reader = self._exchange, self._reader
+        exchange = self._exchange
+        reader = self._reader
         if exchange is None or self._held:  # unsolicited data is not the next response
             self._transport.abort()
             return
@@ -177,7 +178,8 @@ class Http1Backend(BatchingProtocol):
 
     def eof_received(self) -> None:
         """End a close-delimited body; any other response is truncated."""
-        exchange, self._exchange = self._exchange, None
+        exchange = self._exchange
+        self._exchange = None
         # A FIN acknowledges all received data, so unacknowledged bytes mean that the backend closed
         # before the request arrived.
         is_unread = exchange is not None and (
@@ -206,7 +208,8 @@ class Http1Backend(BatchingProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Remove the connection from the pool, or notify the exchange."""
         self._connections.discard(self)
-        exchange, self._exchange = self._exchange, None
+        exchange = self._exchange
+        self._exchange = None
         if exchange is not None:
             # the request was never written, or after the backend's FIN
             is_unread = bool(self._held) or isinstance(exc, BrokenPipeError)

@@ -202,7 +202,9 @@ class Http2Upstream:
 
     def closed(self, error_code: int | None) -> None:
         """Notify the exchange if the response is incomplete."""
-        exchange, self._exchange, self._stream = self._exchange, None, None
+        exchange = self._exchange
+        self._exchange = None
+        self._stream = None
         if exchange is not None:
             is_refused = error_code == ErrorCode.REFUSED_STREAM  # also after a GOAWAY
             exchange.disconnected(is_reused=self._is_reused, is_unprocessed=is_refused)

@@ -23,5 +23,6 @@ class BatchingProtocol(asyncio.Protocol):
     def _write(self, data: bytes = b"") -> None:
         """Write what is held, and then `data`."""
         if (data or self._held) and not self._transport.is_closing():
-            data, self._held = self._held + data, b""
+            data = self._held + data
+            self._held = b""
             self._transport.write(data)

@@ -88,7 +88,8 @@ class Http1Client(BatchingProtocol):
         if self._is_advancing or self._is_yielding:
             return
         self._is_advancing = True
-        reader, until_s = self._reader, monotonic() + TURN_S
+        reader = self._reader
+        until_s = monotonic() + TURN_S
         try:
             while reader.pending and not self._is_closing:
                 if not reader.is_complete:
@@ -170,7 +171,8 @@ class Http1Client(BatchingProtocol):
 
     def respond(self, response: Response, body: bytes, is_end: bool) -> None:
         """Send the head of the response and the beginning of its body."""
-        length, is_http_10 = response.length, self._reader.is_http_10
+        length = response.length
+        is_http_10 = self._reader.is_http_10
         self._is_chunked = False
         if self._is_head or response.status in BODILESS:
             body = b""
@@ -252,7 +254,8 @@ class Http1Client(BatchingProtocol):
         """Close, lingering if input is unread: a TCP reset could destroy the response."""
         self._is_closing = True
         self._write()
-        transport, reader = self._transport, self._reader
+        transport = self._transport
+        reader = self._reader
         if transport.is_closing():
             return
         if reader.is_complete and not reader.pending:
@@ -270,7 +273,9 @@ class Http1Client(BatchingProtocol):
             if is_unwatched and tcp.has_peer_closed(transport.get_extra_info("socket")):
                 self.abort()  # the event loop would not detect the disconnect
             return
-        limits, reader, waited_s = self._gateway.limits, self._reader, now_s - self._since_s
+        limits = self._gateway.limits
+        reader = self._reader
+        waited_s = now_s - self._since_s
         if self._is_blocked or transport.is_closing() or transport.get_write_buffer_size():
             if waited_s > limits.stall_s:
                 self.abort()

@@ -50,12 +50,14 @@ class Http2Client(ServerConnection):
 
     def check(self, now_s: float) -> None:
         """Reset streams whose client has stopped reading the rest of the response."""
-        before, self._stalled = self._stalled, {}
+        before = self._stalled
+        self._stalled = {}
         for stream in self.streams:
             if stream.is_ended:
                 queued, since_s = before.get(stream, (-1, now_s))
                 if queued != stream.queued_bytes:
-                    queued, since_s = stream.queued_bytes, now_s
+                    queued = stream.queued_bytes
+                    since_s = now_s
                 self._stalled[stream] = queued, since_s
                 if now_s - since_s > self.gateway.limits.stall_s:
                     stream.reset(ErrorCode.CANCEL)
@@ -91,7 +93,8 @@ class Http2Stream:
         except HttpError as error:
             refuse(connection.gateway, self, error)
             return
-        router, origin = connection.site.router, connection.origin
+        router = connection.site.router
+        origin = connection.origin
         dispatch(connection.gateway, router, self, origin, request, b"", stream.is_complete)
 
     # --- stream callbacks ---

@@ -38,10 +38,12 @@ def dispatch(
     found: tuple[Rule, str, str] | None = None,
 ) -> None:
     """Serve a request; `body` is the part of its body that has arrived, `found` its route."""
-    owner, started_s = NO_OWNER, monotonic()
+    owner = NO_OWNER
+    started_s = monotonic()
     try:
         rule, path, query = found or router.route(request, origin.server_name)
-        owner, port = rule.owner, router.port.number
+        owner = rule.owner
+        port = router.port.number
         if rule.status:
             raise HttpError(rule.status, "the route is closed or invalid; see its status or events")
         if rule.policy is not None:

@@ -112,7 +112,8 @@ class Exchange:
     # --- finding a connection ---
 
     def _attempt(self, *, may_reuse: bool) -> None:
-        endpoints, target = self._gateway.endpoints, self._target
+        endpoints = self._gateway.endpoints
+        target = self._target
         protocol: str = target.protocol
         if self._request.upgrade:
             protocol = _HTTP1_FOR.get(protocol, protocol)
@@ -148,7 +149,8 @@ class Exchange:
         self._send(upstream)
 
     def _send(self, upstream: Upstream) -> None:
-        body, trailers = self._body, self._trailers
+        body = self._body
+        trailers = self._trailers
         assert body is not None
         self._upstream = upstream
         upstream.start(self, self._request, bytes(body), trailers == [])
@@ -183,7 +185,8 @@ class Exchange:
             self.fail(HttpError(502, "the backend closed the connection"))
 
     def _retry(self, *, is_reused: bool) -> None:
-        backend, self._backend = self._backend, None
+        backend = self._backend
+        self._backend = None
         assert backend is not None
         self._gateway.endpoints.load.closed(backend)
         if not is_reused:  # a closed pooled connection does not count against its endpoint
@@ -205,7 +208,8 @@ class Exchange:
             return
         for mirror in self.mirrors:
             mirror.copy(data)
-        upstream, is_large = self._upstream, self._body_bytes > REPLAY_BYTES_MAX
+        upstream = self._upstream
+        is_large = self._body_bytes > REPLAY_BYTES_MAX
         if upstream is not None and is_large:
             self._body = None
         elif self._body is not None:
@@ -285,7 +289,9 @@ class Exchange:
         except HttpError as error:
             self.fail(error)
             return
-        gateway, backend, self._backend = self._gateway, self._backend, None
+        gateway = self._gateway
+        backend = self._backend
+        self._backend = None
         assert backend is not None
         self._status = response.status
         self._end()
@@ -314,15 +320,23 @@ class Exchange:
     def check(self, now_s: float) -> None:
         """Fail if the client or the backend has exceeded its idle timeout."""
         if self._is_response_paused:
-            limit_s, status, reason = self._gateway.limits.stall_s, 408, "the client is not reading"
+            limit_s = self._gateway.limits.stall_s
+            status = 408
+            reason = "the client is not reading"
         elif self._upstream is None:
             return  # connecting has its own timeout
         elif self._is_request_paused:
-            limit_s, status, reason = self._rule.send_timeout_s, 504, "the backend is not reading"
+            limit_s = self._rule.send_timeout_s
+            status = 504
+            reason = "the backend is not reading"
         elif self._trailers is None and not self._status and not self._request.is_grpc:
-            limit_s, status, reason = self._gateway.limits.stall_s, 408, "the body is incomplete"
+            limit_s = self._gateway.limits.stall_s
+            status = 408
+            reason = "the body is incomplete"
         else:
-            limit_s, status, reason = self._rule.read_timeout_s, 504, "the backend timed out"
+            limit_s = self._rule.read_timeout_s
+            status = 504
+            reason = "the backend timed out"
         if limit_s and now_s - self._active_s > limit_s:
             self.fail(HttpError(status, reason))
 

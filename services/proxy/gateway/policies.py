@@ -90,8 +90,11 @@ class Held:
 
     async def _targets(self, policy: Policy) -> tuple[Target, ...]:
         """Resolve external names, and choose the canary or the endpoint of a session."""
-        endpoints, (request, origin, *_) = self._gateway.endpoints, self._routed
-        canary, affinity, targets = policy.canary, policy.affinity, self._rule.targets
+        endpoints = self._gateway.endpoints
+        request, origin, *_ = self._routed
+        canary = policy.canary
+        affinity = policy.affinity
+        targets = self._rule.targets
         for each in (*targets, canary.target) if canary else targets:
             if affinity and each.service:
                 healthy = endpoints.healthy(each.service, monotonic())
@@ -116,11 +119,14 @@ class Held:
             await self._gateway.resolve(target.service, self._rule.owner)
 
     def _forward(self, rule: Rule) -> None:
-        client, (request, origin, path, query) = self._client, self._routed
+        client = self._client
+        request, origin, path, query = self._routed
         client.exchange = None
         if len(self._body) > REPLAY_BYTES_MAX:
             client.resume_reading()
-        body, is_end, found = bytes(self._body), self._trailers == [], (rule, path, query)
+        body = bytes(self._body)
+        is_end = self._trailers == []
+        found = (rule, path, query)
         self._dispatch(self._gateway, self._router, client, origin, request, body, is_end, found)
         # after a response, the exchange would be that of the next pipelined request
         if self._trailers and not client.has_responded and client.exchange is not None:

@@ -97,7 +97,8 @@ class GatewayServer:
         """Replace an owner's ports. Open connections use the new rules from their next request."""
         if not self._is_serving:
             return
-        old, new = self._sites.pop(owner, {}), dict[Address, Site]()
+        old = self._sites.pop(owner, {})
+        new = dict[Address, Site]()
         for port in ports:
             router = Router(port)
             for address in [each for each in port.addresses if each not in new]:
@@ -136,7 +137,8 @@ class GatewayServer:
         """Yield the Prometheus metrics."""
         self._prune()
         yield from self._gateway.metrics.collect()
-        name, clients = "pybernetes_gateway_connections", len(self._gateway.clients)
+        name = "pybernetes_gateway_connections"
+        clients = len(self._gateway.clients)
         yield gauge(name, "Open client connections of Ingresses and Gateways.", clients)
 
     def _prune(self) -> None:
@@ -153,7 +155,8 @@ class GatewayServer:
 
     def _bind(self, owner: str, address: Address) -> None:
         site = self._sites[owner][address]
-        previous_error, site.error = site.error, None
+        previous_error = site.error
+        site.error = None
         try:
             places = self._network.places(Front(*address))
             for place in places[:1] if site.router.port.is_for_pods else places:
@@ -293,7 +296,8 @@ class GatewayServer:
                 sock.close()
 
     def _sweep(self) -> None:
-        gateway, now_s = self._gateway, monotonic()
+        gateway = self._gateway
+        now_s = monotonic()
         for each in (*gateway.exchanges, *gateway.clients, *self._dialer.connections):
             try:
                 each.check(now_s)

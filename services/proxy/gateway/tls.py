@@ -54,7 +54,8 @@ class Contexts:
 
 async def peek_server_name(sock: socket.socket) -> str:
     """Return a client's SNI name, and leave its ClientHello unread. Raises OSError, ValueError."""
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
     needed = 1
     descriptor = sock.fileno()
     loop.add_reader(descriptor, readable.set)
@@ -82,7 +83,8 @@ async def open_tunnel(
     gateway: Gateway, targets: tuple[Target, ...], client_ip: str
 ) -> Tunnel | None:
     """Return a tunnel whose backend end is connected; None if no backend can be reached."""
-    target, endpoints = pick_target(targets, gateway.rng), gateway.endpoints
+    target = pick_target(targets, gateway.rng)
+    endpoints = gateway.endpoints
     tried: list[Backend] = []
     try:
         while target is not None and target.service is not None and len(tried) < TRIES_MAX:

@@ -87,7 +87,8 @@ class End(asyncio.Protocol):
         other = self.other
         if other._early and other.transport is not None and not other._is_eof:
             other.transport.resume_reading()
-        early, other._early = other._early, b""
+        early = other._early
+        other._early = b""
         if early:
             self.transport.write(early)
         if self._tunnel.is_closing:
@@ -109,7 +110,8 @@ class End(asyncio.Protocol):
     def eof_received(self) -> bool:
         """Pass on a half-close where both connections allow it: TLS does not."""
         self._is_eof = True
-        transport, target = self.transport, self.other.transport
+        transport = self.transport
+        target = self.other.transport
         stays_open = transport is not None and transport.can_write_eof()
         if target is not None and not target.is_closing():
             if stays_open and target.can_write_eof() and not self.other._is_eof:

@@ -134,7 +134,8 @@ class KernelRoutes:
     def apply(self, plan: Plan, relays: Mapping[IPv4Network, Path]) -> list[str]:
         """Reconcile the routes with the plan; return the errors. Raises OSError."""
         with Netlink() as links:
-            errors, tunnel = [], 0
+            errors = []
+            tunnel = 0
             try:
                 tunnel = self._set_tunnel(links, plan)
             except OSError as error:  # directly reachable peers are still routed

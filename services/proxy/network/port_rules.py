@@ -37,9 +37,16 @@ RULES_MAX: Final = 1_024
 PRIORITY: Final = 100
 """The rule priority: after the local routing table, and before the rules of VPNs."""
 
-RTM_NEWRULE, RTM_DELRULE, RTM_GETRULE = 32, 33, 34
-FRA_DST, FRA_PRIORITY, FRA_TABLE, FRA_IP_PROTO, FRA_DPORT_RANGE = 1, 6, 15, 22, 24
-FR_ACT_TO_TBL, RTA_PREFSRC = 1, 7
+RTM_NEWRULE = 32
+RTM_DELRULE = 33
+RTM_GETRULE = 34
+FRA_DST = 1
+FRA_PRIORITY = 6
+FRA_TABLE = 15
+FRA_IP_PROTO = 22
+FRA_DPORT_RANGE = 24
+FR_ACT_TO_TBL = 1
+RTA_PREFSRC = 7
 PORT_RANGE: Final = struct.Struct("=HH")
 IP_PROTOCOLS: Final = {TCP: bytes([socket.IPPROTO_TCP]), UDP: bytes([socket.IPPROTO_UDP])}
 

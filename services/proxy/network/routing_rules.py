@@ -20,7 +20,9 @@ from pybernetes.logs import get_logger
 from . import port_rules
 from .port_rules import FRA_DST, FRA_PRIORITY, PortRules
 
-RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, RTMGRP_IPV4_RULE = 0x10, 0x40, 0x80
+RTMGRP_IPV4_IFADDR = 0x10
+RTMGRP_IPV4_ROUTE = 0x40
+RTMGRP_IPV4_RULE = 0x80
 FRA_PROTOCOL: Final = 21
 PRIORITY_MAIN: Final = 32_766
 PAUSE_S: Final = 0.1
@@ -70,7 +72,8 @@ async def maintain(pods: IPv4Network, ports: PortRules) -> None:
 def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
     """Add, move or delete the rule for the pod network. Blocks. Raises OSError."""
     with Netlink() as kernel:
-        owned, foreign = set(), set()
+        owned = set()
+        foreign = set()
         for rule in port_rules.listed(kernel):
             priority = number_in(rule, FRA_PRIORITY)
             if number_in(rule, FRA_PROTOCOL) == netlink.RTPROT_OURS:

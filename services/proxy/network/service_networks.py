@@ -52,7 +52,8 @@ class ServiceNetworks:
     async def run(self, synced: asyncio.Event, informers: Informers, events: EventRecorder) -> None:
         """Watch the ServiceCIDRs until cancelled, starting once the routing table is `synced`."""
         await synced.wait()
-        cidrs, changed = informers.of(ServiceCIDR), asyncio.Event()
+        cidrs = informers.of(ServiceCIDR)
+        changed = asyncio.Event()
         cidrs.add_handler(lambda old, new: changed.set())
         await cidrs.synced.wait()
         while True:
@@ -92,7 +93,8 @@ class ServiceNetworks:
         return [each for each in in_use if each != self._networks.services]
 
     def _apply(self, kernel: Netlink, isolated: Collection[IPv4Network]) -> None:
-        owned, desired = self._owned(kernel), {*isolated, *self._open}
+        owned = self._owned(kernel)
+        desired = {*isolated, *self._open}
         for network in owned - desired:
             kernel.disown_network(network, self._owner)
         self._firewall.protect(isolated)

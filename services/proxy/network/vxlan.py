@@ -18,9 +18,17 @@ from pybernetes.linux.underlay import VXLAN_OVERHEAD_BYTES, underlay_of
 from ..core import firewall
 from ..core.machines import TunnelEnd
 
-IFLA_VXLAN_ID, IFLA_VXLAN_LOCAL, IFLA_VXLAN_LEARNING, IFLA_VXLAN_PORT = 1, 4, 7, 15
-RTM_NEWNEIGH, RTM_DELNEIGH, RTM_GETNEIGH = 28, 29, 30
-NDA_DST, NDA_LLADDR, NUD_PERMANENT, NTF_SELF = 1, 2, 0x80, 2
+IFLA_VXLAN_ID = 1
+IFLA_VXLAN_LOCAL = 4
+IFLA_VXLAN_LEARNING = 7
+IFLA_VXLAN_PORT = 15
+RTM_NEWNEIGH = 28
+RTM_DELNEIGH = 29
+RTM_GETNEIGH = 30
+NDA_DST = 1
+NDA_LLADDR = 2
+NUD_PERMANENT = 0x80
+NTF_SELF = 2
 NDMSG: Final = struct.Struct("=BxxxiHBB")
 """The ndmsg header: family, index, state, flags, type."""
 FAMILIES: Final = (socket.AF_BRIDGE, socket.AF_INET)
@@ -34,7 +42,8 @@ def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) 
 
     Outer packets lack the DF bit, so a router with a smaller MTU fragments them and needs no ICMP.
     """
-    name, address = firewall.tunnel_device(pods), IPv4Interface(end.inner)
+    name = firewall.tunnel_device(pods)
+    address = IPv4Interface(end.inner)
     settings = {
         IFLA_VXLAN_ID: struct.pack("=I", firewall.tunnel_id(pods)),
         IFLA_VXLAN_LOCAL: end.outer.packed,

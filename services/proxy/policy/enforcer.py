@@ -56,7 +56,8 @@ class _Watched(Generic[T, V]):
         informer.add_handler(self._on_event)
 
     def take(self) -> list[tuple[Key, V | None]]:
-        stale, self.stale = self.stale, set()
+        stale = self.stale
+        self.stale = set()
         return [(key, self._part_of(self.informer.get(*key))) for key in stale]
 
     def _part_of(self, obj: T | None) -> V | None:
@@ -83,14 +84,17 @@ class Enforcer:
         path: Path | None,
     ) -> None:
         pods = IPv4Network(config.cluster_cidr)
-        self._client, self._events = client, events
-        self._network, self._listeners = network, listeners
+        self._client = client
+        self._events = events
+        self._network = network
+        self._listeners = listeners
         self._state = State(pods, config.dns_address, is_local_address)
         self._table = KernelTable(
             nftables, pods, config.local_bridge if has_host_bridge(config) else ""
         )
         self._saved = None if path is None else SavedPolicies(path)
-        self._changed, self._is_written = asyncio.Event(), asyncio.Event()
+        self._changed = asyncio.Event()
+        self._is_written = asyncio.Event()
         self._is_synced = self._is_busy = False
         self._error = ""
         on_change = self._changed.set
@@ -179,13 +183,15 @@ class Enforcer:
 
     async def _read(self) -> bool:
         """Apply the changes in the caches; return False if a retry is needed."""
-        state, pods = self._state, self._pods.take()
+        state = self._state
+        pods = self._pods.take()
         is_starting = not self._is_synced or (not state.policies and bool(self._policies.stale))
         is_opening = bool(state.policies) and any(state.is_new(*each) for each in pods)
         if (is_starting or is_opening) and not await self._catch_up():
             self._pods.stale.update(key for key, _ in pods)
             return False
-        policies, namespaces = self._policies.take(), self._namespaces.take()
+        policies = self._policies.take()
+        namespaces = self._namespaces.take()
         update = Update(policies, namespaces, pods, self._nodes.take(), self._gateways.take())
         pause_at = time.monotonic() + WORK_S
         for key, error in state.steps(update):

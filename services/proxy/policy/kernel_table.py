@@ -46,7 +46,9 @@ class KernelTable:
 
         The compiler must not change meanwhile.
         """
-        before, layout, changes = self._layout, compiler.layout, compiler.elements.take_changes()
+        before = self._layout
+        layout = compiler.layout
+        changes = compiler.elements.take_changes()
         self._layout = None
         new_layout = None if layout == before else layout
         if before is None or not await asyncio.to_thread(self._update, new_layout, changes):
@@ -96,6 +98,7 @@ def _parts(messages: Sequence[nft.Message]) -> Iterator[Sequence[nft.Message]]:
         length = len(nft.encode(content))
         if size + length > PART_BYTES_MAX:
             yield messages[first:index]
-            first, size = index, 0
+            first = index
+            size = 0
         size += length
     yield messages[first:]

@@ -41,7 +41,8 @@ class SavedPolicies:
 
     def save(self, state: State, update: Update) -> None:
         """Record an update that `state` has applied. After a failure, no file is left."""
-        room_bytes, self._room_bytes = self._room_bytes, 0
+        room_bytes = self._room_bytes
+        self._room_bytes = 0
         try:
             if not state.policies:
                 self._path.unlink(missing_ok=True)

@@ -78,7 +78,8 @@ def remove(config: Config) -> None:
     if config.data_dir is not None:
         (config.data_dir / FILE_NAME).unlink(missing_ok=True)
     if has_host_bridge(config):
-        nftables, pods = Nftables(), IPv4Network(config.cluster_cidr)
+        nftables = Nftables()
+        pods = IPv4Network(config.cluster_cidr)
         nftables.remove(policy_table.name(pods))
         nftables.remove(policy_table.staging_name(pods))
 

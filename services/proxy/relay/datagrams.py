@@ -38,7 +38,10 @@ class _Flow:
     def __init__(
         self, front: socket.socket, client: Address, sock: socket.socket, backend: Backend
     ) -> None:
-        self.front, self.client, self.sock, self.backend = front, client, sock, backend
+        self.front = front
+        self.client = client
+        self.sock = sock
+        self.backend = backend
         self.used_s = 0.0
 
 

@@ -54,8 +54,11 @@ ACCEPTS_MAX = 64
 ACCEPT_PAUSE_S = 0.1
 """How long a listener pauses when out of descriptors or memory; clients wait in the backlog."""
 
-IN, OUT, RDHUP = select.EPOLLIN, select.EPOLLOUT, select.EPOLLRDHUP
-ERR, HUP = select.EPOLLERR, select.EPOLLHUP
+IN = select.EPOLLIN
+OUT = select.EPOLLOUT
+RDHUP = select.EPOLLRDHUP
+ERR = select.EPOLLERR
+HUP = select.EPOLLHUP
 STREAM_EVENTS = IN | OUT | RDHUP | select.EPOLLET
 
 MORE = int(socket.MSG_MORE)
@@ -153,7 +156,8 @@ class Engine:
             for fd, events in self._epoll.poll(0, EVENTS_MAX):
                 self._dispatch(fd, events)
             if self._unfinished:
-                unfinished, self._unfinished = self._unfinished, {}
+                unfinished = self._unfinished
+                self._unfinished = {}
                 for side in unfinished:
                     self._pump(side, until_empty=True)
             self._close_sockets()
@@ -225,7 +229,8 @@ class Engine:
         if len(client.tried) < TRIES_MAX:
             backend = self.network.pick(client.chooser, client.client_ip, now_s, client.tried)
             if backend is None:
-                backend, client.timed_out = client.timed_out, None
+                backend = client.timed_out
+                client.timed_out = None
         if backend is None:
             self._reset(client)
             return
@@ -242,7 +247,8 @@ class Engine:
             return
         side = self._sides[sock.fileno()] = Side(sock, sock.fileno())
         side.up = False
-        side.backend, side.started_s = backend, now_s
+        side.backend = backend
+        side.started_s = now_s
         side.peer, client.peer = client, side
         self._load.opened(backend)
         code = sock.connect_ex(backend)
@@ -266,7 +272,8 @@ class Engine:
             self._epoll.register(client.fd, STREAM_EVENTS)  # fires at once if data is waiting
 
     def _refused(self, side: Side, code: int) -> None:
-        client, backend = side.peer, side.backend
+        client = side.peer
+        backend = side.backend
         assert client is not None
         assert backend is not None
         self._close_side(side)
@@ -485,4 +492,5 @@ class Engine:
     def _release(self, side: Side) -> None:
         if side.pipe is not None:
             self._pipes.give(side.pipe, is_empty=not side.piped)
-            side.pipe, side.piped = None, 0
+            side.pipe = None
+            side.piped = 0

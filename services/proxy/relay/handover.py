@@ -102,7 +102,8 @@ async def wait_for_successor(
     listener: socket.socket, bound: Bound, freeze: Callable[[], Awaitable[None]]
 ) -> None:
     """Return once a successor serves our sockets. `freeze` is called once, before they are sent."""
-    loop, is_frozen = asyncio.get_running_loop(), False
+    loop = asyncio.get_running_loop()
+    is_frozen = False
     while True:
         connection, _ = await loop.sock_accept(listener)
         with connection:

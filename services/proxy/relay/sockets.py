@@ -142,7 +142,8 @@ class HighPorts(Network):
 
     def __init__(self, ports: high_ports.Ports, services: IPv4Network, bound: Bound) -> None:
         super().__init__(None, bound)
-        self._ports, self._services = ports, services
+        self._ports = ports
+        self._services = services
 
     def socket_for(self, address: str, kind: int) -> socket.socket:
         return high_ports.Socket(self._ports, kind | socket.SOCK_NONBLOCK)

@@ -27,9 +27,17 @@ from pybernetes.logs import get_logger
 from .sockets import listening_socket
 
 SYS_BPF: Final = {"x86_64": 321, "aarch64": 280}
-MAP_CREATE, MAP_UPDATE, MAP_DELETE, PROG_LOAD, LINK_CREATE = 0, 2, 3, 5, 28
-MAP_HASH, NO_PREALLOC = 1, 1
-MAP_SOCKHASH, PROG_SK_LOOKUP, ATTACH_SK_LOOKUP, NOEXIST = 18, 30, 36, 1
+MAP_CREATE = 0
+MAP_UPDATE = 2
+MAP_DELETE = 3
+PROG_LOAD = 5
+LINK_CREATE = 28
+MAP_HASH = 1
+NO_PREALLOC = 1
+MAP_SOCKHASH = 18
+PROG_SK_LOOKUP = 30
+ATTACH_SK_LOOKUP = 36
+NOEXIST = 1
 KEY: Final = struct.Struct("=4sI")
 LISTENERS_MAX: Final = 32_768
 """Maximum steered listeners; further ones use a plain bind(2)."""
@@ -59,7 +67,8 @@ class Steering:
         `sock` is the previous proxy's. Its program and ours then select the same socket.
         """
         sock = sock or listening_socket(str(UNROUTED + next(self._numbers)), self._port)
-        key, value = _key(address, port), ctypes.c_uint64(sock.fileno())
+        key = _key(address, port)
+        value = ctypes.c_uint64(sock.fileno())
         try:
             _bpf(MAP_UPDATE, "I4xQQQ", self._table, *map(ctypes.addressof, (key, value)), NOEXIST)
         except OSError as error:
@@ -73,7 +82,8 @@ class Steering:
 
     def set_refused(self, address: str, port: int, *, is_refused: bool) -> None:
         """Start or stop refusing the connections to an address that has no listener of ours."""
-        key, value = _key(address, port), ctypes.c_uint8()
+        key = _key(address, port)
+        value = ctypes.c_uint8()
         try:
             if is_refused:
                 _bpf(MAP_UPDATE, "I4xQQ", self._refused, *map(ctypes.addressof, (key, value)))
@@ -118,10 +128,28 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
 
 def _program(table: int, refused: int) -> bytes:
     """Return eBPF code that assigns a TCP connection to its destination's socket, or refuses it."""
-    move, move_value, add, load, store, load_wide = 0xBF, 0xB7, 0x07, 0x61, 0x63, 0x18
-    skip_if_equal, skip_unless_equal, call, leave = 0x15, 0x55, 0x85, 0x95
-    context, stack, family, protocol, local_ip4, local_port = 6, 10, 8, 12, 40, 60
-    map_lookup, sk_assign, sk_release, map_descriptor, sk_drop, sk_pass = 1, 124, 86, 1, 0, 1
+    move = 0xBF
+    move_value = 0xB7
+    add = 0x07
+    load = 0x61
+    store = 0x63
+    load_wide = 0x18
+    skip_if_equal = 0x15
+    skip_unless_equal = 0x55
+    call = 0x85
+    leave = 0x95
+    context = 6
+    stack = 10
+    family = 8
+    protocol = 12
+    local_ip4 = 40
+    local_port = 60
+    map_lookup = 1
+    sk_assign = 124
+    sk_release = 86
+    map_descriptor = 1
+    sk_drop = 0
+    sk_pass = 1
 
     def op(code: int, to: int = 0, source: int = 0, offset: int = 0, value: int = 0) -> bytes:
         return struct.pack("<BBhi", code, to | source << 4, offset, value)

@@ -89,7 +89,8 @@ class Gateways:
 
     def _compile_gateway(self, key: Key) -> None:
         _, namespace, name = key
-        owner, gateway_object = gateway.owner_of(namespace, name), self._kinds.get(key)
+        owner = gateway.owner_of(namespace, name)
+        gateway_object = self._kinds.get(key)
         self._statuses.pop(key, None)
         gateway_class = (
             self._class_of(gateway_object)
@@ -130,7 +131,8 @@ class Gateways:
         )
 
     async def _write_class(self, key: Key) -> None:
-        gateway_class, informer = self._kinds.get(key), self._kinds.informers.get(key[0])
+        gateway_class = self._kinds.get(key)
+        informer = self._kinds.informers.get(key[0])
         if gateway_class is None and key == BUILTIN_CLASS and informer is not None:
             tree = {"metadata": {"name": CLASS}, "spec": {"controllerName": CONTROLLER}}
             await self._writer.client.create(informer.kind, tree)
@@ -141,7 +143,8 @@ class Gateways:
             await self._writer.patch_status(gateway_class, patch)
 
     async def _write_gateway(self, key: Key) -> None:
-        gateway_object, (version, desired) = self._kinds.get(key), self._statuses.get(key, ("", {}))
+        gateway_object = self._kinds.get(key)
+        version, desired = self._statuses.get(key, ("", {}))
         if gateway_object is not None and _version(gateway_object) == version:
             patch = status.status_patch(gateway_object.status, desired, self._clock.now())
             await self._writer.patch_status(gateway_object, patch)

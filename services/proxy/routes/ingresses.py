@@ -71,7 +71,8 @@ class Ingresses:
                 ("Ingress", *x) for x in {*before, *after} if before.get(x) != after.get(x)
             )
         if self._lookups.take(PORTS[0]) or has_changed:
-            published, self._published = self._published, self._publish()
+            published = self._published
+            self._published = self._publish()
             if published != self._published:
                 stale.update(self._compiled)
         for key in stale:
@@ -87,15 +88,18 @@ class Ingresses:
     def _compile(self, key: Key) -> bool:
         """Recompile one Ingress; return whether the result differs."""
         self._warned_s.pop(key, None)
-        old, obj = self._compiled.pop(key, None), self._ingresses.get(*key[1:])
+        old = self._compiled.pop(key, None)
+        obj = self._ingresses.get(*key[1:])
         with self._lookups.reading(key):
             if obj is not None and ingress.is_managed(obj, self._classes.list()):
-                lookups, domain = self._lookups, self._proxy.config.cluster_domain
+                lookups = self._lookups
+                domain = self._proxy.config.cluster_domain
                 self._compiled[key] = ingress.compile_ingress(obj, lookups, lookups.secret, domain)
         return old != self._compiled.get(key)
 
     def _merge(self) -> None:
-        self._ports, self._conflicts = (), {}
+        self._ports = ()
+        self._conflicts = {}
         if compiled := self._compiled.values():
             data_dir = self._proxy.config.data_dir
             self._default = self._default or default_certificate(data_dir, SystemClock().now())
@@ -140,7 +144,8 @@ class Ingresses:
 
     def _warn_forbidden(self, owner: str, message: str) -> None:
         namespace, _, name = owner.removeprefix("Ingress ").partition("/")
-        key, obj = ("Ingress", namespace, name), self._ingresses.get(namespace, name)
+        key = ("Ingress", namespace, name)
+        obj = self._ingresses.get(namespace, name)
         if obj is not None and monotonic() >= self._warned_s.get(key, -inf) + REPEAT_S:
             self._warned_s[key] = monotonic()
             reason = "ForbiddenAddress"

@@ -169,7 +169,8 @@ class Publisher:
 
     def clear_hosts(self, metadata: Json) -> None:
         """Remove the `.localhost` hosts from a Service that outlives its owner."""
-        namespace, name = metadata["namespace"], metadata["name"]
+        namespace = metadata["namespace"]
+        name = metadata["name"]
         service = self._lookups.service(namespace, name)
         if service is not None and ingress_ports.LOCALHOST_HOSTS in service.metadata.annotations:
             change: Json = {"metadata": {"annotations": {ingress_ports.LOCALHOST_HOSTS: None}}}
@@ -250,7 +251,8 @@ class Publisher:
         self, owner: _Owner, numbers: list[int], service: Service | None
     ) -> dict[int, int]:
         """Keep the ports that the Service names while they are free, so that URLs stay the same."""
-        remembered, assigned = addresses.localhost_ports(service), dict[int, int]()
+        remembered = addresses.localhost_ports(service)
+        assigned = dict[int, int]()
         bound_ports = {x for x in owner.on_host.values() if (LOOPBACK, x) not in owner.unbound}
         reserved = ingress_ports.parse(self._proxy.config.ingress).values()
         inherited = self._proxy.engine.network.bound.inherited
@@ -274,7 +276,8 @@ class Publisher:
 
         They differ from the Service's own only below 1024 in a rootless cluster.
         """
-        listening, from_host = {}, {}
+        listening = {}
+        from_host = {}
         for number in numbers if ips else ():
             places = self._proxy.engine.network.places(Front(ips[0], number))
             is_denied = port_on_host(number) != number and isinstance(
@@ -306,7 +309,8 @@ class Publisher:
         """Write or delete a Service's Endpoints, which are mirrored to an EndpointSlice."""
 
         async def write() -> None:
-            client, current = self._writer.client, self._endpoints.get(namespace, name)
+            client = self._writer.client
+            current = self._endpoints.get(namespace, name)
             if desired is None and current is not None:
                 await client.delete(Endpoints, name, namespace, uid=current.metadata.uid)
             elif desired is not None and not addresses.has_endpoints(current, desired):

@@ -145,15 +145,18 @@ class Follower:
         """Persist the served table until cancelled; does nothing without a data directory."""
         if self._data_dir is None:
             return
-        loop, last_error = asyncio.get_running_loop(), ""
-        writer, saved_nodes = snapshot.Writer(self._data_dir), self._served_nodes
+        loop = asyncio.get_running_loop()
+        last_error = ""
+        writer = snapshot.Writer(self._data_dir)
+        saved_nodes = self._served_nodes
         while True:
             await self._to_save.wait()
             self._to_save.clear()
             started_s = loop.time()
             nodes = self._served_nodes
             update = Update(tuple(self._unsaved.values()), None if nodes is saved_nodes else nodes)
-            self._unsaved, saved_nodes = {}, nodes
+            self._unsaved = {}
+            saved_nodes = nodes
             try:
                 if writer.can_append:
                     await asyncio.to_thread(writer.append, update)
@@ -162,7 +165,8 @@ class Follower:
             except OSError as error:
                 if str(error) != last_error:
                     log.warning("cannot save the table, will retry", error=str(error))
-                last_error, pause_s = str(error), SAVE_RETRY_S
+                last_error = str(error)
+                pause_s = SAVE_RETRY_S
                 self._to_save.set()
             else:
                 last_error, pause_s = "", SAVE_PAUSE_FACTOR * (loop.time() - started_s)
@@ -196,8 +200,10 @@ class Follower:
         return any(each not in self._synced_claims for each in local_claims([node]))
 
     def _observe(self) -> Update:
-        dirty, self._dirty = self._dirty, set()
-        are_nodes_dirty, self._are_nodes_dirty = self._are_nodes_dirty, False
+        dirty = self._dirty
+        self._dirty = set()
+        are_nodes_dirty = self._are_nodes_dirty
+        self._are_nodes_dirty = False
         nodes = None
         if are_nodes_dirty:
             self._synced_claims = list(local_claims(self._nodes.list()))

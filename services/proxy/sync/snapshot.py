@@ -105,7 +105,8 @@ class Writer:
     def rewrite(self, entries: Iterable[Entry], nodes: Observed) -> None:
         """Replace the file atomically."""
         self._room_bytes = 0
-        services, slices = [], list[EndpointSlice]()
+        services = []
+        slices = list[EndpointSlice]()
         for entry in entries:
             if entry.service is not None:
                 services.append(entry.service)
@@ -118,7 +119,8 @@ class Writer:
 
     def append(self, update: Update) -> None:
         """Add an update to the file."""
-        room_bytes, self._room_bytes = self._room_bytes, 0
+        room_bytes = self._room_bytes
+        self._room_bytes = 0
         line = b"\n" + msgspec.json.encode(update)
         with self._path.open("r+b") as file:
             file.seek(0, os.SEEK_END)

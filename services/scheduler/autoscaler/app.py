@@ -53,7 +53,8 @@ async def start(
     resources: AsyncExitStack,
 ) -> Service:
     """Start the informers, the providers of nodes, and the loop."""
-    tls, clock = tls_files(config.tls_ca, config.tls_cert, config.tls_key), cluster_clock()
+    tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
+    clock = cluster_clock()
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
     progress = Progress()
     client = ObjectsClient(channel, field_manager=COMPONENT, progress=progress)

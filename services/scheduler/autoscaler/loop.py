@@ -105,7 +105,8 @@ class Autoscaler:
         """Decide and act once; return how long to rest."""
         providers = {group.name: each for each in self._providers for group in each.groups()}
         groups = [group for each in self._providers for group in each.groups()]
-        now, started_s = self._clock.now(), self._clock.monotonic_s()
+        now = self._clock.now()
+        started_s = self._clock.monotonic_s()
         try:
             up, down = self._decide(groups, now)
         except PluginError as error:
@@ -129,7 +130,8 @@ class Autoscaler:
     def _decide(
         self, groups: Sequence[NodeGroup], now: datetime
     ) -> tuple[ScaleUp, ScaleDown | None]:
-        observed, now_s = self._observed, timers.source().time()
+        observed = self._observed
+        now_s = timers.source().time()
         simulation = Simulation(observed.cluster, observed.profiles)
         try:
             starting = self._add_starting(simulation, groups, now)

@@ -64,7 +64,8 @@ class Observed:
     def daemon_pods(self, node: Node) -> Iterator[Pod]:
         """Yield a pod of each DaemonSet; the filters decide which of them a new node gets."""
         for each in self._daemon_sets.list():
-            uid, template = each.metadata.uid, each.spec.template
+            uid = each.metadata.uid
+            template = each.spec.template
             metadata = ObjectMeta(
                 namespace=each.metadata.namespace,
                 uid=f"{uid}/{node.metadata.name}",

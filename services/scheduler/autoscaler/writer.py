@@ -39,7 +39,8 @@ log = get_logger("autoscaler")
 
 async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> bool:
     """Perform writes concurrently; return whether all succeeded. The next step decides anew."""
-    todo, failures = list(writes), list[str]()
+    todo = list(writes)
+    failures = list[str]()
     left = iter(todo)
 
     async def work() -> None:
@@ -71,7 +72,8 @@ class Writer:
         """Tell pending pods whether they get a node."""
         messages = {}
         for group in (each for each in groups if each.name in up.added):
-            size, more = len(group.members), len(up.added[group.name])
+            size = len(group.members)
+            more = len(up.added[group.name])
             change = f"{group.name} {size}->{size + more} (max: {group.maximum})"
             messages[group.name] = f"pod triggered scale-up: [{{{change}}}]"
             log.info("adding nodes", group=change)
@@ -114,7 +116,8 @@ class Writer:
         self._recorder.event(node, "Warning", "ScaleDownFailed", message)
 
     async def _set_taints(self, node: Node, failed: str | None) -> None:
-        version, annotations = node.metadata.resource_version, {SCALE_DOWN_FAILED: failed}
+        version = node.metadata.resource_version
+        annotations = {SCALE_DOWN_FAILED: failed}
         metadata = {"resourceVersion": version, "annotations": annotations}
         patch = {"metadata": metadata, "spec": {"taints": msgspec.to_builtins(node.spec.taints)}}
         await self._client.patch(Node, node.metadata.name, patch)

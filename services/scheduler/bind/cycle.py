@@ -16,7 +16,8 @@ class BindingCycle:
     def __init__(
         self, cluster: Cluster, pods: Binder, volumes: VolumeBinder, reporter: Reporter
     ) -> None:
-        self.volumes, self.devices = volumes, pods.devices
+        self.volumes = volumes
+        self.devices = pods.devices
         self._pods = pods
         self._cluster = cluster
         self._reporter = reporter

@@ -47,7 +47,8 @@ class DeviceBinder:
             claim = await self._create_claim(extended.claim)
             devices.claim_created(pod.metadata.uid, claim)
             await self._bind(claim.metadata.name, claim, pod, node)
-            meta, mappings = pod.metadata, msgspec.to_builtins(extended.mappings)
+            meta = pod.metadata
+            mappings = msgspec.to_builtins(extended.mappings)
             claim_status = {"resourceClaimName": claim.metadata.name, "requestMappings": mappings}
             change: Json = {"metadata": {"uid": meta.uid}}
             change["status"] = {"extendedResourceClaimStatus": claim_status}
@@ -103,7 +104,8 @@ class DeviceBinder:
 
         With `deallocates`, a ResourceClaim that has no other consumer loses its allocation too.
         """
-        meta, claims = pod.metadata, self._cluster.devices.claims_of(pod)
+        meta = pod.metadata
+        claims = self._cluster.devices.claims_of(pod)
         try:
             if (
                 not claims

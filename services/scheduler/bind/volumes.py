@@ -98,7 +98,8 @@ class VolumeBinder:
 
     async def _set_claim_ref(self, volume: PersistentVolume, pvc: PersistentVolumeClaim) -> int:
         """Set a PV's claimRef; return its resourceVersion."""
-        ref, meta = volume.spec.claim_ref, pvc.metadata
+        ref = volume.spec.claim_ref
+        meta = pvc.metadata
         if ref is not None and ref.uid == meta.uid:
             return int(volume.metadata.resource_version)
         change: Json = {

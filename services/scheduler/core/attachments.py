@@ -22,9 +22,11 @@ class Attachments:
             for driver in node.spec.drivers
             if driver.allocatable is not None and driver.allocatable.count is not None
         }
-        name, drivers = node.metadata.name, {driver.name for driver in node.spec.drivers}
+        name = node.metadata.name
+        drivers = {driver.name for driver in node.spec.drivers}
         old = self._limits.get(name, {}), self._drivers.get(name, set())
-        self._limits[name], self._drivers[name] = limits, drivers
+        self._limits[name] = limits
+        self._drivers[name] = drivers
         return old != (limits, drivers)
 
     def remove_limits(self, node: str) -> None:

@@ -97,7 +97,8 @@ class Cluster:
 
         A pod with a higher priority than some assigned pod always passes, since it may preempt.
         """
-        node, min_priority = self._nodes.get(node_name), min(self.priorities, default=0)
+        node = self._nodes.get(node_name)
+        min_priority = min(self.priorities, default=0)
         return lambda size: (
             node is None or size.priority > min_priority or node.has_room(size.requests)
         )
@@ -138,7 +139,8 @@ class Cluster:
 
     def set_pod(self, pod: Pod) -> frozenset[Change]:
         """Add or update a bound, non-terminal pod."""
-        uid, node_name = pod.metadata.uid, pod.spec.node_name
+        uid = pod.metadata.uid
+        node_name = pod.spec.node_name
         old_node_name = self._node_by_pod.get(uid)
         cached = self._nodes[old_node_name].pods[uid] if old_node_name is not None else None
         is_new = cached is None or old_node_name != node_name or uid in self._assumed

@@ -67,7 +67,8 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
 
         `terminating` counts the evictions per PDB that its status does not reflect yet.
         """
-        disruptions, violating = terminating.copy(), set()
+        disruptions = terminating.copy()
+        violating = set()
         for pod in pods if self._all else ():
             for key in self.of(pod):
                 disruptions[key] += 1

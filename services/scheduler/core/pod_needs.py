@@ -47,7 +47,8 @@ def needs_of(spec: PodSpec) -> PodNeeds:
     needs = _cache.get(key)
     if needs is None:
         sidecars = [each for each in spec.init_containers if resources.is_sidecar(each)]
-        requests, defaults = resources.requested(spec), resources.DEFAULT_REQUESTS
+        requests = resources.requested(spec)
+        defaults = resources.DEFAULT_REQUESTS
         of_containers = resources.requested(replace(spec, resources=None), defaults)
         if spec.resources is not None and spec.resources.requests:
             defaults = {name: each for name, each in defaults.items() if name not in requests}
@@ -67,7 +68,8 @@ def held_spec(pod: Pod) -> PodSpec:
     Those are the largest of the desired, the allocated and the applied requests. An infeasible
     resize will never be applied, so its desired requests do not count.
     """
-    spec, status = pod.spec, pod.status
+    spec = pod.spec
+    status = pod.status
     if spec.resources is not None and status.resources is not None:
         desired = spec.resources.requests
         largest = _largest(desired, [status.resources.requests, status.allocated_resources], pod)

@@ -87,7 +87,8 @@ def terms_of(pod: Pod) -> PodTerms:
 
 
 def _terms_of(pod: Pod, affinity: Affinity) -> PodTerms:
-    pod_affinity, pod_anti_affinity = affinity.pod_affinity, affinity.pod_anti_affinity
+    pod_affinity = affinity.pod_affinity
+    pod_anti_affinity = affinity.pod_anti_affinity
     preferences = []
     for rules, sign in ((pod_affinity, 1), (pod_anti_affinity, -1)):
         if rules is not None:

@@ -113,7 +113,8 @@ class PreemptionEvaluator:
             limit = min(limit, SLOW_CANDIDATES_MAX)
         pending = self._pending_disruptions()
         preemptions: list[Preemption] = []
-        respects_pdbs, guarded = False, dict[Likeness, bool]()
+        respects_pdbs = False
+        guarded = dict[Likeness, bool]()
         for attempts, (node, count) in enumerate(self._nodes_to_try(pod, unschedulable, profile)):
             if victims.is_slow and attempts == TRIED_MAX:
                 rejections[NOT_TRIED] = len(unschedulable.rejections) - rejections.total()

@@ -179,7 +179,8 @@ class SchedulingQueue:
         if queued is not None:
             queued.state = State.IN_FLIGHT
             queued.attempts += 1
-            queued.popped_s, queued.wakes = now_s, self._wakes
+            queued.popped_s = now_s
+            queued.wakes = self._wakes
         return queued
 
     def _pop_active(self) -> Queued | None:
@@ -306,5 +307,6 @@ class SchedulingQueue:
 
 
 def _has_same_requirements(old: PodInfo, new: PodInfo) -> bool:
-    one, other = old.pod, new.pod
+    one = old.pod
+    other = new.pod
     return one.spec == other.spec and one.metadata.labels == other.metadata.labels

@@ -35,7 +35,9 @@ class Victims:
     def __init__(
         self, pod: PodInfo, profile: Profile, cluster: Cluster, nominations: Nominations
     ) -> None:
-        self._pod, self._cluster, self._nominations = pod, cluster, nominations
+        self._pod = pod
+        self._cluster = cluster
+        self._nominations = nominations
         self._filters = [
             _Filter(plugin, getattr(plugin, "excesses", None), bool(plugin.wakes_on & _PODS))
             for plugin in profile.filters
@@ -116,7 +118,8 @@ def _reprieve(
     """Reprieve each pod that can stay, in order; return the rest as victims."""
     if len(excesses) == 1:  # fast path for the common case: three times faster
         (excess,) = excesses
-        slack, victims = sum(map(excess.held, pods)) - excess.amount, []
+        slack = sum(map(excess.held, pods)) - excess.amount
+        victims = []
         for pod in pods:
             pod_share = excess.held(pod)
             if pod_share <= slack and can_stay(pod):

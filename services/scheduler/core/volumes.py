@@ -121,7 +121,8 @@ class Volumes:
         bindings: dict[str, tuple[PersistentVolume, PersistentVolumeClaim]] = {}
         provisions = []
         for pvc in sorted(self._unbound(pod), key=volumes.requested):
-            prebound, selected = self._prebound(pvc), self._node_of(pvc)
+            prebound = self._prebound(pvc)
+            selected = self._node_of(pvc)
             if prebound is not None and not matches_node_affinity(prebound, node):
                 return NO_MATCH
             if prebound is None and selected not in ("", node.name):
@@ -145,7 +146,8 @@ class Volumes:
             used, size = by_class.get(name := volumes.class_of(volume), (0, 0))
             by_class[name] = used + volumes.requested(pvc), size + volumes.capacity(volume)
         for pvc in () if plan.bindings else plan.provisions:
-            name, requested = volumes.class_of(pvc), volumes.requested(pvc)
+            name = volumes.class_of(pvc)
+            requested = volumes.requested(pvc)
             if (free := self.capacity.free(self.classes[name], requested, node)) is not None:
                 by_class[name] = by_class.get(name, (0, 0))[0] + requested, free
         return by_class.values()
@@ -193,7 +195,8 @@ class Volumes:
             if ref is None or not ref.uid or not volumes.is_for(found, pvc):
                 return f'ClaimRef got reset for pv "{name}"'
         for pvc in (*(pvc for _, pvc in plan.bindings), *plan.provisions):
-            name, current = pvc.metadata.name, self.claims.get(key_of(pvc))
+            name = pvc.metadata.name
+            current = self.claims.get(key_of(pvc))
             if current is None or current.metadata.uid != pvc.metadata.uid:
                 return f'persistentvolumeclaim "{name}" not found'
             if int(current.metadata.resource_version) < written.get(key_of(pvc), 0):

@@ -58,7 +58,8 @@ def follow_devices(
 
 def _follow_slices(informers: Informers, devices: Devices, wake: Wake) -> None:
     """Give `devices` each ResourceSlice, with the taints of the DeviceTaintRules."""
-    slices, rules = informers.of(ResourceSlice), informers.of(DeviceTaintRule)
+    slices = informers.of(ResourceSlice)
+    rules = informers.of(DeviceTaintRule)
     slices.add_index("pool name", lambda each: (each.spec.pool.name,))
     rules.add_index("pool name", _pools_of)
 

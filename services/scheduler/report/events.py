@@ -66,7 +66,8 @@ class Reporter:
 
     async def _patch(self, pod: Pod, status: Json) -> None:
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
-        uid, done = pod.metadata.uid, asyncio.Event()
+        uid = pod.metadata.uid
+        done = asyncio.Event()
         patch = {"metadata": {"uid": uid}, "status": status}
         self._patches.setdefault(uid, set()).add(done)
         try:

@@ -56,7 +56,8 @@ class Explainer:
         if reason := skip_reason(pod, self._profiles):
             return pod.spec.node_name, reason, None
         uid = pod.metadata.uid
-        queued, node_name = self._queue.find(uid), self._cluster.node_of(uid) or ""
+        queued = self._queue.find(uid)
+        node_name = self._cluster.node_of(uid) or ""
         if node_name:
             state = "is being bound" if self._cluster.is_assumed(uid) else _since(pod)
         else:

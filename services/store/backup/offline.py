@@ -20,7 +20,8 @@ from ..storage.disk import NoFsyncDisk
 from ..storage.snapshots import BrokenSnapshot, SnapshotFiles
 from ..storage.wal import CorruptLog
 
-SNAPSHOTS, WAL = "snapshots", "wal"
+SNAPSHOTS = "snapshots"
+WAL = "wal"
 
 
 @dataclass(frozen=True, slots=True)

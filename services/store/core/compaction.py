@@ -115,7 +115,8 @@ _PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 
 def parse_duration(text: str) -> float:
     """Parse a duration into seconds; raise ValueError if it is malformed."""
-    seconds, at = 0.0, 0
+    seconds = 0.0
+    at = 0
     while match := _PART.match(text, at):
         seconds += float(match[1]) * _UNITS_S[match[2]]
         at = match.end()

@@ -194,8 +194,10 @@ class Mvcc:
         """Free up to `limit` compacted writes; return whether more remain."""
         if self._holds:
             return False
-        history, compacted = self._history, self.compact_revision
-        at, stop = self._swept, min(self._swept + limit, len(history))
+        history = self._history
+        compacted = self.compact_revision
+        at = self._swept
+        stop = min(self._swept + limit, len(history))
         while at < stop and history[at].mod_revision < compacted:
             self._move_to_base(history[at])
             history[at] = _SWEPT  # frees the value now; the slot is removed later
@@ -209,7 +211,8 @@ class Mvcc:
     @property
     def is_compacting(self) -> bool:
         """Whether compacted writes remain to be swept."""
-        at, history = self._swept, self._history
+        at = self._swept
+        history = self._history
         return at < len(history) and history[at].mod_revision < self.compact_revision
 
     @property

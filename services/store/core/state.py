@@ -270,7 +270,8 @@ class State:
 
     def _do_put(self, request: Put) -> PutResult:
         previous = self.mvcc.get(request.key)
-        value, lease = request.value, request.lease
+        value = request.value
+        lease = request.lease
         if previous is not None:
             value = previous.value if request.ignore_value else value
             lease = previous.lease if request.ignore_lease else lease
@@ -374,8 +375,10 @@ def _is_in_order(request: Range) -> bool:
 
 
 def _filtered(records: list[KeyValue], request: Range) -> list[KeyValue]:
-    min_mod, max_mod = request.min_mod_revision, request.max_mod_revision
-    min_create, max_create = request.min_create_revision, request.max_create_revision
+    min_mod = request.min_mod_revision
+    max_mod = request.max_mod_revision
+    min_create = request.min_create_revision
+    max_create = request.max_create_revision
     if not (min_mod or max_mod or min_create or max_create):
         return records
     return [

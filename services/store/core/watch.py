@@ -107,7 +107,9 @@ class Watchers:
     def drain(self) -> list[Watcher]:
         """Remove and return all watchers, which must then be treated as unsynced."""
         groups = (*self._keys.values(), *self._ranges.values())
-        self._keys, self._ranges, self._segments = {}, {}, {}
+        self._keys = {}
+        self._ranges = {}
+        self._segments = {}
         self._boundaries.clear()
         return [watcher for group in groups for watcher in group.watchers]
 

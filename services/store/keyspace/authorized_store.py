@@ -79,7 +79,8 @@ class Tokens:
 
     def sweep(self) -> None:
         """Delete expired tokens."""
-        tokens, now_s = self.auth.tokens, self._now_s()
+        tokens = self.auth.tokens
+        now_s = self._now_s()
         deadlines = {token: self._deadlines.get(token, now_s + self._ttl_s) for token in tokens}
         self._deadlines = {token: at for token, at in deadlines.items() if at > now_s}
         for token in tokens.keys() - self._deadlines.keys():

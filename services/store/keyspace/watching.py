@@ -369,7 +369,8 @@ class Hub:
 
     def _publish(self, at_most: int) -> bool:
         """Notify up to `at_most` watchers; return whether more may remain."""
-        streams, remaining = self._streams, at_most
+        streams = self._streams
+        remaining = at_most
         while self._due:
             watchers, matched, shared = self._due[0]
             for watcher in islice(watchers, remaining):

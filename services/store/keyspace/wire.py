@@ -72,13 +72,17 @@ def _operation(result: OperationResult, header: bytes, revision: int) -> bytes:
     """Return a ResponseOp."""
     match result:
         case RangeResult():
-            tag, response = b"\n", range_response(header, result)
+            tag = b"\n"
+            response = range_response(header, result)
         case PutResult():
-            tag, response = b"\x12", put_response(header, result)
+            tag = b"\x12"
+            response = put_response(header, result)
         case DeleteResult():
-            tag, response = b"\x1a", delete_response(header, result)
+            tag = b"\x1a"
+            response = delete_response(header, result)
         case TxnResult():
-            tag, response = b"\x22", txn_response(header, result, revision)
+            tag = b"\x22"
+            response = txn_response(header, result, revision)
     return b"%b%b%b" % (tag, varint(len(response)), response)
 
 

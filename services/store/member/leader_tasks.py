@@ -31,7 +31,8 @@ class LeaderTasks:
         """Run the tasks periodically, until cancelled."""
         while True:
             await asyncio.sleep(until_tick_s(REST_S if self._is_at_rest() else ROUND_S))
-            node, mvcc = self._store.node, self._store.machine.state.mvcc
+            node = self._store.node
+            mvcc = self._store.machine.state.mvcc
             self._compaction.observe(node.now_ms() / 1_000, mvcc.revision)
             if node.engine.may_read:
                 try:
@@ -40,7 +41,8 @@ class LeaderTasks:
                     continue  # no longer the leader, or overloaded: retry in the next round
 
     def _is_at_rest(self) -> bool:
-        node, leases = self._store.node, self._store.machine.state.leases
+        node = self._store.node
+        leases = self._store.machine.state.leases
         return (
             isinstance(self._compaction, KeepAll)
             and self._lease_restart_term == node.engine.term
@@ -48,7 +50,8 @@ class LeaderTasks:
         )
 
     async def _round(self) -> None:
-        node, state = self._store.node, self._store.machine.state
+        node = self._store.node
+        state = self._store.machine.state
         term = node.engine.term
         if self._lease_restart_term != term:
             await self._store.write(LeaseRestart(), leader_only=True)

@@ -71,7 +71,8 @@ class Replica:
         self._directory = directory
         self._files = files
         self._space = space = space or Space()
-        cluster, member = int(owner.cluster, 16), int(owner.id, 16)
+        cluster = int(owner.cluster, 16)
+        member = int(owner.id, 16)
         identity = Identity(cluster, member, config.name, config.client_urls())
         head, state = files.load() or (Head(0, 0, 0, 0, ()), State())
         first_index = min(head.index, FIRST_INDEX)

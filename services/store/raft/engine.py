@@ -155,7 +155,8 @@ class Engine(Library):
         leader = self.leader
         current = None if leader is None else (leader, self.term)
         if current != self._announced:
-            self._announced, self.transferee = current, None
+            self._announced = current
+            self.transferee = None
             self._pipelined.clear()
             self._confirmed_round = self._round  # rounds of an earlier term are void
             self._host.on_leader()
@@ -182,7 +183,8 @@ class Engine(Library):
     # Elections. PreVote comes first, so that a member that cannot win does not raise the term.
 
     def _may_campaign(self) -> bool:
-        self._votes, self._has_yielded = {self.name}, False
+        self._votes = {self.name}
+        self._has_yielded = False
         if self._campaign or self.is_alone:
             return True
         self._step_down(self.term)
@@ -262,7 +264,8 @@ class Engine(Library):
             or self._pending_ack[1].next_index > self._journal.synced_index + 1
         ):
             return
-        (leader, ack), self._pending_ack = self._pending_ack, None
+        leader, ack = self._pending_ack
+        self._pending_ack = None
         if ack.term == self.term:
             self._acknowledge(leader, ack.next_index - 1)
 
@@ -293,7 +296,8 @@ class Engine(Library):
 
     def _replicate(self, peer: str, *, is_heartbeat: bool) -> None:
         """Send a follower the entries that fit its window; a heartbeat is sent even if empty."""
-        journal, (matched, next_index) = self._journal, self._progress(peer)
+        journal = self._journal
+        matched, next_index = self._progress(peer)
         sent = next_index - 1
         if sent < journal.first_index:
             self._host.on_snapshot_needed(peer)
@@ -302,7 +306,8 @@ class Engine(Library):
         elif peer in self._pipelined:
             while (end := batch_end(journal, matched, sent)) > sent or is_heartbeat:
                 self._send_entries(peer, sent, end)
-                sent, is_heartbeat = end, False
+                sent = end
+                is_heartbeat = False
         elif is_heartbeat:
             self._send_entries(peer, sent, batch_end(journal, sent, sent))
             self._set_progress(peer, matched, next_index)  # a probe is repeated until acknowledged
@@ -384,7 +389,8 @@ class Engine(Library):
     def install(self, peer: str, index: int, term: int) -> None:
         """Reset the log to the leader's snapshot, which is already durable and loaded."""
         self._journal.reset(index, term)
-        self.applied_index, self._pending_ack = index, None
+        self.applied_index = index
+        self._pending_ack = None
         self._set_commit(index)
         self._acknowledge(peer, index)
 

@@ -63,7 +63,8 @@ class Journal:
         self._thread = disk.thread("wal")
         self.limits = limits
         self._entries: list[Entry] = []
-        self._term, self._vote = 0, ""
+        self._term = 0
+        self._vote = ""
         self._vote_written = Record(Kind.VOTE, 0, 0)
         self._unwritten: list[Record] = []
         self._unwritten_bytes = 0
@@ -240,7 +241,8 @@ class Journal:
 
     def setCurrentTerm(self, term: int, vote: str | None) -> None:
         """Persist a term and a vote; durable on return, as later messages depend on them."""
-        self._term, self._vote = term, vote or ""
+        self._term = term
+        self._vote = vote or ""
         self._record(Record(Kind.VOTE, 0, term, self._vote.encode()))
         self._sync_now()
 
@@ -262,7 +264,8 @@ class Journal:
         self._wake.set()
 
     def _take_batch(self) -> tuple[list[Record], int, int]:
-        batch, self._unwritten = self._unwritten, []
+        batch = self._unwritten
+        self._unwritten = []
         self._unwritten_bytes = 0
         self._wake.clear()
         return batch, self._truncations, self.last_index

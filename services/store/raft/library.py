@@ -39,7 +39,8 @@ class _Caller(threading.local):
 
 
 caller = _Caller()
-syncobj.monotonicTime, syncobj.random = lambda: caller.now_s(), caller
+syncobj.monotonicTime = lambda: caller.now_s()
+syncobj.random = caller
 
 
 class _Node(int, Node):  # type: ignore[misc]
@@ -61,7 +62,8 @@ class _Log(list[Entry]):
     """The journal adapter: the slice of our journal that pysyncobj sees in one call."""
 
     def __init__(self, journal: Journal, host: Host, on_commit: Callable[[int], None]) -> None:
-        self._journal, self._host = journal, host
+        self._journal = journal
+        self._host = host
         self.setCurrentTerm = journal.setCurrentTerm
         self.setRaftCommitIndex = on_commit
 
@@ -98,8 +100,11 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         now_s: Callable[[], float],
         rng: random.Random,
     ) -> None:
-        self.name, self._journal, self._host = name, journal, host
-        self._now_s, self._rng = now_s, rng
+        self.name = name
+        self._journal = journal
+        self._host = host
+        self._now_s = now_s
+        self._rng = rng
         self.applied_index = applied
         self.commit_index = max(applied, journal.committed_index)
         self.is_leader = self.is_candidate = False
@@ -168,7 +173,8 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
 
     def _set_progress(self, peer: str, match_index: int, next_index: int) -> None:
         node = _node(peer)
-        self.__raftMatchIndex[node], self.__raftNextIndex[node] = match_index, next_index
+        self.__raftMatchIndex[node] = match_index
+        self.__raftNextIndex[node] = next_index
 
     def reaches(self, peer: str) -> bool:
         """Return whether a follower has responded recently."""
@@ -200,7 +206,8 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self._reset_election_timer()
 
     def _on_state(self, before: int, state: int) -> None:
-        self.is_leader, self.is_candidate = state == _STATE.LEADER, state == _STATE.CANDIDATE
+        self.is_leader = state == _STATE.LEADER
+        self.is_candidate = state == _STATE.CANDIDATE
         # Every tick of a leader scans the log from here. Only entries of its own term can end the
         # scan with a commit, so it skips the others. `commit_index` is not affected.
         self.__raftCommitIndex = self._journal.last_index if self.is_leader else self.commit_index
@@ -221,7 +228,8 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
     def _show(self, first: int, last: int) -> None:
         """Prepare a call: set the entries that pysyncobj sees, its clock and its generator."""
         self._log[:] = self._journal.span(first, last)
-        caller.now_s, caller.random = self._now_s, self._rng.random
+        caller.now_s = self._now_s
+        caller.random = self._rng.random
 
     def _show_durable(self) -> None:
         """Expose only entries that the leader has synced or that a quorum of followers has.

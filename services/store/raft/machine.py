@@ -45,7 +45,8 @@ class Machine:
     def replace(self, state: State) -> None:
         """Replace the state with one restored from a snapshot."""
         self.state = state
-        before, self._notified = self._notified, state.mvcc.revision
+        before = self._notified
+        self._notified = state.mvcc.revision
         self.on_replaced(before)
 
     @property

@@ -197,7 +197,8 @@ class Frames:
         """Add data and return the complete messages; raise MalformedFrame for a bad frame."""
         data = self._rest + data if self._rest else data
         view = memoryview(data)
-        at, messages = 0, []
+        at = 0
+        messages = []
         while len(data) - at >= LENGTH.size:
             (length,) = LENGTH.unpack_from(data, at)
             if length > FRAME_BYTES_MAX:

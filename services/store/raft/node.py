@@ -128,7 +128,8 @@ class Node(Generic[Outcome]):
         self._decoder = msgspec.msgpack.Decoder(Batch)
         self._work = asyncio.Event()
         self._notice_due = asyncio.Event()
-        self._notified_index, self._committed_s = 0, float("-inf")
+        self._notified_index = 0
+        self._committed_s = float("-inf")
         self._leader_changed = asyncio.Event()
         self._leader_gone = asyncio.Event()
         self._applied_term = 0
@@ -160,7 +161,8 @@ class Node(Generic[Outcome]):
         """
         if self._notified_index == self.engine.commit_index or not self.engine.has_followers:
             return
-        before_s, self._committed_s = self._committed_s, self._clock.monotonic_s()
+        before_s = self._committed_s
+        self._committed_s = self._clock.monotonic_s()
         self._notified_index = self.engine.commit_index
         if self._committed_s - before_s >= COMMIT_NOTICE_S:
             self.engine.send_commit()
@@ -326,7 +328,8 @@ class Node(Generic[Outcome]):
             batch = Batch(self.now_ms(), [self._changes_queued.pop(0)])
             self.engine.append(self.membership.encode(batch))
         while self._queue and not self._journal.is_busy:
-            size, count = 0, 0
+            size = 0
+            count = 0
             for _, _, command in self._queue[:BATCH_COMMANDS]:
                 size += len(command)
                 if count and size > BATCH_BYTES:
@@ -366,7 +369,8 @@ class Node(Generic[Outcome]):
         """Apply one entry; return the number of commands that it counts as."""
         if term > self._applied_term:
             self._begin_term(term)
-        kind, commands = command[:1], 1
+        kind = command[:1]
+        commands = 1
         if kind == REGULAR:
             commands = self._apply_batch(self._decoder.decode(memoryview(command)[1:]))
         elif kind == CHANGE:
@@ -396,7 +400,8 @@ class Node(Generic[Outcome]):
         """Handle an installed snapshot: the outcome of pending proposals is now unknown."""
         self._members = self._machine.members()
         self.membership.replaced()
-        pending, self._pending = self._pending, {}
+        pending = self._pending
+        self._pending = {}
         for future, _, _ in pending.values():
             if not future.done():
                 future.set_exception(TimedOut())
@@ -430,7 +435,8 @@ class Node(Generic[Outcome]):
     def on_leader(self) -> None:
         """Handle a leader change: reject queued proposals if deposed, and wake waiters."""
         if not self.engine.is_leader:
-            queue, self._queue = self._queue + self._changes_queued, []
+            queue = self._queue + self._changes_queued
+            self._queue = []
             self._changes_queued = []
             for origin, sequence, _ in queue:
                 if origin == self.name:

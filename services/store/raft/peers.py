@@ -459,7 +459,8 @@ async def fetch_members(addresses: Iterable[str], tls: TlsFiles | None) -> Membe
 
 async def _read_until_eof(reader: asyncio.StreamReader) -> list[Message]:
     """Read all messages until EOF."""
-    frames, received = Frames(), []
+    frames = Frames()
+    received = []
     while more := await _read_messages(reader, frames):
         received += more
     return received

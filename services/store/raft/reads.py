@@ -64,7 +64,8 @@ class Reads:
 
     def take_count(self) -> int:
         """Return the number of reads since the last call."""
-        reads, self._count = self._count, 0
+        reads = self._count
+        self._count = 0
         return reads
 
     async def barrier(self) -> None:
@@ -97,10 +98,12 @@ class Reads:
         self._waiting = [waiter for waiter in self._waiting if not waiter.done()]
         if not self._waiting and not self._remote:
             return
-        engine, now_s = self._engine, self._clock.monotonic_s()
+        engine = self._engine
+        now_s = self._clock.monotonic_s()
         if engine.may_read:
             self._round = _Round(0, engine.commit_index, now_s, self._waiting, self._remote)
-            self._waiting, self._remote = [], []
+            self._waiting = []
+            self._remote = []
             if engine.is_alone:
                 self.on_round(0)
             else:

@@ -12,7 +12,8 @@ def without_known_entries(append: Append, journal: Journal, commit_index: int) -
 
     Committed entries match those of every later leader, even if a snapshot has replaced them.
     """
-    previous, entries = append.previous_index, append.entries
+    previous = append.previous_index
+    entries = append.entries
     if previous < commit_index:
         matched = commit_index
         claimed = [(b"", previous, append.previous_term)] if previous else []
@@ -49,7 +50,8 @@ def batch_end(journal: Journal, acknowledged: int, sent: int) -> int:
     in_flight = journal.entries(oldest + 1, sent - oldest)
     if sum([len(entry[0]) for entry in in_flight]) >= limits.window_bytes:
         return sent
-    end, size = sent, 0
+    end = sent
+    size = 0
     for command, index, _ in journal.entries(sent + 1, count):
         size += len(command)
         if size > limits.append_bytes and end > sent:

@@ -183,7 +183,8 @@ class Transfers:
                 self._to_install = None
             now_s = asyncio.get_running_loop().time()
             if self._waiters or (self._is_snapshot_due() and now_s >= self._postponed_until_s):
-                waiters, self._waiters = self._waiters, []
+                waiters = self._waiters
+                self._waiters = []
                 succeeded = await self._take()
                 if not succeeded:
                     log.warning("no disk space for a snapshot; the log is kept instead")

@@ -60,7 +60,8 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
         voters = self._voters()
         target = next((member for member in voters if member.id == request.ID), None)
         if target is not None and len(voters) > 1 and self._is_reachable(target):
-            remaining, quorum = self._reachable_voters() - 1, 1 + (len(voters) - 1) // 2
+            remaining = self._reachable_voters() - 1
+            quorum = 1 + (len(voters) - 1) // 2
             if remaining < quorum:
                 raise UnhealthyCluster
         if self._store.identity.member_id == request.ID:

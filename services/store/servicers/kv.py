@@ -97,7 +97,8 @@ _RESULTS: dict[int, c.CompareResult] = {int(each): each for each in c.CompareRes
 
 def range_command(request: pb.RangeRequest) -> c.Range:
     """Convert a RangeRequest; raise InvalidSortOption for unknown enum values."""
-    order, target = _ORDERS.get(request.sort_order), _SORTED.get(request.sort_target)
+    order = _ORDERS.get(request.sort_order)
+    target = _SORTED.get(request.sort_target)
     if order is None or target is None:
         raise InvalidSortOption
     return c.Range(
@@ -140,7 +141,8 @@ def txn_command(request: pb.TxnRequest) -> c.Txn:
     """Convert a TxnRequest; raise InvalidCompare for unknown enum values."""
     compare = []
     for comparison in request.compare:
-        target, result = _TARGETS.get(comparison.target), _RESULTS.get(comparison.result)
+        target = _TARGETS.get(comparison.target)
+        result = _RESULTS.get(comparison.result)
         if target is None or result is None:
             raise InvalidCompare
         operand = getattr(comparison, _OPERANDS[target])

@@ -44,7 +44,8 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
 
     async def Status(self, request: pb.StatusRequest, context: Context) -> pb.StatusResponse:
         """Return this member's local status, without contacting its peers."""
-        store, engine = self._store, self._store.node.engine
+        store = self._store
+        engine = self._store.node.engine
         state = store.machine.state
         leader = store.leader_id()
         errors = [] if leader else ["etcdserver: no leader"]
@@ -69,7 +70,8 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
     async def Alarm(self, request: pb.AlarmRequest, context: Context) -> pb.AlarmResponse:
         """List, activate or deactivate alarms. As in etcd, unknown values get an empty response."""
         try:
-            action, alarm = AlarmAction(request.action), AlarmType(request.alarm)
+            action = AlarmAction(request.action)
+            alarm = AlarmType(request.alarm)
         except ValueError:
             return pb.AlarmResponse(header=self._store.header())
         result, revision = await self._store.write(Alarm(action, request.memberID, alarm))

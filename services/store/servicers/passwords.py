@@ -8,7 +8,9 @@ COST = 1 << 14
 """The scrypt cost: about 50 ms and 16 MiB per attempt."""
 
 SALT_BYTES = 16
-_BLOCK, _LANES, _KEY_BYTES = 8, 1, 32
+_BLOCK = 8
+_LANES = 1
+_KEY_BYTES = 32
 
 
 def hashed(password: str) -> bytes:
@@ -19,7 +21,8 @@ def hashed(password: str) -> bytes:
 
 def matches(password: str, stored: bytes) -> bool:
     """Return whether a password matches a stored hash."""
-    salt, key = stored[:SALT_BYTES], stored[SALT_BYTES:]
+    salt = stored[:SALT_BYTES]
+    key = stored[SALT_BYTES:]
     return hmac.compare_digest(_derive(password, salt), key)
 
 

@@ -89,12 +89,16 @@ class SnapshotFiles:
         path = self.directory / f"{index}.new"
         chunks = snapshot.encode(state, index, term)
         first = next(chunks)  # pin the state before the first await
-        loop, disk, limits = asyncio.get_running_loop(), self.disk, self._limits
+        loop = asyncio.get_running_loop()
+        disk = self.disk
+        limits = self._limits
         with writing(path):
             file = disk.create(path)
         in_use = Lock()  # a cancelled write goes on in its thread, and needs the descriptor
         try:
-            buffer, size, unsynced = [first], 0, 0
+            buffer = [first]
+            size = 0
+            unsynced = 0
             started_s = loop.time()
             for chunk in chunks:
                 buffer.append(chunk)
@@ -103,7 +107,8 @@ class SnapshotFiles:
                     unsynced += size
                     is_sync = unsynced >= limits.sync_bytes
                     await disk.run(_write, path, file, in_use, b"".join(buffer), is_sync)
-                    buffer, size = [], 0
+                    buffer = []
+                    size = 0
                     unsynced = 0 if is_sync else unsynced
                 pause_s = min((loop.time() - started_s) * IDLE_SHARE, PAUSE_MAX_S)
                 await asyncio.sleep(0 if is_urgent() else pause_s)

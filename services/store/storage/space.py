@@ -97,7 +97,8 @@ class Reserve(Space):
 
         `on_full` is called when the disk fills up, and from time to time while nothing fits.
         """
-        was_full, released = False, asyncio.Event()
+        was_full = False
+        released = asyncio.Event()
         self._on_release = partial(asyncio.get_running_loop().call_soon_threadsafe, released.set)
         for iteration in count():
             released.clear()

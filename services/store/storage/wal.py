@@ -177,7 +177,9 @@ class Wal:
 
     def _open(self, number: int, size: int) -> None:
         self._file = self._disk.extend(self._directory / f"{number:016d}{SUFFIX}", size)
-        self._number, self.segment_bytes, self._reserved_until = number, size, size
+        self._number = number
+        self.segment_bytes = size
+        self._reserved_until = size
 
 
 def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record, int]]:

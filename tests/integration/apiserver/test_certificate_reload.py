@@ -48,7 +48,8 @@ async def server_certificate(port: int, files: TlsFiles) -> bytes:
 async def test_both_sides_reload_certificates_and_streams_survive(
     pair: Pair, tmp_path: Path
 ) -> None:
-    server_files, client_files = certificate(tmp_path, "server"), certificate(tmp_path, "client")
+    server_files = certificate(tmp_path, "server")
+    client_files = certificate(tmp_path, "client")
     server = RpcServer("127.0.0.1:0", server_files, pair=pair)
     handlers = {"Who": grpc.unary_unary_rpc_method_handler(client_certificate)}
     server.server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("t", handlers)])
@@ -75,7 +76,8 @@ async def test_both_sides_reload_certificates_and_streams_survive(
 
 
 async def test_a_stream_ends_when_its_client_certificate_is_replaced_twice(tmp_path: Path) -> None:
-    server_files, client_files = certificate(tmp_path, "server"), certificate(tmp_path, "client")
+    server_files = certificate(tmp_path, "server")
+    client_files = certificate(tmp_path, "client")
     server = RpcServer("127.0.0.1:0", server_files, pair=Pair.H2)
     handlers = {"Who": grpc.unary_unary_rpc_method_handler(client_certificate)}
     server.server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("t", handlers)])
@@ -119,9 +121,12 @@ def resume_session(port: int, context: ssl.SSLContext, session: ssl.SSLSession |
 async def test_removed_ca_is_rejected_on_open_connections_and_resumption(
     pair: Pair, tmp_path: Path
 ) -> None:
-    old_ca, new_ca = make_ca(tmp_path / "old"), make_ca(tmp_path / "new", name="new")
-    old_pem, new_pem = old_ca.file.read_bytes(), new_ca.file.read_bytes()
-    bundle, client_bundle = tmp_path / "bundle.crt", tmp_path / "known.crt"
+    old_ca = make_ca(tmp_path / "old")
+    new_ca = make_ca(tmp_path / "new", name="new")
+    old_pem = old_ca.file.read_bytes()
+    new_pem = new_ca.file.read_bytes()
+    bundle = tmp_path / "bundle.crt"
+    client_bundle = tmp_path / "known.crt"
     for file in (bundle, client_bundle):
         replace_file(file, old_pem)
     server_files = replace(certificate(tmp_path / "new", "server"), ca=bundle)
@@ -131,7 +136,8 @@ async def test_removed_ca_is_rejected_on_open_connections_and_resumption(
     handlers = {"Who": grpc.unary_unary_rpc_method_handler(client_certificate)}
     server.server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("t", handlers)])
     port = await server.start()
-    target, request = f"127.0.0.1:{port}", health_pb2.HealthCheckRequest()
+    target = f"127.0.0.1:{port}"
+    request = health_pb2.HealthCheckRequest()
     try:
         async with (
             asyncio.timeout(WAIT_S),
@@ -173,7 +179,8 @@ async def test_removed_ca_is_rejected_on_open_connections_and_resumption(
 @pytest.mark.parametrize("pair", list(Pair))
 async def test_a_call_waits_for_a_slow_handshake(pair: Pair, tmp_path: Path) -> None:
     """Each new certificate needs a handshake, which is slow with a busy or distant server."""
-    server_files, client_files = certificate(tmp_path, "server"), certificate(tmp_path, "client")
+    server_files = certificate(tmp_path, "server")
+    client_files = certificate(tmp_path, "client")
     server = RpcServer("127.0.0.1:0", server_files, pair=Pair.H2)
     port = await server.start()
     try:

@@ -254,7 +254,8 @@ def test_paginated_list_is_a_consistent_snapshot(api: ApiSession) -> None:
         api.post(path, resource("Dust", f"d{number}"))
     page = api.get(f"{path}?limit=2")
     api.delete(f"{path}/d3")
-    names, rest = names_of(page), page
+    names = names_of(page)
+    rest = page
     while token := rest["metadata"].get("continue"):
         rest = api.get(f"{path}?limit=2&continue={token}")
         names += names_of(rest)

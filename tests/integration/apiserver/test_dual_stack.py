@@ -19,7 +19,8 @@ from tests.support.requirements import kube_program
 
 SERVICES = "/api/v1/namespaces/default/services"
 NETWORKING = "/apis/networking.k8s.io/v1"
-IPV4, IPV6 = "10.0.0.0/16", "fd00:10::/112"
+IPV4 = "10.0.0.0/16"
+IPV6 = "fd00:10::/112"
 HISTORIES = 60
 FIELDS = ("type", "clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
 CHOSEN = re.compile(r"10\.0\.(?!0\.)\d+\.\d+|10\.0\.0\.25[56]|fd00:10::[0-9a-f]{3,4}\b")
@@ -94,7 +95,9 @@ def history(request: Callable[..., Any], seed: int, *, checks_addresses: bool) -
     No address is requested after its release: kube-apiserver may still report it as allocated.
     An update names its resourceVersion, or kube-apiserver may allocate twice for it.
     """
-    rng, path, metadata = random.Random(seed), f"{SERVICES}/a", {"name": "a"}
+    rng = random.Random(seed)
+    path = f"{SERVICES}/a"
+    metadata = {"name": "a"}
     stored: dict[str, Any] = {}
     numbers = range(10 + 4 * seed, 14 + 4 * seed)
     families = [f"10.0.0.{n}" for n in numbers], [f"fd00:10::{n:x}" for n in numbers]

@@ -176,7 +176,8 @@ def test_admission_and_conversion_webhooks_are_called(plane: Environment, tmp_pa
         hook |= {"admissionReviewVersions": ["v1"], "rules": [{**rule, "operations": ["CREATE"]}]}
         hooks = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
         create(plane, hooks, {**named("lamps"), "webhooks": [hook]})
-        lamps, kind = "/apis/a.example/v1/lamps", {"apiVersion": "a.example/v1", "kind": "Lamp"}
+        lamps = "/apis/a.example/v1/lamps"
+        kind = {"apiVersion": "a.example/v1", "kind": "Lamp"}
         until(lambda: plane.request("POST", f"{lamps}?dryRun=All", kind | named("bad"))[0], 400)
         create(plane, lamps, kind | named("good"))
         assert plane.request("GET", "/apis/a.example/v2/lamps/good")[1]["converted"] is True
@@ -210,7 +211,8 @@ def test_controllers_run_only_on_request_and_objects_survive_a_restart(
 
 
 def test_appended_flags_take_effect_or_are_named(unstarted: Environment) -> None:
-    plane, policy = unstarted, unstarted.directory / "policy.yaml"
+    plane = unstarted
+    policy = unstarted.directory / "policy.yaml"
     policy.write_text("{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
     plane.start_etcd()
     plane.start_apiserver(
@@ -269,5 +271,6 @@ def test_a_user_who_is_not_root_runs_a_suite() -> None:
     nobody = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
     if subprocess.run([*nobody, "test", "-r", __file__], check=False).returncode != 0:
         pytest.skip("a non-root user cannot read the tests")
-    command, environ = [*nobody, sys.executable, "-c", SUITE], {**os.environ, "TMPDIR": "/tmp"}
+    command = [*nobody, sys.executable, "-c", SUITE]
+    environ = {**os.environ, "TMPDIR": "/tmp"}
     assert subprocess.check_output(command, cwd=ROOT, env=environ, text=True) == "201\n"

@@ -120,7 +120,8 @@ async def test_clients_fail_over_when_a_server_loses_quorum_freezes_or_stops(tmp
             asyncio.TaskGroup() as tasks,
         ):
             client = ObjectsClient(channel, field_manager="test")
-            informers, added = Informers(client, tasks), []
+            informers = Informers(client, tasks)
+            added = []
             informers.of(ConfigMap, namespace="default").add_handler(
                 lambda old, new: added.append(new.metadata.name)
             )

@@ -16,7 +16,8 @@ from tests.support.apiserver_process import ApiServerProcess
 from tests.support.scrapes import Scrape
 from tests.support.waiting import until
 
-NODE, FLOODER = "system:node:node-1", "flooder"
+NODE = "system:node:node-1"
+FLOODER = "flooder"
 GROUP = "flowcontrol.apiserver.k8s.io"
 MAPS = "/api/v1/namespaces/default/configmaps"
 SCHEMA_HEADER = "X-Kubernetes-PF-FlowSchema-UID"
@@ -144,7 +145,8 @@ async def test_the_python_client_retries_rejected_calls(server: ApiServerProcess
         metric = 'apiserver_flowcontrol_rejected_requests_total{flow_schema="tight"'
         return sum(float(line.split()[-1]) for line in lines if line.startswith(metric))
 
-    before, created = rejected(), []
+    before = rejected()
+    created = []
     async with dial(f"127.0.0.1:{server.port}", server.certificates[FLOODER]) as channel:
         client = ObjectsClient(channel, field_manager="test", timeout_s=50)
         tree = {"metadata": {"namespace": "default", "generateName": "retried-"}}

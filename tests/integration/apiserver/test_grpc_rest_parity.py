@@ -25,7 +25,8 @@ from tests.support.webhook_server import WebhookServer
 
 pytestmark = pytest.mark.timeout(300)
 
-NAME, NAMESPACE = "probe", "default"
+NAME = "probe"
+NAMESPACE = "default"
 BY_NAME = f"metadata.name={NAME}"
 CLUSTER_ADMIN, TENANT, STREAMER = "everywhere", "tenant", "streamer"
 """Users with full access to the cluster, full access to NAMESPACE, and access to STREAMS only."""
@@ -67,7 +68,8 @@ class Harness:
     """An API server with an audit log, and a mutating webhook that sees every write."""
 
     def __init__(self, server: ApiServerProcess, webhook: WebhookServer) -> None:
-        self.server, self.webhook = server, webhook
+        self.server = server
+        self.webhook = webhook
         self.admin = ApiSession(server)
         users = (CLUSTER_ADMIN, TENANT, STREAMER)
         self.sessions = {user: ApiSession(server, user) for user in users}
@@ -82,7 +84,8 @@ class Harness:
         scope = ("namespaces", call.namespace) if call.namespace else ()
         parts = (root, call.group_version, *scope, call.resource, call.name, call.subresource)
         path = "/" + "/".join(filter(None, parts))
-        session, method = self.sessions[call.user], METHODS[call.verb]
+        session = self.sessions[call.user]
+        method = METHODS[call.verb]
         session.headers = {"Audit-Id": audit_id, **dict(call.headers)}
         if call.verb == "watch":
             connection = self.server.connect(call.user)
@@ -151,7 +154,8 @@ class Harness:
         audit = self.audit({each[0] for pair in sent.values() for each in pair})
         differences = []
         for call, ((rest_id, *over_rest), (grpc_id, *over_grpc)) in sent.items():
-            expected, actual = (over_rest, audit[rest_id]), (over_grpc, audit[grpc_id])
+            expected = (over_rest, audit[rest_id])
+            actual = (over_grpc, audit[grpc_id])
             if call.subresource in STREAMS and over_rest[0] != 403 and over_grpc[0] != 404:
                 # REST opens the stream; gRPC does not support it and must have no side effects.
                 record = audit[rest_id][-1]
@@ -173,8 +177,11 @@ def channel(files: TlsFiles, port: int) -> grpc.Channel:
 def rpc_of(call: Call) -> tuple[str, Any]:
     group, _, version = call.group_version.rpartition("/")
     ref = pb.ResourceRef(group=group, version=version, resource=call.resource)
-    ref.namespace, ref.name, ref.subresource = call.namespace, call.name, call.subresource
-    dry, deletion = pb.WriteOptions(dry_run=True), b'{"dryRun": ["All"]}'
+    ref.namespace = call.namespace
+    ref.name = call.name
+    ref.subresource = call.subresource
+    dry = pb.WriteOptions(dry_run=True)
+    deletion = b'{"dryRun": ["All"]}'
     kind = pb.PATCH_TYPE_MERGE if call.patch_type == MERGE else pb.PATCH_TYPE_STRATEGIC
     return {
         "get": ("Get", pb.GetRequest(ref=ref)),
@@ -350,7 +357,8 @@ def test_every_resource_subresource_and_verb_matches_rest(
 @pytest.mark.usefixtures("resources")
 def test_impersonation_matches_rest(harness: Harness) -> None:
     call = Call(CLUSTER_ADMIN, "delete", "v1", "configmaps", NAMESPACE, NAME)
-    jo, masters = ("impersonate-user", "jo"), ("impersonate-group", "system:masters")
+    jo = ("impersonate-user", "jo")
+    masters = ("impersonate-group", "system:masters")
     expected = {
         replace(call, headers=(jo,)): 403,
         replace(call, headers=(jo, masters)): 200,

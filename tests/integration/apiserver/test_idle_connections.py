@@ -11,7 +11,8 @@ from tests.support.local_cluster import LocalCluster, run
 
 pytestmark = pytest.mark.needs("kubectl")
 
-SOFT_LIMIT, HARD_LIMIT = 256, 512
+SOFT_LIMIT = 256
+HARD_LIMIT = 512
 IDLE = 600
 
 
@@ -21,7 +22,8 @@ def test_every_listener_closes_idle_connections_and_logs_it(tmp_path: Path) -> N
     with ExitStack() as stack:
         stack.callback(cluster.down)
         run("sh", "-c", limits, "-", *cluster.up_command)
-        spec, processes = cluster.spec, cluster.processes()
+        spec = cluster.spec
+        processes = cluster.processes()
         listeners = [("127.0.0.1", spec.api_port)] + [
             (spec.node_ip(1) if name == "node-1" else "127.0.0.1", port)
             for name, port in spec.ports.items()

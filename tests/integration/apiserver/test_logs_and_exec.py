@@ -132,7 +132,8 @@ async def test_exec_reports_a_command_that_cannot_start(api: ApiServerProcess, p
 
 
 async def test_parallel_requests_wait_for_a_busy_agent(api: ApiServerProcess, pod: str) -> None:
-    loop, path = asyncio.get_running_loop(), f"{PODS}/{pod}/log?container=one&tailLines=1"
+    loop = asyncio.get_running_loop()
+    path = f"{PODS}/{pod}/log?container=one&tailLines=1"
     requests = [loop.run_in_executor(None, api.request, "GET", path) for _ in range(4)]
     time.sleep(CONNECT_TIMEOUT_S + 0.5)  # stalls the agent, which is on this loop
     assert await asyncio.gather(*requests) == [(200, "one line 4\n")] * 4

@@ -48,16 +48,15 @@ async def test_grpc_and_rest_requests_share_metric_series(
     await client.create(LimitRange, {"metadata": {"name": "grpc"}}, "default")
     async with dial(f"127.0.0.1:{kube.port}", kube.certificates[ADMIN]) as channel:
         ref = pb.ResourceRef(version="v1", resource="limitranges", namespace="default")
-        dry, options = b'{"metadata": {"name": "dry"}}', pb.WriteOptions(dry_run=True)
+        dry = b'{"metadata": {"name": "dry"}}'
+        options = pb.WriteOptions(dry_run=True)
         await ObjectsStub(channel).Create(pb.CreateRequest(ref=ref, object=dry, options=options))
     with pytest.raises(NotFound):
         await client.get(LimitRange, "absent", "default")
     await client.list(LimitRange, "default")
     await client.apply(LimitRange, {"metadata": {"name": "applied"}}, "default")
-    metrics, resource_labels = (
-        scrape(kube),
-        {"group": "", "version": "v1", "resource": "limitranges"},
-    )
+    metrics = scrape(kube)
+    resource_labels = {"group": "", "version": "v1", "resource": "limitranges"}
     for labels in (
         {"verb": "POST", "scope": "resource", "code": "201", "dry_run": ""},
         {"verb": "POST", "scope": "resource", "code": "201", "dry_run": "All"},
@@ -131,7 +130,8 @@ async def test_the_sli_excludes_the_time_of_admission_webhooks(
         assert kube.request("POST", "/api/v1/namespaces/default/podtemplates", tree)[0] == 201
         await client.create(PodTemplate, tree, "default")
         assert len(server.requests) == 4
-    metrics, labels = scrape(kube), {"resource": "podtemplates", "verb": "POST"}
+    metrics = scrape(kube)
+    labels = {"resource": "podtemplates", "verb": "POST"}
     assert metrics.sum(f"{SLI}_count", **labels) == 2
     sli_s = metrics.sum(f"{SLI}_sum", **labels)
     assert 0 < sli_s <= metrics.sum(f"{SECONDS}_sum", **labels) - 4 * WEBHOOK_S

@@ -173,7 +173,10 @@ def history(server: ApiServerProcess, seed: int) -> Iterator[Any]:
     An update names its resourceVersion. Without one, kube-apiserver may allocate for an outdated
     Service from its cache, try again, and then refuse the port that it has just allocated.
     """
-    rng, stored, chosen, versions = random.Random(seed), {"a": {}, "b": {}}, {}, {}
+    rng = random.Random(seed)
+    stored = {"a": {}, "b": {}}
+    chosen = {}
+    versions = {}
     labels = itertools.count()
 
     def masked(port: int | None) -> Any:

@@ -140,7 +140,8 @@ async def test_null_claims_are_read_as_in_go(
 async def test_authentication_config_is_reloaded(
     authenticators: Authenticators, providers: list[IdentityProvider], tmp_path: Path
 ) -> None:
-    file, second = tmp_path / "authentication.yaml", providers[1]
+    file = tmp_path / "authentication.yaml"
+    second = providers[1]
     tree = yaml.safe_load(file.read_text())
     tree["jwt"][1]["claimMappings"]["username"]["prefix"] = "new:"
     file.write_text(yaml.safe_dump(tree))
@@ -156,7 +157,9 @@ async def test_authentication_config_is_reloaded(
 async def test_key_rotated_with_the_same_kid_is_refetched(
     providers: list[IdentityProvider], tmp_path: Path, key_name: str
 ) -> None:
-    file, second, clock = tmp_path / "file.yaml", providers[1], FakeClock(datetime.now(UTC))
+    file = tmp_path / "file.yaml"
+    second = providers[1]
+    clock = FakeClock(datetime.now(UTC))
     file.write_text(yaml.safe_dump(settings(providers)))
     async with AsyncExitStack() as stack:
         tokens, _ = external_authenticators(

@@ -33,7 +33,9 @@ from tests.support.http_server import Handler, HttpServer
 HOST = "outside.test"
 """Only the proxy can resolve this name."""
 PROXY_AUTHORIZATION = "Basic " + base64.b64encode("jo:p@ss€".encode()).decode()
-HEADERS, SETTINGS, PING = 1, 4, 6
+HEADERS = 1
+SETTINGS = 4
+PING = 6
 PEM = serialization.Encoding.PEM
 
 
@@ -56,7 +58,9 @@ class JsonHandler(Handler):
 @pytest.fixture(scope="module")
 def chain(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """root.crt signs intermediate.crt, which signs leaf.crt. No CA has a key usage extension."""
-    directory, now, signer = tmp_path_factory.mktemp("chain"), datetime.now(UTC), None
+    directory = tmp_path_factory.mktemp("chain")
+    now = datetime.now(UTC)
+    signer = None
     for name in ("root", "intermediate", "leaf"):
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name.from_rfc4514_string(f"CN={name}")
@@ -120,7 +124,8 @@ async def tunnels(
     proxy = await asyncio.start_server(
         lambda *streams: tasks.append(asyncio.create_task(serve(*streams))), "127.0.0.1", 0, ssl=tls
     )
-    scheme, port = "https://" if tls else "", proxy.sockets[0].getsockname()[1]
+    scheme = "https://" if tls else ""
+    port = proxy.sockets[0].getsockname()[1]
     monkeypatch.setenv("HTTPS_PROXY", f"{scheme}jo:p%40ss%E2%82%AC@127.0.0.1:{port}")
     monkeypatch.setenv("NO_PROXY", "10.0.0.0/8")
     monkeypatch.setenv("SSL_CERT_FILE", str(chain / "root.crt"))
@@ -212,10 +217,8 @@ async def test_keepalive_pings_are_sent_only_to_pybernetes_servers(
             tasks.append(asyncio.create_task(serve(name, *streams)))
 
         if name == "plugin":
-            listener, target = (
-                await asyncio.start_unix_server(accept, tmp_path / "s"),
-                f"unix:{tmp_path}/s",
-            )
+            listener = await asyncio.start_unix_server(accept, tmp_path / "s")
+            target = f"unix:{tmp_path}/s"
         else:
             listener = await asyncio.start_server(accept, "127.0.0.1", 0)
             target = f"127.0.0.1:{listener.sockets[0].getsockname()[1]}"

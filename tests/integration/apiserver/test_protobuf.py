@@ -457,7 +457,8 @@ def test_oversized_protobuf_body_is_rejected(api: ApiServerProcess) -> None:
 
 def test_fuzzed_protobuf_bodies_cause_no_server_errors(api: ApiServerProcess) -> None:
     connection = api.connect()
-    codes, random = set[int](), Random(3)
+    codes = set[int]()
+    random = Random(3)
     headers = {"Content-Type": PROTOBUF, "Accept": PROTOBUF}
     created = [each for each in scheme.load().resources() if "create" in each.verbs]
     try:

@@ -101,7 +101,8 @@ async def test_custom_resources_are_rewritten_once_across_a_restart(
     server: ApiServerProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(rewriting, "PAGE_OBJECTS", 3)
-    crd, names = f"{CRDS}/widgets.example.com", {"plural": "widgets", "kind": "Widget"}
+    crd = f"{CRDS}/widgets.example.com"
+    names = {"plural": "widgets", "kind": "Widget"}
     spec = {"group": "example.com", "scope": "Cluster", "names": names, "versions": versions("v1")}
     write(server, CRDS, {"metadata": {"name": "widgets.example.com"}, "spec": spec})
     widgets = "/apis/example.com/v1/widgets"
@@ -139,7 +140,8 @@ async def test_secrets_are_encrypted_with_the_new_key(
         server.flags = (RELEASE, f"--encryption-provider-config={configure(tmp_path, *keys)}")
         server.start_apiserver()
 
-    secrets, largest = "/api/v1/namespaces/default/secrets", {"a": "x" * 2**20}
+    secrets = "/api/v1/namespaces/default/secrets"
+    largest = {"a": "x" * 2**20}
     write(server, secrets, {"metadata": {"name": "plain"}})
     restart_with("k1")
     write(server, secrets, {"metadata": {"name": "old"}, "stringData": largest, "immutable": True})

@@ -131,7 +131,8 @@ def test_watches_on_both_servers_see_the_same_event_order(pair: Pair) -> None:
 
     def write(number: int) -> None:
         for iteration in range(ROUNDS):
-            api, name = pair[iteration % 2], f"story-{number}-{iteration % 4}"
+            api = pair[iteration % 2]
+            name = f"story-{number}-{iteration % 4}"
             status, _ = api.request("POST", MAPS, config_map(name))
             assert status in (201, 409)
             if iteration % 3 == 2:
@@ -164,7 +165,8 @@ def replay_events(history: list[tuple[str, str, str]]) -> set[str]:
 
 def test_crd_created_on_one_server_is_served_by_the_other_at_once(pair: Pair) -> None:
     for number in range(5):
-        one, other = pair[number % 2], pair[1 - number % 2]
+        one = pair[number % 2]
+        other = pair[1 - number % 2]
         path = define(one, f"things{number}s")
         obj = resource(f"Things{number}", "one")
         assert other.request("POST", path, obj)[0] == 201

@@ -93,7 +93,8 @@ def config_maps(server: ApiServerProcess, namespace: str, *names: str) -> str:
 def test_corrupt_object_is_reported_and_not_treated_as_deleted(
     kube: ApiServerProcess, name: str, value: bytes
 ) -> None:
-    path, key = config_maps(kube, name, "bad", "good"), f"/registry/configmaps/{name}/bad"
+    path = config_maps(kube, name, "bad", "good")
+    key = f"/registry/configmaps/{name}/bad"
     version = request_ok(kube, "GET", path)["metadata"]["resourceVersion"]
     with kube.watch(f"{path}?watch=1&resourceVersion={version}") as events:
         put(kube, {key.encode(): value})
@@ -171,7 +172,8 @@ async def test_unsafe_deletion_needs_its_own_verb(kube: ApiServerProcess) -> Non
 def test_1_37_allows_a_dry_run_of_an_unsafe_deletion(server: ApiServerProcess) -> None:
     server.flags = ("--emulated-version=1.37",)
     restart(server)
-    path, key = config_maps(server, "dry"), b"/registry/configmaps/dry/a"
+    path = config_maps(server, "dry")
+    key = b"/registry/configmaps/dry/a"
     put(server, {key: b"?"})
     assert server.request("DELETE", f"{path}/a?dryRun=All", UNSAFE)[0] == 200
     assert server.request("DELETE", f"{path}/a", {**UNSAFE, "dryRun": ["All"]})[0] == 200

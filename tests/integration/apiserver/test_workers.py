@@ -101,7 +101,8 @@ def test_a_write_is_visible_on_the_other_worker_when_it_returns(server):
     binding = {"metadata": {"name": "bob"}, "subjects": [subject], "roleRef": role}
     with on_each_worker(server) as admins, on_each_worker(server, BOB) as bobs:
         for number in range(20):
-            writer, reader = admins[number % 2], admins[1 - number % 2]
+            writer = admins[number % 2]
+            reader = admins[1 - number % 2]
             assert send(writer, "POST", MAPS, {"metadata": {"name": f"m-{number}"}})[0] == 201
             assert send(reader, "GET", f"{MAPS}/m-{number}")[0] == 200
             assert send(writer, "POST", BINDINGS, binding)[0] == 201

@@ -98,7 +98,8 @@ async def test_server_url_with_a_path_is_rejected(admin, tmp_path) -> None:
 
 async def test_files_in_kubeconfig_env_var_are_merged(admin, tmp_path, monkeypatch) -> None:
     tree = yaml.safe_load(admin.read_text())
-    cluster, user = tree["clusters"][0]["cluster"], tree["users"][0]["name"]
+    cluster = tree["clusters"][0]["cluster"]
+    user = tree["users"][0]["name"]
     (other := tmp_path / "other").mkdir()
     ca = cluster.pop("certificate-authority-data", None)
     pem = base64.b64decode(ca) if ca else Path(cluster["certificate-authority"]).read_bytes()
@@ -133,7 +134,8 @@ async def test_only_connect_ignores_impersonation_with_a_client_certificate(
 
 async def test_rest_client_supports_writes_streaming_and_warnings(admin) -> None:
     async with open_connection(admin) as connection, asyncio.timeout(60):
-        rest, large = connection.rest, {"a": "x" * 900_000}
+        rest = connection.rest
+        large = {"a": "x" * 900_000}
         body = {"metadata": {"name": "large"}, "data": large, "typo": 1}
         response = await rest.request("POST", CONFIG_MAPS, body=body)
         assert response.warnings == ('unknown field "typo"',)
@@ -171,7 +173,8 @@ async def test_resources_are_found_by_any_of_their_names(admin) -> None:
             "names": {"plural": "widgets", "kind": "Widget", "shortNames": ["wd"]},
             "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
         }
-        crds, client = await resolve("crd"), connection.client
+        crds = await resolve("crd")
+        client = connection.client
         await client.create_raw(crds, {"metadata": {"name": "widgets.example.com"}, "spec": spec})
         async with aclosing(client.watch_raw(crds, resource_version="")) as events:
             async for event in events:

@@ -60,7 +60,8 @@ class Maps:
 
     async def watch(self, into: list[str], accept: str = "application/json", **query: str) -> None:
         """Append the type of each event, until the watch ends."""
-        buffer, is_protobuf = bytearray(), accept == PROTOBUF
+        buffer = bytearray()
+        is_protobuf = accept == PROTOBUF
         stream = self.rest.stream(self.path, OURS | {"watch": "1"} | query, accept=accept)
         async with aclosing(stream):
             async for chunk in stream:
@@ -270,7 +271,8 @@ async def test_a_streaming_list_is_stale_and_then_catches_up(
     stale = proxy.add(Fault("stale_list", resource="configmaps"))
     await admin.delete("old")
     stream = operator.rest.stream(operator.path, OURS | STREAMING | {"watch": "1"}, accept=accept)
-    buffer, seen = bytearray(), list[tuple[str, str]]()
+    buffer = bytearray()
+    seen = list[tuple[str, str]]()
     async with aclosing(stream):
         while len(seen) < 3:
             buffer += await anext(stream)
@@ -286,7 +288,8 @@ async def test_a_delayed_watch_does_not_delay_its_streaming_list(
     proxy: FaultProxy, operator: Maps, admin: Maps
 ) -> None:
     await admin.create("a")
-    held, events = proxy.add(Fault("delay_watch")), list[str]()
+    held = proxy.add(Fault("delay_watch"))
+    events = list[str]()
     watching = asyncio.ensure_future(operator.watch(events, **STREAMING))
     await eventually(lambda: events, ["ADDED", "BOOKMARK"])
     await admin.delete("a")

@@ -232,7 +232,8 @@ def test_helm_waits_for_pods_and_rolls_back_on_failure(
     write_chart(tmp_path, pods=PODS)
     wait_flags = ("--namespace=helm", "--wait", "--timeout=60s")
     sleeper = {"name": "web", "image": "python:3.11-slim", "command": ["sleep", "1000"]}
-    good, bad = tmp_path / "good.yaml", tmp_path / "bad.yaml"
+    good = tmp_path / "good.yaml"
+    bad = tmp_path / "bad.yaml"
     good.write_text(yaml.safe_dump({"containers": [sleeper]}))
     bad.write_text(yaml.safe_dump({"containers": [sleeper | {"command": ["false"]}]}))
 

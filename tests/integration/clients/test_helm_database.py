@@ -15,7 +15,8 @@ from pybernetes.pytest import Pyb
 pytestmark = pytest.mark.invariant
 
 CHART = Path(__file__).parent / "charts" / "database"
-CHART_ROW, TEST_ROW = ["filled by the chart"], ["written by us"]
+CHART_ROW = ["filled by the chart"]
+TEST_ROW = ["written by us"]
 
 
 def helm(pyb: Pyb, *arguments: str) -> str:

@@ -129,14 +129,13 @@ def test_paginated_list_is_a_consistent_snapshot(api: client.ApiClient, namespac
     first = core.list_namespaced_config_map(namespace, limit=2)
     core.create_namespaced_config_map(namespace, config_map("map-9"))
     assert first.metadata.remaining_item_count == 3
-    names, token = [item.metadata.name for item in first.items], first.metadata._continue
+    names = [item.metadata.name for item in first.items]
+    token = first.metadata._continue
     while token:
         page = core.list_namespaced_config_map(namespace, limit=2, _continue=token)
         assert page.metadata.resource_version == first.metadata.resource_version
-        names, token = (
-            names + [item.metadata.name for item in page.items],
-            page.metadata._continue,
-        )
+        names = names + [item.metadata.name for item in page.items]
+        token = page.metadata._continue
     assert names == [f"map-{number}" for number in range(5)]
 
 

@@ -189,7 +189,8 @@ def account(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[Path]:
     """Provide a Prometheus pod's `token` and `ca.crt`, and run a busy pod to produce metrics."""
     kubectl = small_cluster.kubectl
     kubectl("create", "serviceaccount", "prometheus")
-    verbs, resources = "--verb=get,list,watch", "--resource=nodes,nodes/metrics"
+    verbs = "--verb=get,list,watch"
+    resources = "--resource=nodes,nodes/metrics"
     kubectl("create", "clusterrole", "prometheus", verbs, resources)
     bound = ("--clusterrole=prometheus", "--serviceaccount=default:prometheus")
     kubectl("create", "clusterrolebinding", "prometheus", *bound)

@@ -82,8 +82,10 @@ def test_the_official_client(kubeconfig, plural):
 
 @pytest.mark.parametrize("plural", KINDS)
 async def test_lightkube(kubeconfig, plural):
-    resource, obj = MODELS[plural][0], manifest(plural, 2)
-    name, settings = obj["metadata"]["name"], lightkube.KubeConfig.from_file(kubeconfig)
+    resource = MODELS[plural][0]
+    obj = manifest(plural, 2)
+    name = obj["metadata"]["name"]
+    settings = lightkube.KubeConfig.from_file(kubeconfig)
     async with lightkube.AsyncClient(settings, "default", field_manager="tests") as api:
         applied = await api.apply(resource.from_dict(obj))
         assert applied.spec.to_dict().keys() >= obj["spec"].keys()

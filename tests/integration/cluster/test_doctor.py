@@ -80,7 +80,8 @@ def as_user(lab, home):
 def test_doctor_without_a_cluster_suggests_a_fix_for_each_restriction(home):
     limits = 'ulimit -n 256; echo 1 >/proc/sys/user/max_inotify_instances; exec "$@"'
     limits = f"mount -t tmpfs none /proc/sys/net; {limits}"  # hides br_netfilter
-    unshare, drop_capabilities = NO_USER_NAMESPACES[:3], NO_USER_NAMESPACES[3:]
+    unshare = NO_USER_NAMESPACES[:3]
+    drop_capabilities = NO_USER_NAMESPACES[3:]
     restricted = (*unshare, "--mount", "sh", "-c", limits, "sh", *drop_capabilities)
     found = checks(run(*as_non_root(), *restricted, PYBERNETES, "doctor", "--json"))
     assert (failed(found), found["namespaces"]["status"]) == ({}, "warning")
@@ -133,7 +134,8 @@ def test_a_healthy_cluster_passes_and_no_objects_are_left(cluster):
 
 @pytest.mark.needs("root", "nft")
 def test_missing_firewall_rule_is_printed_by_up_why_and_doctor_commands(lab):
-    machine, outside = lab.add("laptop"), lab.add("outside")
+    machine = lab.add("laptop")
+    outside = lab.add("outside")
     machine.run("nft", "-f", "-", stdin=KILL_SWITCH)
     output = machine.pybernetes("up", "--runtime=process", "--images=never")
     doctor = (machine.bin / "pybernetes", "doctor", "--json", f"--outside={outside.address}:8000")

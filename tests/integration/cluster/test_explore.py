@@ -46,7 +46,8 @@ def test_sigterm_waits_for_no_stalled_cluster_and_leaves_nothing(tmp_path: Path)
     file = tmp_path / "started"
     version = "$(kubectl get nodes -o=jsonpath={..kubeletVersion})"
     script = f'echo $$ {version} "$@" > {file}.new && mv {file}.new {file} && exec sleep 600'
-    command, flags = ("sh", "-c", script, "sh", "--", "-v"), ["--kubernetes-version=1.32"]
+    command = ("sh", "-c", script, "sh", "--", "-v")
+    flags = ["--kubernetes-version=1.32"]
     with explore(tmp_path, EXAMPLE / "scenario", *command, flags=flags) as process:
         try:
             until(file.exists)

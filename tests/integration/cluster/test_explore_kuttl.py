@@ -79,7 +79,8 @@ async def test_steps_write_and_assert_as_in_kuttl(tmp_path: Path, target: Target
 
 
 async def test_a_step_waits_for_an_operator_that_is_down(tmp_path: Path, target: Target) -> None:
-    client, resolve = target.connection.client, target.connection.resources.resolve
+    client = target.connection.client
+    resolve = target.connection.resources.resolve
 
     async def admit() -> None:
         await client.delete_raw(await resolve("ValidatingWebhookConfiguration"), "down")

@@ -39,7 +39,8 @@ def objects(cluster: LocalCluster) -> list[tuple[str, str | None, object]]:
 @pytest.mark.invariant
 def test_a_version_is_kept_raised_and_restored_but_never_lowered(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c", runtime="fake", simulated_nodes=1)
-    directory, archive = f"--data-dir={cluster.data_dir}", tmp_path / "1.31.tar.gz"
+    directory = f"--data-dir={cluster.data_dir}"
+    archive = tmp_path / "1.31.tar.gz"
     assert "1.31 to 1.37" in failing("up", directory, "--kubernetes-version=1.30")
     assert not cluster.data_dir.exists()
     up(cluster, "--kubernetes-version=v1.31.4", f"--feature-gates={GATES}", "--max-nodes=2")

@@ -92,7 +92,8 @@ def recreate(pyb: Pyb) -> Iterator[str]:
 
 
 def test_an_operator_that_sleeps_locks_and_streams_is_blamed_only_for_its_bugs(pyb: Pyb) -> None:
-    key, switch = f"secrets {pyb.namespace}/key", f"configmaps {pyb.namespace}/switch"
+    key = f"secrets {pyb.namespace}/key"
+    switch = f"configmaps {pyb.namespace}/switch"
     stale = "restart after step 3 on a view of configmaps from the deletion in step 2"
     expected = {
         f"patch {switch} fails with 409 in step 1": Outcome.PASSED,
@@ -171,7 +172,8 @@ def test_a_start_that_is_too_slow_is_named(pyb: Pyb, pyb_factory: Clusters, monk
     async def times_out(*_: object, **__: object) -> None:
         raise Timeout("Deadline Exceeded")
 
-    start, message = pyb.snapshot(), "a new cluster is not ready: the API server does not respond"
+    start = pyb.snapshot()
+    message = "a new cluster is not ready: the API server does not respond"
     with monkeypatch.context() as patch:
         patch.setattr(Components, "settle", times_out)
         with pytest.raises(ClusterError, match=message):

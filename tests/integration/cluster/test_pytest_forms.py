@@ -24,7 +24,8 @@ def pyb(pyb_factory: Clusters) -> Iterator[Pyb]:
 def test_list_takes_several_kinds_and_dicts_of_labels(pyb: Pyb) -> None:
     kinds = [each["kind"] for each in pyb.list("all,pods")]
     assert sorted(kinds) == ["Cart", "Deployment", "Pod", "Pod", "ReplicaSet", "Service"]
-    typed, plain = pyb.get(Deployment, "web").spec, pyb.get("deploy/web")["spec"]
+    typed = pyb.get(Deployment, "web").spec
+    plain = pyb.get("deploy/web")["spec"]
     for selector in ({"app": "web"}, typed.selector, plain["selector"]):
         assert len(pyb.list("pods,rs", selector)) == 3
     assert pyb.list("pods", {"app": 1}) == []

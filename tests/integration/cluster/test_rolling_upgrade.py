@@ -92,7 +92,8 @@ class Client(HTTPConnection):
 
     def __init__(self, source, address, port=80, *, keeps_alive=False):
         super().__init__(address, port)
-        self.place, self.keeps_alive = source, keeps_alive
+        self.place = source
+        self.keeps_alive = keeps_alive
 
     def __str__(self):
         where = f"{self.place.address} to {self.host}:{self.port}"
@@ -209,7 +210,8 @@ def test_a_single_machine_upgrade_is_seamless_and_survives_proxy_failures(lab):
     before = network_state()
     machine.pybernetes("up", RUNTIME)
     load_busybox(machine)
-    address, host = deploy(machine), Endpoint.of_machine(machine)
+    address = deploy(machine)
+    host = Endpoint.of_machine(machine)
     clients = [
         *clients_at(host, address, "127.0.0.1"),
         *clients_at(client_pod(machine, machine), address, machine.spec.node_ip(1)),
@@ -273,7 +275,8 @@ def test_a_hung_proxy_is_killed_and_draining_is_limited(lab):
 @pytest.mark.needs("etcdctl")
 def test_a_rolling_upgrade_fails_no_request_and_keeps_the_quorum(lab):
     cluster = HaCluster(lab, 4)
-    machines, outside = cluster.machines, Endpoint.of_machine(lab.add("outside"))
+    machines = cluster.machines
+    outside = Endpoint.of_machine(lab.add("outside"))
     first, second, third = cluster.control_plane
     address = deploy(first, len(machines))
     clients = [Client(outside, each.address, NODE_PORT) for each in machines]

@@ -120,7 +120,8 @@ def test_a_test_starts_with_the_objects_of_its_snapshot(pyb, shop, original) -> 
 def test_two_copies_have_their_own_addresses_and_accept_stored_tokens(pyb_factory, shop) -> None:
     with pyb_factory.restore(shop) as one, pyb_factory.restore(shop) as other:
         for cluster in (one, other):
-            pyb, spec = cluster.in_namespace(shop.namespace), cluster.spec
+            pyb = cluster.in_namespace(shop.namespace)
+            spec = cluster.spec
             assert pyb.address("web").startswith(spec.service_cidr.removesuffix("0.0/16"))
             ips = {pod["status"]["podIP"] for pod in pyb.list("pods")}
             assert {ip.rpartition(".")[0] + ".0/24" for ip in ips} == {spec.node_cidr(1)}

@@ -29,7 +29,8 @@ on_h2 = pytest.mark.parametrize("transport_cluster", ["h2"], indirect=True)
 async def test_status_shows_a_failing_controller_and_an_unresponsive_service(
     transport_cluster: LocalCluster,
 ) -> None:
-    spec, status = transport_cluster.spec, ("status", f"--data-dir={transport_cluster.data_dir}")
+    spec = transport_cluster.spec
+    status = ("status", f"--data-dir={transport_cluster.data_dir}")
     labels = {"app": "refused"}
     pod = {"priorityClassName": "missing", "containers": [{"name": "main", "image": "none"}]}
     template = {"metadata": {"labels": labels}, "spec": pod}
@@ -73,7 +74,8 @@ async def test_status_shows_a_failing_controller_and_an_unresponsive_service(
 async def test_callers_need_rbac_list_permission_on_the_exposed_resources(
     transport_cluster: LocalCluster, tmp_path: Path, service, stub, message, missing, rule
 ) -> None:
-    spec, user = transport_cluster.spec, f"reader-of-{service}"
+    spec = transport_cluster.spec
+    user = f"reader-of-{service}"
     files = issue(make_ca(spec.pki), user, (), (), tmp_path)
     async with (
         connect(spec.kubeconfig) as admin,
@@ -86,7 +88,8 @@ async def test_callers_need_rbac_list_permission_on_the_exposed_resources(
             f'User "{user}" cannot list resource "{missing}" in the whole cluster',
         )
         rules = [{"apiGroups": rule[0], "resources": rule[1], "verbs": ["list"]}]
-        rbac, metadata = {"apiGroup": "rbac.authorization.k8s.io", "name": user}, {"name": user}
+        rbac = {"apiGroup": "rbac.authorization.k8s.io", "name": user}
+        metadata = {"name": user}
         binding = {
             "roleRef": {**rbac, "kind": "ClusterRole"},
             "subjects": [{**rbac, "kind": "User"}],

@@ -237,7 +237,8 @@ async def test_an_internal_error_closes_only_its_channel(kubeconfig, monkeypatch
 
     monkeypatch.setitem(CHANNELS, "broken", Call(broken, Nothing))
     async with open_connection(kubeconfig) as clients, asyncio.TaskGroup() as tasks:
-        cluster, sessions = Cluster(clients, "me", {}, tasks), Sessions(lambda: "token")
+        cluster = Cluster(clients, "me", {}, tasks)
+        sessions = Sessions(lambda: "token")
         with socket.create_server(("127.0.0.1", 0)) as listener:
             code = sessions.new_login(time.time())
             console = Console(None, f"http://127.0.0.1:{listener.getsockname()[1]}/#login={code}")

@@ -77,7 +77,8 @@ class Shell:
 @asynccontextmanager
 async def shell(directory: Path) -> AsyncIterator[Shell]:
     """Yield a shell; on exit, kill it and every process that it started."""
-    ports, stderr_path = Ports(), directory / "stderr"
+    ports = Ports()
+    stderr_path = directory / "stderr"
     environment = {
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
         "PYTHONPATH": os.environ.get("PYTHONPATH", ""),

@@ -45,7 +45,8 @@ def output(step: Step, pyb: Pyb, directory: Path) -> list[str]:
 def test_topic_page_examples_run_successfully(page: str, pyb: Pyb, tmp_path: Path) -> None:
     """A manifest that no command applies gets a dry run, so that it disturbs no other test."""
     text = (DOCS / f"{page}.md").read_text()
-    manifests, commands = dict(MANIFEST.findall(text)), steps(text, "cluster")
+    manifests = dict(MANIFEST.findall(text))
+    commands = steps(text, "cluster")
     assert manifests or commands
     for name, manifest in manifests.items():
         (tmp_path / name).write_text(manifest)

@@ -190,7 +190,8 @@ spec:
 def convert_boats(path: str, review: dict[str, Any]) -> object:
     """Convert between feet and metres; fail for the boat named "raft"."""
     request = review["request"]
-    api_version, objects = request["desiredAPIVersion"], []
+    api_version = request["desiredAPIVersion"]
+    objects = []
     for boat in request["objects"]:
         spec = boat["spec"]
         size = spec["feet"] // 3 if "feet" in spec else spec["metres"] * 3

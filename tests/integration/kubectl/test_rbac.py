@@ -97,7 +97,8 @@ The RoleBinding "viewers" is invalid: roleRef: Invalid value: …: cannot change
 
 
 def test_a_node_reads_the_secrets_of_its_pods(session: Session) -> None:
-    server, namespace = session.server, session.namespace
+    server = session.server
+    namespace = session.namespace
     pod = {
         "metadata": {"name": "p"},
         "spec": {
@@ -131,7 +132,8 @@ def test_a_node_reads_the_secrets_of_its_pods(session: Session) -> None:
 
 
 def test_subject_access_reviews_match_actual_requests(session: Session) -> None:
-    server, namespace = session.server, session.namespace
+    server = session.server
+    namespace = session.namespace
     account = f"system:serviceaccount:{namespace}:robot"
     session.run("kubectl create serviceaccount robot")
     session.run(

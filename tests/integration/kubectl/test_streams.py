@@ -165,7 +165,8 @@ def terminal(cluster: LocalCluster, *arguments: str, env: dict[str, str]) -> Ite
 
 
 def read_until(pty_fd: int, expected: bytes) -> bytes:
-    output, deadline = b"", time.monotonic() + TIMEOUT_S
+    output = b""
+    deadline = time.monotonic() + TIMEOUT_S
     while expected not in output:
         ready, _, _ = select.select([pty_fd], [], [], max(0.0, deadline - time.monotonic()))
         assert ready, f"{expected!r} did not arrive; output: {output!r}"

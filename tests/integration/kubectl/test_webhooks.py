@@ -49,14 +49,13 @@ def handle_review(path: str, review: dict[str, Any]) -> object:
         case "/guard", "DELETE":
             response["allowed"] = request["oldObject"]["data"] != {"keep": "me"}
         case "/guard", _ if metadata.get("name") == "bad":
-            response["allowed"], response["status"] = (
-                False,
-                {"message": "no such names", "code": 403},
-            )
+            response["allowed"] = False
+            response["status"] = {"message": "no such names", "code": 403}
         case "/guard", _:
             response["warnings"] = ["the guard sees everything"]
         case "/never", operation:
-            response["allowed"], response["status"] = False, {"message": f"no {operation} here"}
+            response["allowed"] = False
+            response["status"] = {"message": f"no {operation} here"}
     if patch:
         encoded = base64.b64encode(json.dumps(patch).encode()).decode()
         response |= {"patch": encoded, "patchType": "JSONPatch"}

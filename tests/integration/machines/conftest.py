@@ -21,7 +21,8 @@ def install():
     @cache
     def programs(name):
         (directory := Path(public, name)).mkdir()
-        source, venv = directory / "source", directory / "venv"
+        source = directory / "source"
+        venv = directory / "venv"
         for command in (
             ("git", "-C", ROOT, "archive", "--prefix=source/", "-o", f"{source}.tar", name),
             ("tar", "-xf", "source.tar"),

@@ -75,7 +75,8 @@ def ca_of(machine):
 
 
 def test_restore_on_a_spare_machine_fences_the_old_one_until_it_rejoins(lab):
-    old, spare = lab.add("old"), lab.add("spare")
+    old = lab.add("old")
+    spare = lab.add("spare")
     form_cluster([old], [], NO_IMAGES)
     start_pod(old, old)
     pod = sleep_pids(old)
@@ -93,7 +94,9 @@ def test_restore_on_a_spare_machine_fences_the_old_one_until_it_rejoins(lab):
 
 
 def test_a_machine_newer_than_the_backup_rejoins_after_a_ca_rotation(lab):
-    a, late, worker = lab.add("a"), lab.add("late"), lab.add("worker")
+    a = lab.add("a")
+    late = lab.add("late")
+    worker = lab.add("worker")
     form_cluster([a], [], NO_IMAGES)
     archive = back_up(a)
     variable = "PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S"
@@ -119,7 +122,10 @@ def test_a_machine_newer_than_the_backup_rejoins_after_a_ca_rotation(lab):
 
 
 def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
-    a, b, late, worker = lab.add("a"), lab.add("b", 1), lab.add("late", 1), lab.add("worker")
+    a = lab.add("a")
+    b = lab.add("b", 1)
+    late = lab.add("late", 1)
+    worker = lab.add("worker")
     form_cluster([a, b], [worker], NO_IMAGES)
     start_pod(a, worker)
     pod = sleep_pids(worker)
@@ -151,7 +157,9 @@ def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
 
 
 def test_recovery_from_one_survivor_keeps_pods_and_fences_old_members(lab):
-    a, b, c = lab.add("a"), lab.add("b"), lab.add("c")
+    a = lab.add("a")
+    b = lab.add("b")
+    c = lab.add("c")
     form_cluster([a, b, c], [], NO_IMAGES)
     start_pod(a, c)
     pod = sleep_pids(c)
@@ -177,7 +185,9 @@ def test_recovery_from_one_survivor_keeps_pods_and_fences_old_members(lab):
 
 
 async def test_only_restore_replace_can_fence_a_running_cluster(lab):
-    a, worker, spare = lab.add("a"), lab.add("worker"), lab.add("spare")
+    a = lab.add("a")
+    worker = lab.add("worker")
+    spare = lab.add("spare")
     form_cluster([a], [worker], NO_IMAGES)
     a.kubectl("create", "configmap", "kept")
     a.kubectl("create", "deployment", "app", "--image=none", "--", "sleep", "900")
@@ -189,7 +199,8 @@ async def test_only_restore_replace_can_fence_a_running_cluster(lab):
     until(lambda: sleep_pids(spare))
     assert ca_of(spare) != ca_of(a)
 
-    pki, request = worker.spec.pki, pb.FenceRequest(epoch=pb.Epoch(number=2**60))
+    pki = worker.spec.pki
+    request = pb.FenceRequest(epoch=pb.Epoch(number=2**60))
     for tls in (pki / "ca.crt", TlsFiles(pki / "ca.crt", pki / "node-1.crt", pki / "node-1.key")):
         with worker.network():
             async with calls.connect(f"{a.address}:6445", tls) as client:
@@ -208,12 +219,17 @@ async def test_only_restore_replace_can_fence_a_running_cluster(lab):
 
 @pytest.mark.needs("etcd")
 def test_migration_to_etcd_and_back_undoes_a_later_rotation_and_keeps_worker_pods(lab):
-    a, b, worker, host = lab.add("a"), lab.add("b"), lab.add("worker"), lab.add("host")
+    a = lab.add("a")
+    b = lab.add("b")
+    worker = lab.add("worker")
+    host = lab.add("host")
     url = f"http://{host.address}:2379"
     host.start("etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
     form_cluster([a, b], [worker], NO_IMAGES)
     start_pod(a, worker)
-    pod, archive, old_ca = sleep_pids(worker), back_up(a), ca_of(a)
+    pod = sleep_pids(worker)
+    archive = back_up(a)
+    old_ca = ca_of(a)
 
     def stop_control_plane():
         b.pybernetes("down")

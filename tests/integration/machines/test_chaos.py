@@ -9,7 +9,9 @@ from tests.support.machines.lab import Lab
 
 pytestmark = [pytest.mark.invariant, pytest.mark.timeout(400), pytest.mark.needs("busybox")]
 
-SEED, SECONDS, SLOWDOWN = 13, 12, 4
+SEED = 13
+SECONDS = 12
+SLOWDOWN = 4
 ON_ETCD = pytest.param("etcd", marks=pytest.mark.needs("etcd", "etcdctl"))
 
 

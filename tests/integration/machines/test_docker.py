@@ -80,7 +80,8 @@ def check_traffic(one: Machine, client: str, server: str) -> None:
 
 
 def test_pods_run_on_docker_across_a_router_and_leave_removes_them(lab: Lab) -> None:
-    one, two = lab.add_with_systemd("one"), lab.add_with_systemd("two", subnet=1)
+    one = lab.add_with_systemd("one")
+    two = lab.add_with_systemd("two", subnet=1)
     start_docker(one)
     start_docker(two)
     links = two.run("ls", "/sys/class/net")

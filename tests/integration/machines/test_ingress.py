@@ -24,7 +24,9 @@ def gateway(name, port):
 
 def test_ingress_is_served_by_every_control_plane_machine_and_fails_over(lab):
     servers = [lab.add("one"), lab.add("two"), lab.add("three", subnet=1)]
-    one, worker, outside = servers[0], lab.add("worker"), Endpoint.of_machine(lab.add("outside"))
+    one = servers[0]
+    worker = lab.add("worker")
+    outside = Endpoint.of_machine(lab.add("outside"))
     form_cluster(servers, [worker], "--images=never", "--vxlan=always")
     until(lambda: route_devices(worker), {each.address: DEVICE for each in servers})
     with ExitStack() as stack:

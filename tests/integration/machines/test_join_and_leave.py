@@ -97,10 +97,8 @@ def assert_a_worker_gets_no_keys(server, worker):
     assert "is a worker" in error_of(worker, "chaos")
     assert "omit --control-plane" in error_of(worker, "join", server.address, "--control-plane")
     assert "no effect on a worker" in error_of(worker, "up", "--certificate-lifetime=1h")
-    secret, report = (
-        local.secret(worker.spec),
-        pb.Report(address=worker.address, api_port=1, port=2),
-    )
+    secret = local.secret(worker.spec)
+    report = pb.Report(address=worker.address, api_port=1, port=2)
     rejoin = pb.JoinRequest(secret=secret, name=worker.name, report=report)
     response = call(worker, server, "Join", rejoin)
     assert (dict(response.files), dict(response.environment)) == ({}, {})
@@ -129,7 +127,8 @@ def assert_a_worker_gets_no_keys(server, worker):
 
 @pytest.mark.core
 def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab):
-    server, worker = lab.add("server"), lab.add("worker", subnet=1)
+    server = lab.add("server")
+    worker = lab.add("worker", subnet=1)
     form_cluster([server])
     assert_bad_tokens_are_refused(server, worker)
     join(worker, server)
@@ -150,7 +149,8 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab):
 
 
 def test_a_reinstalled_worker_joins_once_its_node_is_deleted_on_grpcio(lab):
-    server, worker = lab.add("server"), lab.add("worker")
+    server = lab.add("server")
+    worker = lab.add("worker")
     form_cluster([server], [worker], "--kubernetes-version=1.32", "--transport=grpcio")
     assert worker.spec.transport == "grpcio"
     lab.env["PYBERNETES_TRANSPORT"] = "grpcio"  # from here on, also for the commands
@@ -194,10 +194,8 @@ def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
     other.env[VARIABLE] = "50"
     form_cluster([other])
     del other.env[VARIABLE]
-    key, token = (
-        (other.spec.pki / "ca.key").read_bytes(),
-        one.pybernetes("token", "create", "--control-plane"),
-    )
+    key = (other.spec.pki / "ca.key").read_bytes()
+    token = one.pybernetes("token", "create", "--control-plane")
     command = ("join", one.address, f"--token={token.strip()}")
     assert "add --control-plane" in error_of(other, *command)
     assert "belongs to another cluster" in error_of(other, *command, "--control-plane")
@@ -237,7 +235,8 @@ def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
 
 
 def test_a_worker_renews_its_certificates_even_if_they_expired_during_downtime(lab):
-    server, worker = lab.add("server"), lab.add("worker")
+    server = lab.add("server")
+    worker = lab.add("worker")
     form_cluster([server], [worker], "--certificate-lifetime=10s")
     certificate = worker.spec.pki / "node-1.crt"
     first = certificate.read_bytes()
@@ -270,7 +269,8 @@ def test_join_and_leave_can_be_retried_after_a_power_failure(lab):
     one.kubectl("create", "secret", "generic", "kept", "--from-literal=key=value")
     token = new_token(one, control_plane=True)
     command = ("join", one.address, f"--token={token}", "--control-plane", RUNTIME)
-    spec, store = one.spec, three.data_dir / "store-1"
+    spec = one.spec
+    store = three.data_dir / "store-1"
 
     def state():
         machines = core.present(roster.saved_copy(spec)).values()

@@ -44,7 +44,8 @@ def test_key_rotation_on_all_machines_fails_no_requests(lab: Lab, transport: str
     old = a.directory / "old.kubeconfig"
     old.write_text(a.pybernetes("kubeconfig"))
     old_token = a.kubectl("create", "token", "default").strip()
-    old_ca, old_key = pki(a, "ca.crt"), pki(worker, "node-1.key")
+    old_ca = pki(a, "ca.crt")
+    old_key = pki(worker, "node-1.key")
     join_token = new_token(a)
     assert "is a worker" in error_of(worker, "rotate", "start")
 

@@ -58,7 +58,8 @@ def test_partitions_drop_packets_within_a_subnet_and_across_the_router(lab: Lab)
 
 
 def test_power_off_silently_drops_connections_and_preserves_only_the_disk(lab: Lab) -> None:
-    one, two = lab.add("one"), lab.add("two", subnet=1)
+    one = lab.add("one")
+    two = lab.add("two", subnet=1)
     identity = ("cat", "/proc/sys/kernel/hostname", "/proc/sys/kernel/random/boot_id")
     name, boot_id = one.run(*identity).split()
     one.run("sh", "-c", "echo kept > file; echo lost > /run/file")

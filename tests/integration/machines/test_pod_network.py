@@ -23,9 +23,12 @@ from .test_bootstrap_kubeconfig import PODS, Worker, assert_proxy_can_be_revoked
 
 pytestmark = [pytest.mark.needs("iptables"), pytest.mark.timeout(400)]
 
-TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
+TCP = socket.SOCK_STREAM
+UDP = socket.SOCK_DGRAM
 SMALL_MTU = 1400
-HOST_PORT, NODE_PORT, VXLAN_PORT = 8080, 30080, 8472
+HOST_PORT = 8080
+NODE_PORT = 30080
+VXLAN_PORT = 8472
 DEVICE = tunnel_device(PODS)
 HOST_QUERY = b"\0\1\1\0\0\1\0\0\0\0\0\0\4host\6docker\10internal\0\0\1\0\1"
 UNINITIALIZED = "node.cloudprovider.kubernetes.io/uninitialized"
@@ -94,7 +97,8 @@ def network_state(machine):
 def initialize_as_cloud_controller(control, machine):
     """Stand in for a cloud controller manager; return the addresses that it sets."""
     node = control.kubectl_json("get", f"node/{machine.name}")
-    annotations, spec = node["metadata"]["annotations"], node["spec"]
+    annotations = node["metadata"]["annotations"]
+    spec = node["spec"]
     assert annotations["alpha.kubernetes.io/provided-node-ip"] == machine.address
     assert {"key": UNINITIALIZED, "value": "true", "effect": "NoSchedule"} in spec["taints"]
     assert spec["providerID"] == "test://far"
@@ -127,7 +131,8 @@ def assert_services_work(control, pods, hosts, outside):
     machine.
     """
     create(control, service("web", "far", NODE_PORT), service("first", "node-1"))
-    spec, first = control.spec, balancer_address(control, "service/first")
+    spec = control.spec
+    first = balancer_address(control, "service/first")
     web = control.kubectl_json("get", "service/web")["spec"]["clusterIP"]
     query = b"\0\1\1\0\0\1\0\0\0\0\0\0\3web\7default\3svc\7cluster\5local\0\0\1\0\1"
     for client in pods:

@@ -129,7 +129,8 @@ def test_restarts_upgrades_and_uninstall_keep_the_pods(lab: Lab) -> None:
     machine.pybernetes("up", RUNTIME)
     machine.pybernetes("down")
     machine.pybernetes("install")
-    pods, pid = start_pod(machine, machine, "node-1"), wait_for_service(machine)
+    pods = start_pod(machine, machine, "node-1")
+    pid = wait_for_service(machine)
     assert machine.run("systemd-analyze", "verify", UNIT) == ""
 
     def assert_replaced() -> None:
@@ -207,7 +208,8 @@ def copy_installation(target: Path) -> None:
 
 
 def test_installed_machines_reboot_leave_rejoin_and_recover(lab: Lab) -> None:
-    one, two = lab.add_with_systemd("one"), lab.add_with_systemd("two")
+    one = lab.add_with_systemd("one")
+    two = lab.add_with_systemd("two")
     form_cluster([one], [two])
     for machine in (one, two):
         machine.pybernetes("install")
@@ -216,7 +218,8 @@ def test_installed_machines_reboot_leave_rejoin_and_recover(lab: Lab) -> None:
     wait_for_service(two)
     until(lambda: len(pod_processes(two)), 1)
 
-    pods, pid = pod_processes(two), supervisor_pid(two)
+    pods = pod_processes(two)
+    pid = supervisor_pid(two)
     two.pybernetes("join", one.address, "--images=auto")
     wait_for_service(two, other_than=pid)
     assert pod_processes(two) == pods
@@ -241,7 +244,9 @@ def test_installed_machines_reboot_leave_rejoin_and_recover(lab: Lab) -> None:
 
 
 def test_install_and_uninstall_are_refused_if_quorum_would_be_lost(lab: Lab) -> None:
-    one, two, three = lab.add_with_systemd("one"), lab.add("two"), lab.add("three")
+    one = lab.add_with_systemd("one")
+    two = lab.add("two")
+    three = lab.add("three")
     form_cluster([one, two, three], [])
     three.power_off()
     for command in ("install", "uninstall"):

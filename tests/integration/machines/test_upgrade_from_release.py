@@ -36,7 +36,10 @@ FIRST, SECOND = "8e5c40a", "a2a864b"
 
 The first has no images, PVCs or CRDs; neither has multi-machine clusters.
 """
-THIRD, FOURTH, FIFTH, SIXTH = "2d5bf10", "5d10fb6", "ea09d1b6", "8cfc2080"
+THIRD = "2d5bf10"
+FOURTH = "5d10fb6"
+FIFTH = "ea09d1b6"
+SIXTH = "8cfc2080"
 SEVENTH = "d19a662b"
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
@@ -119,7 +122,8 @@ def files_of(machine):
 
 
 def assert_is_refused(old_bin, machine):
-    files, data_dir_flag = files_of(machine), f"--data-dir={machine.data_dir}"
+    files = files_of(machine)
+    data_dir_flag = f"--data-dir={machine.data_dir}"
     for command in (["up"], ["down"], ["down", "--purge"], ["status"]):
         refused = machine.attempt(old_bin / "pybernetes", *command, data_dir_flag)
         assert (refused.returncode, "has format 2" in refused.stderr) == (1, True), refused
@@ -128,8 +132,11 @@ def assert_is_refused(old_bin, machine):
 
 def test_an_old_cluster_grows_to_three_machines_and_survives_losing_one(lab, install):
     old_bin = install(SECOND)
-    first, second, third = lab.add("one"), lab.add("two"), lab.add("three", subnet=1)
-    data_dir_flag, current_bin = f"--data-dir={first.data_dir}", first.bin
+    first = lab.add("one")
+    second = lab.add("two")
+    third = lab.add("three", subnet=1)
+    data_dir_flag = f"--data-dir={first.data_dir}"
+    current_bin = first.bin
     first.bin = old_bin
     first.pybernetes("up", data_dir_flag, RUNTIME, "--nodes=2")
     kinds = "deployments,services,secrets,configmaps,pvc,pv,crd,widgets"
@@ -182,7 +189,8 @@ def test_an_old_cluster_grows_to_three_machines_and_survives_losing_one(lab, ins
 
 def test_the_suggested_commands_convert_a_three_member_local_cluster(lab, install):
     old_bin = install(FIRST)
-    first, second = lab.add("one"), lab.add("two")
+    first = lab.add("one")
+    second = lab.add("two")
     first.pybernetes("up", f"--data-dir={first.data_dir}", RUNTIME, "--stores=3", bin=old_bin)
     create(first, OBJECTS)
     before = contents(first, "services,secrets")
@@ -233,8 +241,10 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
         size = field(machine, "nodes", ".items[*].status.capacity.cpu")
         return contents(machine, kinds), last["revision"], last["failure"], size
 
-    one, two = lab.add("one"), lab.add("two")
-    current_bin, one.bin = one.bin, install(FOURTH)
+    one = lab.add("one")
+    two = lab.add("two")
+    current_bin = one.bin
+    one.bin = install(FOURTH)
     one.pybernetes("up", RUNTIME, "--node-cpu=1500m")
     load_busybox(one)
     create(one, f"{OBJECTS}---{CRD_AND_PVC}---\n{yaml.safe_dump_all(crds())}")
@@ -250,7 +260,8 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
     until(lambda: "last" in rollbacks(one))
     until(lambda: len(one.kubectl_json("get", "pods")["items"]), 2)
     ids = ".items[*].status.containerStatuses[*].containerID"
-    before, containers = stored(one), field(one, "pods", ids)
+    before = stored(one)
+    containers = field(one, "pods", ids)
     assert before[-1] == "1500m"
     archive = one.data_dir.parent / "old.tar.gz"
     one.pybernetes("backup", archive)
@@ -273,8 +284,10 @@ def test_rollbacks_node_sizes_and_snapshots_survive_an_upgrade_and_a_restore(lab
 @pytest.mark.parametrize("is_root", [True, False], ids=["root", "rootless"])
 @pytest.mark.parametrize("release", [FIFTH, SIXTH, pytest.param(SEVENTH, marks=pytest.mark.core)])
 def test_a_running_cluster_keeps_its_pods_volumes_and_images(lab, install, release, is_root):
-    machine, old_bin = lab.add("one"), install(release)
-    kinds, ids = "deployments,services,secrets,pvc,pv,crd", "-o=jsonpath={..containerID}"
+    machine = lab.add("one")
+    old_bin = install(release)
+    kinds = "deployments,services,secrets,pvc,pv,crd"
+    ids = "-o=jsonpath={..containerID}"
     with rootless_user() as user:
         # The lab covers parts of /proc, which forbids a user to mount another.
         prefix = () if is_root else ("unshare", "--mount-proc", *user.prefix)
@@ -350,7 +363,8 @@ def test_a_container_of_a_release_is_adopted_entered_and_stopped(lab, install, r
 
 
 def test_a_traced_releases_volume_and_image_still_belong_to_their_pod(lab, install):
-    machine, old = lab.add("one"), install(SIXTH) / "pybernetes"
+    machine = lab.add("one")
+    old = install(SIXTH) / "pybernetes"
     script = "umask 77; busybox mkdir -p /data/d; echo x >>/data/d/f; echo >/own/f; cat /data/d/f"
     main = {"name": "main", "image": IMAGE, "command": ["sleep", "3600"]}
     pod = {
@@ -423,7 +437,8 @@ def test_an_upgrade_changes_no_stored_object_of_any_kind(lab, install):
 
 
 def test_the_loaded_images_of_a_release_survive_a_reboot_and_a_prune(lab, install):
-    machine, old_bin = lab.add("one"), install(FOURTH)
+    machine = lab.add("one")
+    old_bin = install(FOURTH)
     machine.pybernetes("up", RUNTIME, "--images=always", bin=old_bin)
     (path := machine.directory / "busybox.tar").write_bytes(busybox_archive())
     machine.pybernetes("load", path, bin=old_bin)

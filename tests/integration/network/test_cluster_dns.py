@@ -63,7 +63,8 @@ class Resolver:
     """A DNS resolver that responds with its own address or forwards to another server."""
 
     def __init__(self, address: str, forward_to: str = "") -> None:
-        self.address, self.forward_to = address, forward_to
+        self.address = address
+        self.forward_to = forward_to
 
     def resolve(self, query: dnslib.DNSRecord, handler: object) -> dnslib.DNSRecord:
         if self.forward_to:
@@ -111,7 +112,8 @@ def config_map(name: str, data: dict[str, str]) -> dict[str, Any]:
 def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
     dns_cluster: LocalCluster,
 ) -> None:
-    cluster, cluster_dns = dns_cluster, dns_cluster.spec.dns_address
+    cluster = dns_cluster
+    cluster_dns = dns_cluster.spec.dns_address
 
     def configure(stubs: object, *more: dict[str, Any]) -> None:
         data = {"stubDomains": json.dumps(stubs), "upstreamNameservers": f'["{UPSTREAM}"]'}
@@ -159,7 +161,8 @@ def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
 def test_a_corefile_applies_at_once_and_survives_a_bad_edit_and_a_restart(
     dns_cluster: LocalCluster, name: str
 ) -> None:
-    cluster, cluster_dns = dns_cluster, dns_cluster.spec.dns_address
+    cluster = dns_cluster
+    cluster_dns = dns_cluster.spec.dns_address
 
     def configure(text: str) -> str:
         command = ("kubectl", f"--kubeconfig={cluster.spec.kubeconfig}", "apply", "-f", "-")
@@ -194,7 +197,8 @@ def test_a_corefile_applies_at_once_and_survives_a_bad_edit_and_a_restart(
 
 
 def test_kube_dns_resolves_to_the_dns_server(dns_cluster: LocalCluster) -> None:
-    address, name = dns_cluster.spec.dns_address, "kube-dns.kube-system.svc.cluster.local"
+    address = dns_cluster.spec.dns_address
+    name = "kube-dns.kube-system.svc.cluster.local"
     until(
         lambda: [str(each.rdata) for each in lookup(address, name).rr] == [address],
         ignoring=(OSError,),
@@ -239,7 +243,8 @@ def content(response: dnslib.DNSRecord) -> object:
 
 @pytest.mark.needs("coredns")
 def test_responses_match_coredns(dns_cluster: LocalCluster, tmp_path: Path) -> None:
-    cluster, cluster_dns = dns_cluster, dns_cluster.spec.dns_address
+    cluster = dns_cluster
+    cluster_dns = dns_cluster.spec.dns_address
     pods = {
         name: [f"198.18.{index}.{number}" for number in range(1, 100 if name == "large" else 4)]
         for index, name in enumerate(("web", "db", "portless", "large"))

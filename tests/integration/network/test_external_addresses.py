@@ -23,7 +23,8 @@ pytestmark = [pytest.mark.needs("root", "ip", "iptables", "kubectl"), pytest.mar
 
 POOL, BALANCER = "192.0.2.64/32", "192.0.2.64"
 """A load balancer pool and address on the LAN, so the machine must answer ARP for it."""
-EXTRA_CIDR, EXTRA_IP = "10.82.0.0/24", "10.82.0.9"
+EXTRA_CIDR = "10.82.0.0/24"
+EXTRA_IP = "10.82.0.9"
 
 
 def service(name, **spec):
@@ -41,7 +42,8 @@ def service_cidr(name, cidr):
 
 class Lab:
     def __init__(self, host, directory):
-        self.host, self.directory = host, directory
+        self.host = host
+        self.directory = directory
 
     def pybernetes(self, *arguments):
         return self.host.run("pybernetes", *arguments, f"--data-dir={self.directory}")
@@ -98,7 +100,8 @@ def test_external_addresses_are_served_and_cleaned_up(machines, tmp_path):
             source_ips(host, f"tcp:{BALANCER}:80")
         targets = [f"{kind}:{x}:80" for x in (outside.address, EXTRA_IP) for kind in ("tcp", "udp")]
         status = json.loads(lab.kubectl("get", "pod/client", "-o=json"))["status"]
-        client, node = status["podIP"], status["hostIP"]
+        client = status["podIP"]
+        node = status["hostIP"]
         output = lab.kubectl("exec", "client", "--", "python3", "-c", PRINT_SOURCE_IPS, *targets)
         assert output.split() == [client] * 4
         assert source_ips(host, *targets) == [node] * 4

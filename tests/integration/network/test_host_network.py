@@ -67,7 +67,8 @@ def cluster(host, outside, *flags):
     host.kubectl("create", "-f", "-", stdin=yaml.safe_dump_all(map(pod, ("client", "server"))))
     host.kubectl("expose", "pod/server", f"--port={PORT}", f"--external-ip={EXTERNAL_IP}")
     host.kubectl("wait", "pods", "--all", "--for=condition=Ready", "--timeout=60s")
-    agent, pods = host.data_dir / "nodes/node-1", host.kubectl_json("get", "pods")["items"]
+    agent = host.data_dir / "nodes/node-1"
+    pods = host.kubectl_json("get", "pods")["items"]
     client, server = (Endpoint.of_pod(host, agent, each) for each in pods)
     service = host.kubectl("get", "service/server", "-o=jsonpath={.spec.clusterIP}")
     external = Endpoint.of_machine(outside)
@@ -102,7 +103,8 @@ def connects(endpoint, address, port):
 
 
 def test_default_deny_firewalls_are_opened_only_for_the_cluster(lab):
-    host, outside = lab.add("host"), lab.add("outside")
+    host = lab.add("host")
+    outside = lab.add("outside")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
     host.run("iptables-restore", stdin=LIKE_UFW)
     tables = ["nftables table inet host", "nftables table ip second"]
@@ -141,7 +143,8 @@ def test_default_deny_firewalls_are_opened_only_for_the_cluster(lab):
 
 @pytest.mark.invariant
 def test_pods_obey_an_iptables_kill_switch_while_it_is_on(lab):
-    host, outside = lab.add("host"), lab.add("outside")
+    host = lab.add("host")
+    outside = lab.add("outside")
     host.run("iptables", "-P", "FORWARD", "DROP")  # as Docker does
 
     def restrictions():
@@ -179,7 +182,8 @@ def test_pods_obey_an_iptables_kill_switch_while_it_is_on(lab):
 
 
 def test_pods_are_reachable_with_legacy_iptables_and_docker_28(lab):
-    host, outside = lab.add("host"), lab.add("outside")
+    host = lab.add("host")
+    outside = lab.add("outside")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
     host.run("iptables-legacy-restore", stdin=LIKE_UFW)
     before = host.run("iptables-legacy", "-S")
@@ -204,7 +208,8 @@ def test_pods_are_reachable_with_legacy_iptables_and_docker_28(lab):
 
 @pytest.mark.parametrize("subnet", [0, 1], ids=["direct", "vxlan"])
 def test_firewalled_nodes_only_need_to_allow_each_other(lab, subnet):
-    one, two = lab.add("one"), lab.add("two", subnet)
+    one = lab.add("one")
+    two = lab.add("two", subnet)
     for machine, peer in ((one, two), (two, one)):
         rule = f"add rule inet host input ip saddr {peer.address} accept\n"
         machine.run("nft", "-f", "-", stdin=DEFAULT_DENY + rule)
@@ -225,7 +230,8 @@ def test_firewalled_nodes_only_need_to_allow_each_other(lab, subnet):
 
 
 def test_cluster_coexists_with_a_vpn_networkd_and_a_loopback_resolver(lab):
-    host, outside = lab.add("host"), lab.add("outside")
+    host = lab.add("host")
+    outside = lab.add("outside")
     host.path("/etc/resolv.conf").write_text("nameserver 127.0.1.1\n")
     rules = host.run("ip", "rule")
     with cluster(host, outside) as pods, host.socket(socket.SOCK_DGRAM) as resolver:

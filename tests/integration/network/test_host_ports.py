@@ -73,7 +73,8 @@ def node_ips(pyb: Pyb) -> list[str]:
 
 
 def test_nodes_on_one_machine_can_use_the_same_host_port(pyb: Pyb) -> None:
-    port, (one, two) = free_port(), node_ips(pyb)
+    port = free_port()
+    one, two = node_ips(pyb)
     for name, node in (("first", "node-1"), ("second", "node-2")):
         pyb.apply(pod(name, node, WEB, hostPort=port))
     for name in ("first", "second"):
@@ -91,7 +92,8 @@ def test_nodes_on_one_machine_can_use_the_same_host_port(pyb: Pyb) -> None:
 
 
 def test_host_port_is_routed_by_host_ip_and_protocol(pyb: Pyb) -> None:
-    port, (node, _) = free_port(), node_ips(pyb)
+    port = free_port()
+    node, _ = node_ips(pyb)
     pyb.apply(pod("local", "node-1", WEB, hostPort=port, hostIP="127.0.0.1"))
     pyb.apply(pod("node", "node-1", WEB, hostPort=port, hostIP=node))
     pyb.apply(pod("datagrams", "node-1", ECHO, hostPort=port, hostIP=node, protocol="UDP"))

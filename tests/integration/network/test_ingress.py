@@ -79,7 +79,8 @@ def controller_service(pyb: Pyb) -> Service:
 
 
 def patch(pyb: Pyb, obj: Service | Ingress, change: Json, subresource: str = "") -> None:
-    client, meta = pyb.cluster.run(pyb.cluster.access()).client, obj.metadata
+    client = pyb.cluster.run(pyb.cluster.access()).client
+    meta = obj.metadata
     pyb.cluster.run(
         client.patch(type(obj), meta.name, change, meta.namespace, subresource=subresource)
     )
@@ -100,7 +101,8 @@ def get(
 
 def certificate_at(port: int, host: str) -> bytes:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     with (
         socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as tcp_socket,
         context.wrap_socket(tcp_socket, server_hostname=host) as tls,
@@ -137,7 +139,8 @@ def test_ingress_is_served_and_its_address_is_reported(shop: Pyb) -> None:
         ingress("copied", "copied.localhost", ingressClassName="nginx"),
     )
     controller = controller_service(shop)
-    port, address = localhost_ports(controller)[80], controller.status.load_balancer.ingress[0].ip
+    port = localhost_ports(controller)[80]
+    address = controller.status.load_balancer.ingress[0].ip
     assert get(port, "shop.localhost", "/api/cart?id=1") == (200, "/cart?id=1")
     assert [get(port, "admin.localhost", each)[0] for each in ("/a", "/b")] == [403, 403]
     assert get(port, "copied.localhost")[0] == 404
@@ -231,10 +234,12 @@ def test_localhost_port_is_configurable_and_yields_to_a_node_port(shop: Pyb) -> 
 
 
 def test_change_marks_only_dependent_objects_dirty(shop: Pyb) -> None:
-    first, second = ("Ingress", "", "first"), ("Ingress", "", "second")
+    first = ("Ingress", "", "first")
+    second = ("Ingress", "", "second")
 
     async def marked_by_new_service() -> set[Key]:
-        client, woken = (await shop.cluster.access()).client, asyncio.Event()
+        client = (await shop.cluster.access()).client
+        woken = asyncio.Event()
         async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as tasks:
             informers = Informers(client, tasks)
             lookups = Lookups(informers, tasks, woken.set)

@@ -9,7 +9,8 @@ from pybernetes.services.proxy.firewall.host_firewall import HostFirewall
 from tests.support.local_cluster import run
 from tests.support.own_network import own_network
 
-PODS, SERVICES = IPv4Network("10.244.0.0/16"), IPv4Network("10.96.0.0/16")
+PODS = IPv4Network("10.244.0.0/16")
+SERVICES = IPv4Network("10.96.0.0/16")
 DOCKER = """-N DOCKER
 -N DOCKER-USER
 -A DOCKER-USER -j RETURN
@@ -31,7 +32,8 @@ def test_egress_is_dropped_while_output_is_denied(program: str, others: str, cha
         return [each for each in iptables(f"-S {chain}") if each.endswith("-j DROP")]
 
     with own_network():
-        firewall, desired = HostFirewall(PODS, "pyb0"), required_openings(PODS, [SERVICES], "pyb0")
+        firewall = HostFirewall(PODS, "pyb0")
+        desired = required_openings(PODS, [SERVICES], "pyb0")
         for line in ("-P FORWARD DROP", *others.splitlines()):
             iptables(line)
         before = iptables("-S")
@@ -42,7 +44,8 @@ def test_egress_is_dropped_while_output_is_denied(program: str, others: str, cha
         assert restriction.fix == f"sudo {program} -I {chain} -i pyb0 -j ACCEPT"
         iptables("-A OUTPUT -o tun0 -j ACCEPT")
         assert firewall.apply(desired) == []
-        rules, (drop,) = iptables(f"-S {chain}"), drops()
+        rules = iptables(f"-S {chain}")
+        (drop,) = drops()
         assert "-o tun0" in rules[rules.index(drop) - 1]
         assert rules[-1].endswith("-j RETURN" if others else "-j ACCEPT")
         assert (firewall.apply(desired), iptables(f"-S {chain}")) == ([], rules)

@@ -30,7 +30,8 @@ DROPPED_S = 0.2
 """The connect timeout after which a SYN counts as dropped: the kernel completes a handshake at
 once, even for a busy server.
 """
-NODE_PORT, HOST_PORT = 30080, 8080
+NODE_PORT = 30080
+HOST_PORT = 8080
 SERVER = """
 import socket
 server = socket.create_server(("", 80))
@@ -65,9 +66,12 @@ def policy(name, pods, **rules):
 
 class World:
     def __init__(self, cluster):
-        self.cluster, self.spec, self.kubectl = cluster, cluster.spec, cluster.kubectl
+        self.cluster = cluster
+        self.spec = cluster.spec
+        self.kubectl = cluster.kubectl
         self.settle = cluster.settle
-        self.ip, self._namespaces = {}, {}
+        self.ip = {}
+        self._namespaces = {}
 
     def apply(self, *objects):
         self.kubectl("apply", "--warnings-as-errors", "-f-", stdin=yaml.safe_dump_all(objects))
@@ -122,7 +126,8 @@ def world(tmp_path_factory):
         with running(LocalCluster(tmp_path_factory.mktemp("policy") / "cluster")) as cluster:
             if not is_bridge_filtered():
                 pytest.skip("the kernel has no br_netfilter")
-            test_world, ports = World(cluster), [{"port": 80, "nodePort": NODE_PORT}]
+            test_world = World(cluster)
+            ports = [{"port": 80, "nodePort": NODE_PORT}]
             test_world.apply(
                 policy("vault", app("vault"), ingress=[{"from": [{"podSelector": app("clerk")}]}]),
                 pod("vault", {"hostPort": HOST_PORT}, tier="web"),
@@ -199,7 +204,8 @@ def test_why_command_respects_the_rbac_of_the_user(world, tmp_path):
 
 def test_egress_rules_cover_dns_the_api_server_and_the_gateway(world):
     def reached():
-        dns, gateway = world.spec.dns_address, world.ip["gateway"]
+        dns = world.spec.dns_address
+        gateway = world.ip["gateway"]
         targets = ((dns, 53), ("svc/kubernetes", 443), (gateway, 80), ("svc/both", 80))
         return [world.connects("guest", *each) for each in targets]
 

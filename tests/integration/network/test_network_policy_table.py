@@ -30,8 +30,10 @@ from tests.support.own_network import own_network
 
 pytestmark = pytest.mark.needs("root", "ip")
 
-TUNSETIFF, IFF_TUN_NO_PI = 0x400454CA, 0x1001
-NAMESPACES, APPS = ("default", "blue"), ("a", "b", "c")
+TUNSETIFF = 0x400454CA
+IFF_TUN_NO_PI = 0x1001
+NAMESPACES = ("default", "blue")
+APPS = ("a", "b", "c")
 ADDRESSES = [f"10.244.1.{each}" for each in range(2, 8)]
 OUTSIDE = ["192.0.2.9", "192.0.2.200"]
 PORTS = [("TCP", 80), ("TCP", 8081), ("UDP", 53), ("UDP", 80)]
@@ -47,9 +49,11 @@ class Wire:
     def passes(self, source, destination, protocol, port):
         ports = struct.pack(">HH", next(self._ports), port)
         if protocol == "TCP":
-            number, body = socket.IPPROTO_TCP, ports + struct.pack(">8xBBH4x", 5 << 4, 2, 1024)
+            number = socket.IPPROTO_TCP
+            body = ports + struct.pack(">8xBBH4x", 5 << 4, 2, 1024)
         else:
-            number, body = socket.IPPROTO_UDP, ports + struct.pack(">H2x", 8)
+            number = socket.IPPROTO_UDP
+            body = ports + struct.pack(">H2x", 8)
         addresses = socket.inet_aton(source) + socket.inet_aton(destination)
         header = struct.pack(">BxH4xBB", 0x45, 20 + len(body), 64, number)
         checksum = -sum(struct.unpack(">9H", header + addresses)) % 0xFFFF
@@ -87,7 +91,8 @@ def selector(rng, key, values):
 
 
 def rule(rng, side):
-    pods, namespaces = selector(rng, "app", APPS), selector(rng, "team", ("x", "y"))
+    pods = selector(rng, "app", APPS)
+    namespaces = selector(rng, "team", ("x", "y"))
     peers = [
         {"podSelector": pods},
         {"namespaceSelector": namespaces},
@@ -109,7 +114,8 @@ def rule(rng, side):
 
 
 def change(rng, state):
-    namespace, name = rng.choice(NAMESPACES), rng.choice("pqr")
+    namespace = rng.choice(NAMESPACES)
+    name = rng.choice("pqr")
     rules = {
         direction: [rule(rng, side) for _ in range(rng.randint(0, 2))]
         for direction, side in rng.sample(
@@ -137,7 +143,9 @@ def change(rng, state):
 
 
 async def compare(wire, seed):
-    rng, state, outcomes = random.Random(seed), given.state(blue={}), set()
+    rng = random.Random(seed)
+    state = given.state(blue={})
+    outcomes = set()
     table = KernelTable(Nftables(), given.PODS)
     for _ in range(25):
         for _ in range(4):
@@ -197,7 +205,8 @@ def test_service_with_too_many_backends_falls_back_to_the_userspace_proxy(wire):
     state = given.state()
     closed = given.policy("closed", {}, egress=[])
     state.apply(Update([closed], pods=[given.pod("a", ADDRESSES[0])]))
-    table, verdicts = KernelTable(Nftables(), given.PODS), []
+    table = KernelTable(Nftables(), given.PODS)
+    verdicts = []
     for size in (128, 129, 128):
         state.put_route(FRONTS[0], tuple(Backend(OUTSIDE[0], 1 + each) for each in range(size)))
         state.compile_fronts()
@@ -220,7 +229,8 @@ class SmallBuffer(socket.socket):
 
 
 def test_table_keeps_filtering_during_a_multi_transaction_replacement(wire):
-    state, verdicts = given.state(), []
+    state = given.state()
+    verdicts = []
     blocks = [{"ipBlock": {"cidr": f"192.0.2.{each}/32"}} for each in range(150)]
     rules = [{"from": blocks, "ports": [{"port": each} for each in range(1, 151)]}]
     pods = [given.pod("a", ADDRESSES[0])]
@@ -241,7 +251,8 @@ def test_table_keeps_filtering_during_a_multi_transaction_replacement(wire):
 
 
 def test_externally_deleted_table_is_recreated_on_the_next_change(wire):
-    state, table = given.state(), KernelTable(Nftables(), given.PODS)
+    state = given.state()
+    table = KernelTable(Nftables(), given.PODS)
     state.apply(Update([given.policy("closed", given.app("a"), ingress=[])]))
     asyncio.run(table.write(state.compiler))
     Nftables().commit(nft.deletion(policy_table.name(given.PODS)))

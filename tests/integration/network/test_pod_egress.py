@@ -81,7 +81,8 @@ def service(outside_ip):
 
 def test_egress_is_masqueraded_and_backends_see_the_client_ip(machines, tmp_path):
     host, outside = machines
-    pybernetes, data = "pybernetes", f"--data-dir={tmp_path / 'cluster'}"
+    pybernetes = "pybernetes"
+    data = f"--data-dir={tmp_path / 'cluster'}"
     kubectl = ("kubectl", f"--kubeconfig={tmp_path}/cluster/kubeconfig")
     outside.run("ip", "address", "add", f"{ROUTED}/32", "dev", "lan")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)

@@ -324,7 +324,8 @@ async def test_routes_report_connections_failed_backends_and_ports_in_use(
     fake: FakeObjects, proxy: Proxy
 ) -> None:
     async def routes() -> dict[str, Route]:
-        request, reported_routes = ListRoutesRequest(limit=1), {}
+        request = ListRoutesRequest(limit=1)
+        reported_routes = {}
         while True:
             reply = await stub.List(request, timeout=WAIT_S)
             reported_routes |= {each.address: each for each in reply.routes}

@@ -98,7 +98,8 @@ class World:
 async def world(tmp_path: Path) -> AsyncIterator[World]:
     resolv_conf = tmp_path / "resolv.conf"
     resolv_conf.write_text("nameserver 127.0.0.1\n")
-    upstream, ready = Upstream(), asyncio.get_running_loop().create_future()
+    upstream = Upstream()
+    ready = asyncio.get_running_loop().create_future()
     async with asyncio.TaskGroup() as tasks:
         upstream_task = tasks.create_task(upstream.run(ready))
         resolvers = Resolvers(resolv_conf, own_addresses=("127.0.0.53",), port=await ready)

@@ -349,7 +349,8 @@ async def test_open_connections_survive_the_removal_of_their_backend(proxy: Prox
 
 
 async def test_drain_refuses_new_connections_and_waits_for_open_ones(proxy: Proxy) -> None:
-    greeted, resume = threading.Event(), threading.Event()
+    greeted = threading.Event()
+    resume = threading.Event()
 
     def handler(sock: socket.socket) -> None:
         assert sock.recv(1) == b"x"

@@ -25,7 +25,9 @@ def connect(path):
 
 
 async def test_sockets_and_pending_clients_transfer_across_several_messages(tmp_path):
-    path, old, new = tmp_path / ("long" * 30) / "proxy.sock", Network(), Network()
+    path = tmp_path / ("long" * 30) / "proxy.sock"
+    old = Network()
+    new = Network()
     path.parent.mkdir()
     with ExitStack() as stack, handover.listening(path) as listener:
         port = stack.enter_context(socket.create_server(("127.77.0.0", 0))).getsockname()[1]

@@ -13,7 +13,8 @@ from tests.support.own_network import own_network
 
 pytestmark = [pytest.mark.quick, pytest.mark.needs("root", "ip")]
 
-SERVICES, WEB = "10.96.0.0/16", "10.96.0.20"
+SERVICES = "10.96.0.0/16"
+WEB = "10.96.0.20"
 
 
 @pytest.fixture

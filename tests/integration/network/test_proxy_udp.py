@@ -27,7 +27,9 @@ class Echo:
     """A UDP backend that echoes each datagram, prefixed with its name."""
 
     def __init__(self, name: bytes) -> None:
-        self.name, self.sock, self.clients = name, bound(), set[tuple[str, int]]()
+        self.name = name
+        self.sock = bound()
+        self.clients = set[tuple[str, int]]()
         self.backend = Backend(*self.sock.getsockname())
         asyncio.get_running_loop().add_reader(self.sock, self._reply)
 
@@ -45,8 +47,10 @@ class World:
     """A UDP frontend and two backends, of which only the first is routed."""
 
     def __init__(self) -> None:
-        self.one, self.two = Echo(b"one "), Echo(b"two ")
-        self.load, front = Load(), bound()
+        self.one = Echo(b"one ")
+        self.two = Echo(b"two ")
+        self.load = Load()
+        front = bound()
         outliers = Outliers()
         self.front = front.getsockname()
         self.balancer = Balancer(self.route(self.one), self.load, outliers, random.Random(1))

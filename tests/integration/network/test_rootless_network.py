@@ -173,7 +173,8 @@ def test_pods_reach_the_api_server_services_and_each_other(rootless: Rootless) -
 
 
 def test_the_host_reaches_services_node_ports_and_host_ports(rootless: Rootless) -> None:
-    node, service = rootless.spec.node_ip(1), rootless.pyb.get("service", "web")["spec"]
+    node = rootless.spec.node_ip(1)
+    service = rootless.pyb.get("service", "web")["spec"]
     address = rootless.pyb.address("web", "http")
     assert address == f"{service['clusterIP']}:64080"
     assert {get(address), get(f"{node}:{service['ports'][0]['nodePort']}")} <= {"a", "b"}
@@ -259,7 +260,8 @@ def test_a_pod_reaches_a_server_outside_the_cluster(rootless: Rootless, address:
 def test_network_policies_are_enforced(rootless: Rootless) -> None:
     if not is_bridge_filtered():
         pytest.skip("the kernel has no br_netfilter")
-    pyb, node = rootless.pyb, rootless.spec.node_ip(1)
+    pyb = rootless.pyb
+    node = rootless.spec.node_ip(1)
     a, b = (f"{each['status']['podIP']}:80" for each in rootless.pods())
     targets = (a, f"{node}:{rootless.host_port}", b)
 

@@ -181,7 +181,8 @@ def test_load_raises_an_hpa_and_the_nodes_and_both_fall_although_services_are_ki
         node_cpu=1, max_nodes=3, scale_down_delay="1s", scale_down_threshold=1
     ) as started:
         assert started.spec is not None
-        spec, pyb = started.spec, started.namespace()
+        spec = started.spec
+        pyb = started.namespace()
         pyb.apply(WEB.format(program=json.dumps(SERVER)))
         pyb.wait(Deployment, "web", lambda web: web.status.ready_replicas == 2)
         with Traffic(f"http://{pyb.address('web')}", threads=1, pause_s=0.05) as traffic:

@@ -173,7 +173,8 @@ def test_secrets_and_proxies_reach_the_command_but_no_stored_file(project):
 def test_the_cache_keeps_an_image_until_a_flag_asks_for_another(project):
     project.write("FROM BASE", "ARG A=1", "RUN cat /proc/sys/kernel/random/uuid >/id; echo $A >/a")
     project.build()
-    first, requests = project.archive.read_bytes(), len(project.registry.requests)
+    first = project.archive.read_bytes()
+    requests = len(project.registry.requests)
     project.build()
     assert (project.archive.read_bytes(), len(project.registry.requests)) == (first, requests)
     id = project.image["/id"]

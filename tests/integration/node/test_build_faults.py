@@ -108,9 +108,11 @@ def test_a_command_that_has_closed_its_output_ends_with_its_build(project):
 def test_a_build_that_is_killed_at_any_time_changes_no_later_image(project):
     fill(project.context, 300)
     project.write(*STEPS[:2], "RUN cp -a /app /copy && rm -r /srv", STEPS[-1])
-    started_s, rng = time.monotonic(), random.Random(1)
+    started_s = time.monotonic()
+    rng = random.Random(1)
     project.build()
-    expected, duration_s = project.image, time.monotonic() - started_s
+    expected = project.image
+    duration_s = time.monotonic() - started_s
     for _ in range(KILLS):
         project.run("images", "prune")
         with project.start(project.archive) as build:
@@ -154,7 +156,8 @@ def test_a_full_disk_fails_the_step_and_is_freed(project, step):
 
 
 def test_a_store_on_overlayfs_keeps_what_a_command_deletes_and_writes(project):
-    home, names = project.user.home, ("lower", "upper", "work")
+    home = project.user.home
+    names = ("lower", "upper", "work")
     for name in names:
         (home / name).mkdir()
         os.chown(home / name, home.stat().st_uid, home.stat().st_uid)

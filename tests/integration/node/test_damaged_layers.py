@@ -129,7 +129,8 @@ def test_load_repairs_a_damaged_layer_that_is_in_use(
 
 @pytest.mark.parametrize("damage", DAMAGE)
 async def test_no_container_starts_on_a_damaged_layer(tmp_path: Path, damage: str) -> None:
-    store, events = await asyncio.to_thread(loaded, tmp_path / "one"), {}
+    store = await asyncio.to_thread(loaded, tmp_path / "one")
+    events = {}
     DAMAGE[damage]((await started(store, events))[-1])
     with pytest.raises(StartError, match="is not present"):
         await started(store, events)

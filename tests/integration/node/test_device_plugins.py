@@ -50,14 +50,16 @@ class Gpus(pb_grpc.DevicePluginServicer):
             yield pb.ListAndWatchResponse(devices=devices)
 
     async def GetPreferredAllocation(self, request: Any, context: Any) -> Any:
-        [container_request], response = request.container_requests, pb.PreferredAllocationResponse()
+        [container_request] = request.container_requests
+        response = pb.PreferredAllocationResponse()
         response.container_responses.add(
             deviceIDs=["unknown", *container_request.available_deviceIDs[::-1]]
         )
         return response
 
     async def Allocate(self, request: Any, context: Any) -> Any:
-        [container_request], response = request.container_requests, pb.AllocateResponse()
+        [container_request] = request.container_requests
+        response = pb.AllocateResponse()
         if "broken" in container_request.devices_ids:
             await context.abort(grpc.StatusCode.INTERNAL, "it is on fire")
         container_response = response.container_responses.add(
@@ -85,7 +87,8 @@ async def register(data_dir: Path, **fields: str) -> None:
 
 @asynccontextmanager
 async def registered(data_dir: Path) -> AsyncIterator[Gpus]:
-    plugin, server = Gpus(), grpc.aio.server()
+    plugin = Gpus()
+    server = grpc.aio.server()
     pb_grpc.add_DevicePluginServicer_to_server(plugin, server)
     (data_dir / "device-plugins").mkdir(parents=True, exist_ok=True)
     with short_path(data_dir / "device-plugins") as directory:

@@ -101,7 +101,8 @@ async def test_nodes_share_the_docker_network_but_not_containers(
     nodes: list[tuple[Config, DockerRuntime]],
 ) -> None:
     (first_config, first), (second_config, second) = nodes
-    first_uid, second_uid = str(uuid.uuid4()), str(uuid.uuid4())
+    first_uid = str(uuid.uuid4())
+    second_uid = str(uuid.uuid4())
     await start_pod(second, second_uid, f"{NETWORK}.2.2")
     await start_pod(first, first_uid, f"{NETWORK}.1.2")
     assert await first.pods() == {first_uid}
@@ -172,7 +173,8 @@ async def test_containers_are_stopped_when_their_sandbox_dies(
 async def test_exec_finishes_even_if_the_command_never_reads_stdin(
     nodes: list[tuple[Config, DockerRuntime]],
 ) -> None:
-    runtime, uid = nodes[0][1], str(uuid.uuid4())
+    runtime = nodes[0][1]
+    uid = str(uuid.uuid4())
     await start_pod(runtime, uid, f"{NETWORK}.1.2")
     session = await runtime.exec(uid, "main", ["sh", "-c", "exit 7"], tty=False, stdin=True)
     try:
@@ -192,7 +194,8 @@ async def flood_stdin(session: ExecSession) -> None:
 
 
 async def test_followed_logs_do_not_block_other_calls(nodes):
-    runtime, uid = nodes[0][1], str(uuid.uuid4())
+    runtime = nodes[0][1]
+    uid = str(uuid.uuid4())
     await sandbox(runtime, uid, f"{NETWORK}.1.2")
     command = ["sh", "-c", "echo hello; exec sleep 1000"]
     await runtime.start_container(

@@ -69,7 +69,8 @@ async def test_events_resume_after_reconnecting_to_docker(
         data_dir=tmp_path / "node",
         bridge=f"pybt{uuid.uuid4().hex[:6]}",
     )
-    uid, notified = str(uuid.uuid4()), asyncio.Event()
+    uid = str(uuid.uuid4())
+    notified = asyncio.Event()
     runtime = DockerRuntime(config, SystemClock())
     await runtime.start(lambda _uid: notified.set())
     follower = asyncio.create_task(runtime.run_events())

@@ -192,10 +192,8 @@ def test_pod_is_evicted_when_its_device_is_tainted(pyb: Pyb) -> None:
 @pytest.mark.invariant
 def test_devices_are_allocated_exclusively_across_a_scheduler_kill(pyb: Pyb) -> None:
     model = {"cel": {"expression": f"device.attributes['{pyb.namespace}'].size > 1"}}
-    pool, device_class = (
-        gpus(pyb.namespace, count=3),
-        {**CLASS, "metadata": {"name": pyb.namespace}},
-    )
+    pool = gpus(pyb.namespace, count=3)
+    device_class = {**CLASS, "metadata": {"name": pyb.namespace}}
     for number, device in enumerate(pool["spec"]["devices"]):
         device["attributes"] = {f"{pyb.namespace}/size": {"int": number + 1}}
     request = {"name": "one", "exactly": {"deviceClassName": pyb.namespace, "selectors": [model]}}
@@ -244,7 +242,8 @@ def test_extended_resource_is_backed_by_a_dra_device(pyb: Pyb) -> None:
 
 def test_quota_counts_each_device_once_under_every_resource_name(pyb: Pyb) -> None:
     name = pyb.namespace
-    explicit, implicit = f"example.com/{name}", f"deviceclass.resource.kubernetes.io/{name}"
+    explicit = f"example.com/{name}"
+    implicit = f"deviceclass.resource.kubernetes.io/{name}"
     limited = (
         f"requests.{explicit}",
         f"requests.{implicit}",

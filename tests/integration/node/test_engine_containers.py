@@ -226,7 +226,8 @@ async def test_exec_of_a_missing_command_reports_not_found(bench: Bench) -> None
 async def test_cri_runtime_pins_the_sandbox_image_and_reports_its_imagefs(bench: Bench) -> None:
     if bench.kind != "cri":
         pytest.skip("Docker's images are never collected")
-    images, now = await bench.runtime.images(), datetime.now(UTC)
+    images = await bench.runtime.images()
+    now = datetime.now(UTC)
     first_seen = {each.id: now - timedelta(days=1) for each in images}
     collected = removable(images, (), first_seen, Policy(), now)
     loaded = "docker.io/library/python:3.11-slim"

@@ -110,7 +110,8 @@ def test_pod_bound_by_node_name_is_rejected_if_it_does_not_fit(small_node: Local
 
 
 def test_resize_is_deferred_until_the_node_has_capacity(small_node: LocalCluster) -> None:
-    kubectl, wait = small_node.kubectl, ("wait", "pod/grows", "--timeout=90s")
+    kubectl = small_node.kubectl
+    wait = ("wait", "pod/grows", "--timeout=90s")
     sizes = ({"memory": "100Mi"}, {"memory": "200Mi"}, {"memory": "16Mi"})
     first, second, third = ({"requests": each, "limits": each} for each in sizes)
     run(small_node, "grows", "python3", "-c", HOLD, "50", resources=first)

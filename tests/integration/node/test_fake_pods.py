@@ -10,7 +10,8 @@ from pybernetes.api.core_v1 import ContainerStatus, Pod
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
 
-MAIN, INIT = {"name": "main", "image": "any"}, {"name": "init", "image": "any"}
+MAIN = {"name": "main", "image": "any"}
+INIT = {"name": "init", "image": "any"}
 SIDECAR = {"name": "sidecar", "image": "any", "restartPolicy": "Always"}
 
 
@@ -64,9 +65,11 @@ def test_init_containers_and_jobs_finish_and_other_containers_keep_running(pyb: 
 
 
 def test_containers_are_checked_as_by_a_kubelet(pyb: Pyb) -> None:
-    good, typo = {"httpGet": {"port": "web"}}, {"httpGet": {"port": "typo"}}
+    good = {"httpGet": {"port": "web"}}
+    typo = {"httpGet": {"port": "typo"}}
     header = {"httpGet": {"port": 80, "httpHeaders": [{"name": "A", "value": "b\n"}]}}
-    non_root, mount = {"runAsNonRoot": True}, {"name": "v", "mountPath": "/v"}
+    non_root = {"runAsNonRoot": True}
+    mount = {"name": "v", "mountPath": "/v"}
     cases = {
         "image": ({"image": "app:"}, "InvalidImageName"),
         "root": ({"securityContext": non_root | {"runAsUser": 0}}, "CreateContainerConfigError"),

@@ -37,13 +37,16 @@ class Bench:
     """A node whose heartbeats are triggered by the test."""
 
     def __init__(self, api: FakeObjects, client: ObjectsClient, directory: Path) -> None:
-        self.api, self.client, self.clock = api, client, FakeClock()
+        self.api = api
+        self.client = client
+        self.clock = FakeClock()
         self.runtime = FakeRuntime(Config(), self.clock)
         self.events = EventRecorder(client, component="kubelet", clock=self.clock, ids=SystemIds())
         self.heartbeat = self.new_agent(directory)
 
     def new_agent(self, directory: Path, **flags: Any) -> Heartbeat:
-        config, settings = Config(data_dir=directory, **flags), Settings()
+        config = Config(data_dir=directory, **flags)
+        settings = Settings()
         addresses = AddressPool(config.pod_cidr)
         host_ports = HostPorts(tuple, addresses, shares_network=False)
         statistics = Statistics(config, self.runtime, PodGroups(), tuple, self.clock)

@@ -123,7 +123,8 @@ async def test_nested_image_index_is_supported(
     def nest() -> None:
         inner = describe(registry_.content[registry_.tags["app:1"]], f"{OCI}.index.v1+json")
         outer = json.dumps({"mediaType": inner["mediaType"], "manifests": [inner]}).encode()
-        registry_.tags["app:1"], registry_.content[digest_of(outer)] = digest_of(outer), outer
+        registry_.tags["app:1"] = digest_of(outer)
+        registry_.content[digest_of(outer)] = outer
 
     name = registry_.add("app:1", {"amd64": image(Cmd=["run"])})
     for _ in range(7):
@@ -183,7 +184,8 @@ async def test_credentials_are_tried_in_order_and_not_sent_on_redirects(
 ) -> None:
     name = registry_.add("private/app:1", image(BASE))
     registry_.logins = {"ann:secret"}
-    wrong, right = Login("ann", "guess"), Login("ann", "secret")
+    wrong = Login("ann", "guess")
+    right = Login("ann", "secret")
     with ImageRegistry() as blob_host:
         blob_host.content, registry_.blob_redirect_url = (
             registry_.content,
@@ -199,7 +201,8 @@ async def test_credentials_are_tried_in_order_and_not_sent_on_redirects(
         assert {each.authorization for each in blob_host.requests} == {""}
         assert all(each.path.endswith(SIGNED) for each in blob_host.requests)
         blob_host.requests.clear()
-        blob_host.logins, blob_host.uses_token_auth = {"x:y"}, True
+        blob_host.logins = {"x:y"}
+        blob_host.uses_token_auth = True
         monkeypatch.setattr(registry, "RETRY_S", 0.001)
         with pytest.raises(ImageError, match="denies access"):
             await pull(store, name, right)
@@ -207,7 +210,8 @@ async def test_credentials_are_tried_in_order_and_not_sent_on_redirects(
         blob_host.logins |= {""}  # allow anonymous access
         assert await pull(store, name, right) == pulled
     assert any(each.authorization == "Bearer a-token" for each in registry_.requests)
-    registry_.logins, registry_.blob_redirect_url = {"lasting"}, ""
+    registry_.logins = {"lasting"}
+    registry_.blob_redirect_url = ""
     assert await pull(store, name, Login("ann", "", "lasting")) == pulled
 
 
@@ -272,7 +276,8 @@ async def test_content_with_the_wrong_digest_is_rejected(
 ) -> None:
     source_image = image(BASE)
     name = registry_.add("app:1", source_image)
-    blob, config = digest_of(source_image.blobs[0]), digest_of(source_image.config)
+    blob = digest_of(source_image.blobs[0])
+    config = digest_of(source_image.config)
     original = dict(registry_.content)
     registry_.content[blob] = image(HELLO).blobs[0].ljust(len(source_image.blobs[0]), b"\0")
     with pytest.raises(ImageError, match=f"{blob} has the wrong digest|damaged|longer than"):
@@ -344,7 +349,8 @@ async def test_no_request_is_sent_with_a_limited_login_before_retry_after(
 ) -> None:
     monkeypatch.setattr(registry, "RETRY_S", 0.001)
     one, other = (parse(registry_.add(f"{each}:1", image())) for each in ("one", "other"))
-    registry_.logins, registry_.rate_limited = {"ann:secret"}, lambda each: not each.authorization
+    registry_.logins = {"ann:secret"}
+    registry_.rate_limited = lambda each: not each.authorization
     puller = Puller(store, "x86_64")
     for registry_.retry_after, wait in (("", ""), ("600", ", retry after 600 s")):
         with pytest.raises(ImageError, match=rf"\(429 Too Many Requests{wait}\): pull quota"):
@@ -360,7 +366,8 @@ async def test_download_continues_after_a_short_rate_limit_and_fails_on_a_long_o
     store: UnpackingStore, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(registry, "RETRY_S", 0.001)
-    name, blob = registry_.add("app:1", image(BASE)), digest_of(image(BASE).blobs[0])
+    name = registry_.add("app:1", image(BASE))
+    blob = digest_of(image(BASE).blobs[0])
     limits = [True, True, False]
     registry_.rate_limited = lambda each: each.path.endswith(blob) and limits.pop(0)
     registry_.retry_after = "600"

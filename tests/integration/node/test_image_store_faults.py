@@ -37,7 +37,11 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.core, pytest.mark.invariant, pytest.mark.needs("root", "mkfs.ext4")]
 
 SEEDS = range(int(os.environ.get("PYBERNETES_IMAGE_SEEDS", "2")))
-CLUSTERS, BUILDS, ROUNDS, FILES, CALLS_MAX = 3, 12, 6, 20, 500
+CLUSTERS = 3
+BUILDS = 12
+ROUNDS = 6
+FILES = 20
+CALLS_MAX = 500
 SHUTDOWN, KEEP_JOURNAL, LOSE_JOURNAL = 0x8004587D, 1, 2
 """EXT4_IOC_SHUTDOWN stops a file system without writing its cached data."""
 
@@ -67,7 +71,8 @@ class Disk:
     """A file system of its own, whose power can fail."""
 
     def __init__(self, directory: Path) -> None:
-        self.path, self._file = directory / "disk", directory / "disk.img"
+        self.path = directory / "disk"
+        self._file = directory / "disk.img"
         self.path.mkdir()
         subprocess.run(
             ["mkfs.ext4", "-qJsize=4", self._file, "400M"], check=True, capture_output=True
@@ -107,7 +112,8 @@ def disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Disk]:
 
 def work(spec: ClusterSpec, random: Random, log: Path) -> NoReturn:
     """Act as a cluster's user, noting each change before and after it, until killed."""
-    calls, last_call = count(), random.randrange(CALLS_MAX)
+    calls = count()
+    last_call = random.randrange(CALLS_MAX)
 
     def die(event: str, _arguments: object) -> None:
         if event.startswith(("os.", "fcntl.", "open")) and next(calls) == last_call:
@@ -157,7 +163,8 @@ def check(spec: ClusterSpec, possible: dict[str, set[int | None]]) -> None:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_fault_corrupts_the_store_or_loses_a_loaded_image(disk: Disk, seed: int) -> None:
-    random, pids = Random(seed), {}
+    random = Random(seed)
+    pids = {}
     specs = [ClusterSpec(disk.path / f"c{each}", runtime="process") for each in range(CLUSTERS)]
     logs = {each.data_dir: disk.path.with_name(f"{each.data_dir.name}.log") for each in specs}
     possible: dict[Path, dict[str, set[int | None]]] = {each: {} for each in logs}

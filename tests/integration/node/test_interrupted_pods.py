@@ -120,7 +120,8 @@ async def test_cancelling_an_exec_during_startup_leaks_no_file_descriptors(tmp_p
                 session = await actions.runtime.exec(uid, "main", command, tty=False, stdin=True)
                 await session.close()
 
-            before, number = open_files(), 0
+            before = open_files()
+            number = 0
             while await cancelled_at(number, start_exec()):
                 number += 1
             for _ in range(5):  # the event loop needs a few iterations to close the last files

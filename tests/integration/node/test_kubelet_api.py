@@ -125,7 +125,8 @@ def test_requests_are_authenticated_and_authorized(node: Node) -> None:
     assert node.request("/healthz", token="") == (401, "Unauthorized")
     assert node.request("/no/such/path", token="nobody's") == (401, "Unauthorized")
     template = "user=system:serviceaccount:default:{}, verb={}, resource=nodes, subresource(s)=[{}]"
-    stranger, scraper = node.token("stranger"), node.token("scraper")
+    stranger = node.token("stranger")
+    scraper = node.token("scraper")
     denial = template.format("stranger", "get", "metrics")
     assert node.request("/metrics/resource", token=stranger) == (403, f"Forbidden ({denial})\n")
     assert node.request("/metrics/resource", token=scraper)[0] == 200

@@ -13,7 +13,8 @@ from tests.support import one_node
 
 pytestmark = pytest.mark.quick
 
-FILE_BYTES, FILES = 4096, 3
+FILE_BYTES = 4096
+FILES = 3
 LINES = 150
 """Lines per batch: more than one log file holds, but fewer than all files together."""
 COUNT = """

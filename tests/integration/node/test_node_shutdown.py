@@ -63,10 +63,13 @@ async def test_pods_terminate_on_node_shutdown_but_survive_an_agent_stop(
     no_nodes: Cluster, tmp_path: Path, mode: str
 ) -> None:
     assert no_nodes.spec is not None
-    bootstrap_kubeconfig, settings = tmp_path / "join.kubeconfig", tmp_path / "kubelet.yaml"
+    bootstrap_kubeconfig = tmp_path / "join.kubeconfig"
+    settings = tmp_path / "kubelet.yaml"
     bootstrap_kubeconfig.write_text(await no_nodes.arun(create_bootstrap_kubeconfig(no_nodes.spec)))
     settings.write_text(SETTINGS)
-    name, web, dns = f"node-{mode}", f"web-{mode}", f"dns-{mode}"
+    name = f"node-{mode}"
+    web = f"web-{mode}"
+    dns = f"dns-{mode}"
     flags = Config(
         node_name=name,
         bootstrap_kubeconfig=bootstrap_kubeconfig,
@@ -76,7 +79,8 @@ async def test_pods_terminate_on_node_shutdown_but_survive_an_agent_stop(
         listen=f"127.0.0.1:{free_port()}",
         shutdown_on_sigterm=mode,
     )
-    config, stop = with_cluster_settings(flags), asyncio.Event()
+    config = with_cluster_settings(flags)
+    stop = asyncio.Event()
     agent = asyncio.get_running_loop().create_task(serve(start, config, stop))
     async with connect(no_nodes.kubeconfig) as client:
         await client.create(Pod, pod(web, name), "kube-system")

@@ -302,7 +302,8 @@ async def test_running_out_of_descriptors_harms_neither_the_agent_nor_its_pods(
     probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1}
     agent.run("web", SLEEP, livenessProbe=probe, readinessProbe=probe)
     await eventually(agent.ready)
-    before, pid = agent.pod().status, agent.pid
+    before = agent.pod().status
+    pid = agent.pid
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, hard))
     agent.run("next", SLEEP, lifecycle={"postStart": {"exec": {"command": ["true"]}}})

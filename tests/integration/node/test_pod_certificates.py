@@ -115,7 +115,8 @@ def test_running_pod_follows_bundles_and_gets_a_certificate_after_a_restart_of_i
 
 
 def test_denied_request_is_reported(cluster: LocalCluster) -> None:
-    name, annotations = "example.com/deny", {"example.com/role": "admin"}
+    name = "example.com/deny"
+    annotations = {"example.com/role": "admin"}
     source = {"keyType": "ED25519", "keyPath": "key", "userAnnotations": annotations}
     with signer(cluster, name):
         apply(cluster, pod("denied", "", tls(name, source)))

@@ -135,7 +135,8 @@ def test_command_found_on_the_host_runs_without_pulling_the_image(pyb: Pyb) -> N
 def test_image_pull_secret_grants_access_to_a_private_registry(pyb: Pyb) -> None:
     with ImageRegistry() as private:
         name = private.add("secret/app:1", web_image())
-        private.logins, private.uses_token_auth = {"ann:secret"}, True
+        private.logins = {"ann:secret"}
+        private.uses_token_auth = True
         pyb.apply(pod("shut", name))
         assert "denies access to secret/app" in waiting_message(pyb, "shut", "ErrImagePull")
         pyb.delete("pod", "shut")

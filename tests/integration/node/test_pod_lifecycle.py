@@ -35,7 +35,8 @@ async def node(request: Any, tmp_path_factory: pytest.TempPathFactory) -> AsyncI
 
 @pytest.mark.quick
 async def test_termination_message_comes_from_the_file_or_the_log(node: PodBench) -> None:
-    custom_path, fall_back = "/dev/own-log", {"terminationMessagePolicy": "FallbackToLogsOnError"}
+    custom_path = "/dev/own-log"
+    fall_back = {"terminationMessagePolicy": "FallbackToLogsOnError"}
     as_nobody = {"securityContext": {"runAsUser": 65534}, "terminationMessagePath": custom_path}
     default_path = {"terminationMessagePath": MESSAGE}
     cases: dict[str, tuple[str, Any, str]] = {
@@ -261,7 +262,8 @@ async def test_failed_liveness_probe_restarts_the_container(node: PodBench) -> N
 
 async def test_static_pod_follows_its_manifest_file(node: PodBench) -> None:
     assert node.config.pod_manifest_path is not None
-    file, name = node.config.pod_manifest_path / "web.yaml", f"web-{node.config.node_name}"
+    file = node.config.pod_manifest_path / "web.yaml"
+    name = f"web-{node.config.node_name}"
 
     def write(script: str) -> None:
         spec = {"containers": [container("main", script)], "terminationGracePeriodSeconds": 5}
@@ -321,7 +323,8 @@ async def test_change_first_seen_in_a_status_update_response_is_handled(
     node: PodBench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The change's watch event is older than the API response, so the agent drops the event."""
-    store, patch = node.api.store, node.api.store.patch
+    store = node.api.store
+    patch = node.api.store.patch
 
     def delete_first(where: Any, body: Any, *rest: Any, **options: Any) -> Any:
         if where.name != "raced" or body.get("status", {}).get("phase") != "Running":

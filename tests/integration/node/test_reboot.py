@@ -54,8 +54,10 @@ def pod(name, policy, main, init=None):
 
 class Cluster:
     def __init__(self, data_dir, flags, prefix=(), cri_socket=""):
-        self.local, self.cri_socket = LocalCluster(data_dir), cri_socket
-        self._flags, self._prefix = flags, prefix
+        self.local = LocalCluster(data_dir)
+        self.cri_socket = cri_socket
+        self._flags = flags
+        self._prefix = prefix
 
     def run(self, *arguments):
         run(PYBERNETES, *arguments, f"--data-dir={self.local.data_dir}", prefix=self._prefix)
@@ -109,7 +111,8 @@ def node(request, tmp_path):
             yield Cluster(user.spec.data_dir, (), user.prefix)
             return
         require_runtime(kind)
-        flags, socket = [f"--runtime={kind}", f"--api-port={free_port()}"], ""
+        flags = [f"--runtime={kind}", f"--api-port={free_port()}"]
+        socket = ""
         if kind == "process":
             flags.append("--images=never")
         elif kind == "docker":

@@ -41,8 +41,11 @@ async def test_every_request_is_retried_after_a_temporary_error(store, server, s
         seen[request] += 1
         return status if seen[request] == 1 else 0
 
-    server.logins, server.uses_token_auth, server.error_for = {"ann:secret"}, True, only_once
-    name, puller = parse(server.add("app:1", image())), Puller(store, "x86_64")
+    server.logins = {"ann:secret"}
+    server.uses_token_auth = True
+    server.error_for = only_once
+    name = parse(server.add("app:1", image()))
+    puller = Puller(store, "x86_64")
     assert await puller.pull(name, LOGINS) == await puller.pull(name, LOGINS)
     assert server.requests[-1].method == "HEAD"
 
@@ -58,7 +61,8 @@ async def test_a_broken_mirror_is_skipped_and_a_broken_registry_is_given_up(stor
 
 async def test_get_replaces_a_refused_head_and_checks_the_login(store, server):
     server.logins, server.error_for = {"ann:secret"}, lambda each: 405 * (each.method == "HEAD")
-    name, puller = parse(server.add("app:1", image())), Puller(store, "x86_64")
+    name = parse(server.add("app:1", image()))
+    puller = Puller(store, "x86_64")
     pulled = await puller.pull(name, LOGINS)
     assert await puller.pull(name, LOGINS) == pulled
     with pytest.raises(ImageError, match="denies access"):
@@ -67,7 +71,8 @@ async def test_get_replaces_a_refused_head_and_checks_the_login(store, server):
 
 async def test_the_error_for_a_redirected_manifest_keeps_its_message(store, server):
     with ImageRegistry() as backend:
-        server.redirects_manifests, server.blob_redirect_url = True, f"http://{backend.host}"
+        server.redirects_manifests = True
+        server.blob_redirect_url = f"http://{backend.host}"
         with pytest.raises(ImageError, match="not found at .*: manifest unknown"):
             await Puller(store, "x86_64").pull(parse(f"{server.host}/misspelt:1"), ())
     assert len(backend.requests) == 1

@@ -171,7 +171,8 @@ def generated(seed: int) -> tuple[dict[str, Any], dict[str, str]]:
 
 def observe(cluster: Cluster, seed: int) -> list[str]:
     pod, scripts = generated(seed)
-    pyb, lines = cluster.namespace(), []
+    pyb = cluster.namespace()
+    lines = []
     pyb.apply(OBJECTS, pod)
     pyb.wait("pod", "pod", "Ready", timeout_s=WAIT_S)
     for name, script in scripts.items():

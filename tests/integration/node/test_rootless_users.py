@@ -124,7 +124,8 @@ def test_a_container_with_the_users_own_directory_acts_as_that_user(
 ) -> None:
     (project := user.home / "project").mkdir(0o700)
     os.chown(project, NOBODY, NOBODY)
-    script, volume = f"id -u; {TOKEN}; touch /v/a /srv/app/a", {"hostPath": {"path": str(project)}}
+    script = f"id -u; {TOKEN}; touch /v/a /srv/app/a"
+    volume = {"hostPath": {"path": str(project)}}
     assert output(pyb, pod("host", script, volume, securityContext={"runAsUser": 101})) == ["101"]
     assert (project / "a").stat().st_uid == NOBODY
     as_root = {"runAsUser": 0, "runAsGroup": 472}
@@ -240,7 +241,8 @@ def test_images_and_volumes_keep_working_when_real_ids_come_and_go(pyb_factory: 
 
 def test_new_subordinate_ids_need_a_restart_and_another_pull(pyb_factory: Clusters) -> None:
     def chown(name: str, image: str) -> Any:
-        script, always = "stat -c %u /srv/app; chown 999 /v", {"imagePullPolicy": "Always"}
+        script = "stat -c %u /srv/app; chown 999 /v"
+        always = {"imagePullPolicy": "Always"}
         return pod(name, script, image=image, container=always, securityContext={"fsGroup": 7})
 
     with rootless_user() as user, ImageRegistry() as registry:

@@ -23,7 +23,8 @@ PASSWD = b"root:x:0:0:root:/root:/bin/sh\nweb:x:7:8:web:/srv:/bin/sh\n"
 @pytest.fixture
 def registry() -> Iterator[ImageRegistry]:
     with ImageRegistry() as server:
-        server.logins, server.uses_token_auth = {"ann:secret"}, True
+        server.logins = {"ann:secret"}
+        server.uses_token_auth = True
         yield server
 
 
@@ -99,7 +100,8 @@ async def test_digest_is_requested_only_for_new_credentials_and_docker_login_ser
     bench: Bench, registry: ImageRegistry, name: str, tmp_path: Path
 ) -> None:
     digest = registry.tags[name.partition("/")[2]]
-    pinned, attempts = f"{name.removesuffix(':1')}@{digest}", iter(range(9))
+    pinned = f"{name.removesuffix(':1')}@{digest}"
+    attempts = iter(range(9))
     secret = {registry.host: (Login("ann", "secret"),)}
 
     async def sends_requests(image: str, **more: Any) -> bool:
@@ -152,7 +154,8 @@ async def test_unavailable_image_reports_the_reason(
 async def test_a_user_needs_no_access_to_its_working_directory(
     bench: Bench, registry: ImageRegistry
 ) -> None:
-    registry.logins, registry.uses_token_auth = set(), False
+    registry.logins = set()
+    registry.uses_token_auth = False
     built = image(busybox(), layer(folder("private", 0o700)), User="7", WorkingDir="/private")
     name = registry.add(f"team/{uuid.uuid4().hex}:1", built)
     await bench.sandbox()

@@ -82,7 +82,8 @@ class Bench:
 async def bench(request: Any, tmp_path: Path) -> AsyncIterator[Bench]:
     require_runtime(request.param)
     node = one_node.config(tmp_path, NETWORK, request.param)
-    groups, clock = open_groups(node, Settings()), SystemClock()
+    groups = open_groups(node, Settings())
+    clock = SystemClock()
     if groups.disabled_reason:
         pytest.skip(groups.disabled_reason)
     runtime = await runtimes.choose(node, clock, groups=groups)
@@ -142,7 +143,8 @@ async def test_usage_of_containers_outside_the_pod_cgroup_is_summed(bench, tmp_p
         node, bench.runtime, bench.groups, lambda: [bench.pod], SystemClock(), get_observed
     )
     summary = await statistics.summary(with_storage=False)
-    (pod,), (all_pods,) = summary.pods, summary.node.system_containers
+    (pod,) = summary.pods
+    (all_pods,) = summary.node.system_containers
     used = pod.containers[0].memory.working_set_bytes
     assert pod.memory.working_set_bytes == all_pods.memory.working_set_bytes == used > 0
     assert (await statistics.node()).system_containers[0].memory.working_set_bytes > 0

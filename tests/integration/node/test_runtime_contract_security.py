@@ -19,7 +19,8 @@ from tests.support.runtime_bench import Bench
 
 DEFAULT_CAPABILITIES = 0xA80425FB
 """The bitmask of Docker's 14 default capabilities."""
-NET_ADMIN, CHOWN = 1 << 12, 1
+NET_ADMIN = 1 << 12
+CHOWN = 1
 STATUS = "grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/self/status"
 WAIT = "echo ready; exec sleep 1000"
 

@@ -69,7 +69,9 @@ async def test_empty_dir_honors_medium_size_limit_sub_path_and_read_only(
             " touch /fixed/file || echo fixed",
             mounts=bound,
         )
-        tmpfs, full, fixed = "tmpfs", "full", "fixed"
+        tmpfs = "tmpfs"
+        full = "full"
+        fixed = "fixed"
         results = [line for line in lines if ":" not in line]
         assert results == ["777", "1777", tmpfs, "1", full, fixed]
     finally:

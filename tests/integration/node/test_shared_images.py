@@ -69,7 +69,8 @@ class Cluster:
     """A stopped cluster, used through the command line."""
 
     def __init__(self, path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-        self.path, self._capsys = path, capsys
+        self.path = path
+        self._capsys = capsys
         save(ClusterSpec(path, runtime="process"))
 
     def run(self, *words: str | Path, code: int = 0) -> str:
@@ -88,7 +89,8 @@ class Cluster:
 def test_layers_are_shared_outlive_their_clusters_and_are_freed_on_request(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    one, two = Cluster(tmp_path / "one", capsys), Cluster(tmp_path / "two", capsys)
+    one = Cluster(tmp_path / "one", capsys)
+    two = Cluster(tmp_path / "two", capsys)
     one.load("app:1", "base", "first")
     two.load("other:1", "base", "first")
     assert (one.names(), two.names(), contents()) == (["app:1"], ["other:1"], ["base", "first"])
@@ -138,9 +140,12 @@ def test_the_least_recently_used_layers_of_no_cluster_go_first(tmp_path: Path) -
 async def test_a_second_cluster_needs_the_credentials_but_no_layer(
     tmp_path: Path, registry: ImageRegistry
 ) -> None:
-    source, login = image(named("secret")), Login("ann", "secret")
-    name, registry.logins = registry.add("app:1", source), {"ann:secret"}
-    pulled, second = await pull(opened(tmp_path / "one"), name, login), opened(tmp_path / "two")
+    source = image(named("secret"))
+    login = Login("ann", "secret")
+    name = registry.add("app:1", source)
+    registry.logins = {"ann:secret"}
+    pulled = await pull(opened(tmp_path / "one"), name, login)
+    second = opened(tmp_path / "two")
     pinned = f"{registry.host}/app@{pulled.digest}"
     assert [second.find(each) for each in (name, pinned, pulled.id)] == [None] * 3
     for each in (name, pinned):
@@ -172,7 +177,8 @@ async def test_a_node_frees_a_replaced_image_with_its_container_and_keeps_a_load
         path = write(tmp_path / "a.tar", "app:1", busybox(), named(build))
         await asyncio.to_thread(load.load, directory, path, "")
 
-    runtime, own = ProcessRuntime(config, SystemClock()), config.data_dir / "images"
+    runtime = ProcessRuntime(config, SystemClock())
+    own = config.data_dir / "images"
     await runtime.start(lambda _uid: None)
     await runtime.create_sandbox(SANDBOX)
     try:
@@ -198,7 +204,8 @@ async def test_a_node_frees_a_replaced_image_with_its_container_and_keeps_a_load
 
 async def test_an_image_volume_keeps_its_replaced_image_across_a_restart(tmp_path: Path) -> None:
     config = replace(one_node.config(tmp_path, "127.203", "process"), images="always")
-    own, volume = config.data_dir / "images", ContainerConfig(name="v", attempt=0, image="data:1")
+    own = config.data_dir / "images"
+    volume = ContainerConfig(name="v", attempt=0, image="data:1")
 
     async def replace_image(build: str) -> None:
         path = write(tmp_path / "a.tar", "data:1", named(build))

@@ -27,7 +27,8 @@ def layers(tmp_path: Path) -> list[str]:
     """Two layers: busybox, and an upper layer with a whiteout and a symlink that points outside the
     image.
     """
-    lower, upper = tmp_path / "layers" / "lower", tmp_path / "layers" / "upper"
+    lower = tmp_path / "layers" / "lower"
+    upper = tmp_path / "layers" / "upper"
     (lower / "bin").mkdir(parents=True)
     shutil.copy(str(BUSYBOX), lower / "bin" / "busybox")
     for name in ("sh", "id", "cat", "ls", "pwd"):
@@ -54,7 +55,8 @@ async def server(tmp_path: Path) -> AsyncIterator[Engine]:
 
 
 def spec_of(layers: list[str]) -> Spec:
-    argv, files = ["sh", "-c", PRINT_IDENTITY], {"/etc/hosts": "127.0.0.1 localhost\n"}
+    argv = ["sh", "-c", PRINT_IDENTITY]
+    files = {"/etc/hosts": "127.0.0.1 localhost\n"}
     return Spec(
         ROOT, argv=argv, env={"PATH": "/bin"}, working_dir="/srv/www", files=files, layers=layers
     )
@@ -117,7 +119,8 @@ async def test_shim_server_executable_is_on_a_read_only_mount(
 async def test_container_joins_its_cgroups_and_oom_kills_are_reported(
     tmp_path: Path, server: Engine, layers: list[str]
 ) -> None:
-    procs, events = tmp_path / "cgroup.procs", tmp_path / "memory.events"
+    procs = tmp_path / "cgroup.procs"
+    events = tmp_path / "memory.events"
     procs.touch()
     events.write_text("oom 1\noom_kill 1\n")
     _, exit_status = await run(

@@ -77,12 +77,16 @@ def manifest():
 )
 def test_a_pod_that_down_stops_reaches_services_dns_and_the_api_server(kind, tmp_path):
     with ExitStack() as stack:
-        home, prefix, runtime = tmp_path, (), kind if kind in ("docker", "cri") else "process"
+        home = tmp_path
+        prefix = ()
+        runtime = kind if kind in ("docker", "cri") else "process"
         require_runtime(runtime)
         flags = [f"--runtime={runtime}", "--images=always"]
         if kind == "rootless":
             user = stack.enter_context(rootless_user())
-            home, prefix, flags = user.home, user.prefix, ["--full"]
+            home = user.home
+            prefix = user.prefix
+            flags = ["--full"]
         elif kind == "cri":
             socket = stack.enter_context(local_containerd.local_containerd(tmp_path / "cri"))
             flags.append(f"--cri-socket={socket}")

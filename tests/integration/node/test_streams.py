@@ -35,7 +35,8 @@ class Pods:
         status = {"containerStatuses": [{"name": "gone", "state": ended}]}
         manifest = pod_tree(uid="u", containers=containers) | {"status": status}
         self._pod = msgspec.convert(manifest, Pod)
-        self.synced, self.looked_up = asyncio.Event(), asyncio.Event()
+        self.synced = asyncio.Event()
+        self.looked_up = asyncio.Event()
         self.synced.set()
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:

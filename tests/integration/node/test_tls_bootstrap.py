@@ -107,7 +107,8 @@ async def until_ready(client: ObjectsClient, name: str) -> Node:
 async def test_node_needs_the_bootstrap_token_only_to_join(
     no_nodes: Cluster, tmp_path: Path
 ) -> None:
-    taint, label = "gpu=yes:NoSchedule", "topology.kubernetes.io/zone=one"
+    taint = "gpu=yes:NoSchedule"
+    label = "topology.kubernetes.io/zone=one"
     manifest = tmp_path / "manifests" / "web.yaml"
     manifest.parent.mkdir()
     manifest.write_text(STATIC_POD)
@@ -159,7 +160,8 @@ async def test_certificate_renewal_does_not_interrupt_a_watch(
     config = await bootstrap_config(no_nodes, tmp_path, "renewing")
     credentials = await credentials_of(config, SystemClock())
     assert credentials.client is not None
-    first, clock = credentials.client.cert.readlink(), SkewedClock()
+    first = credentials.client.cert.readlink()
+    clock = SkewedClock()
     async with dial(credentials.apiserver, credentials.client) as channel:
         client = ObjectsClient(channel, field_manager="nodeagent")
         selector = "metadata.name=renewing"

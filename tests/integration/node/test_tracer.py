@@ -85,7 +85,8 @@ def generated_layer(rng: random.Random) -> bytes:
 
     def fill(parent: str, depth: int) -> None:
         for name in rng.sample(NAMES[:2], rng.randint(1, 2)):
-            path, kind = f"{parent}/{name}", rng.randrange(depth, 7)
+            path = f"{parent}/{name}"
+            kind = rng.randrange(depth, 7)
             if kind < 3:
                 entries.extend([folder(path), *[Entry(f"{path}/.wh..wh..opq")] * (kind == 2)])
                 fill(path, depth + 2)
@@ -157,7 +158,8 @@ def test_without_a_chroot_a_layer_cannot_escape_its_directory(public_path: Path)
     (outside / "victim").write_text("mine")
     for each in (outside, outside / "victim"):
         os.chown(each, 65534, 65534)
-    before, up = snapshot(public_path), "../" * 20
+    before = snapshot(public_path)
+    up = "../" * 20
     entries = (
         *(Entry(f"{up}{outside}/made"), link("way", str(outside)), link("up", f"{up}{outside}")),
         *(Entry("way/victim", mode=0o777), Entry("up/.wh.victim"), Entry("up/.wh...")),

@@ -61,7 +61,8 @@ def stopped_afterwards(cluster):
 @pytest.mark.quick
 def test_a_restore_in_another_directory_has_objects_keys_and_settings(tmp_path, monkeypatch):
     (config := tmp_path / "encryption.yaml").write_text(CONFIG)
-    file, damaged = tmp_path / "b.tar.gz", tmp_path / "damaged.tar.gz"
+    file = tmp_path / "b.tar.gz"
+    damaged = tmp_path / "damaged.tar.gz"
     monkeypatch.setenv(ENCRYPTION, str(config))
     with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
         monkeypatch.delenv(ENCRYPTION)
@@ -148,7 +149,8 @@ def minio(directory):
     """Yield the AWS_* variables of a MinIO server whose bucket has Object Lock, and a client."""
     import boto3
 
-    address, secret = f"127.0.0.1:{free_port()}", "s3cr3t-of-the-test"
+    address = f"127.0.0.1:{free_port()}"
+    secret = "s3cr3t-of-the-test"
     settings = {"ROOT_USER": "tester", "ROOT_PASSWORD": secret, "BROWSER": "off", "UPDATE": "off"}
     server = subprocess.Popen(
         ("minio", "server", "--quiet", f"--address={address}", f"--certs-dir={directory}", "data"),
@@ -189,7 +191,8 @@ def test_every_s3_upload_has_the_checksum_that_object_lock_needs(tmp_path, monke
     with minio(tmp_path) as (variables, _):
         for name, value in variables.items():
             monkeypatch.setenv(name, value)
-        bucket, has_md5 = destinations.destination("s3://bucket/a", tmp_path), []
+        bucket = destinations.destination("s3://bucket/a", tmp_path)
+        has_md5 = []
 
         def record(request, **_):
             if request.method == "PUT":

@@ -87,7 +87,8 @@ class Cluster:
     """A cluster in a directory of its user, who runs commands with `prefix`."""
 
     def __init__(self, stack, directory, prefix=()):
-        self.local, self.prefix = LocalCluster(directory), prefix
+        self.local = LocalCluster(directory)
+        self.prefix = prefix
         stack.callback(self.run, "down", "--purge")
 
     def command(self, *arguments):
@@ -171,7 +172,8 @@ def test_a_copy_has_the_files_of_one_instant(source, targets, stack, tmp_path):
     for target in targets.split():
         with ExitStack() as inner:
             if target == "beside":
-                copy, directory = Cluster(inner, home / "copy"), home
+                copy = Cluster(inner, home / "copy")
+                directory = home
             else:
                 copy, _, directory = cluster_of(target, inner, tmp_path / "target")
             os.chown(file := shutil.copy(saved, directory / "copied.tar"), NOBODY, NOBODY)
@@ -312,7 +314,8 @@ def test_a_stopped_cluster_is_saved_and_bad_archives_leave_nothing(stack, tmp_pa
         original.run("save", tmp_path / "saved.tar")
     original.run("down")
     original.run("save", good := tmp_path / "saved.tar")
-    content, file = good.read_bytes(), tmp_path / "bad.tar"
+    content = good.read_bytes()
+    file = tmp_path / "bad.tar"
     for cause, bad, *flags in (
         ("truncated", content[:-2000]),
         ("damaged", content.replace(b"kube-system", b"kube-sistem")),

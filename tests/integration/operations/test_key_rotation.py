@@ -148,7 +148,8 @@ async def test_no_request_fails_and_old_credentials_are_refused_afterwards(
         cluster.kubectl("apply", "-f-", stdin=TOKEN_SECRET)
         cluster.kubectl("apply", "-f-", stdin=token_user.manifest("user", "node-1"))
         until(lambda: configmap_value(cluster, "default", "user", "count") != "0")
-        old_token, old = secret_data(cluster, "token"), tmp_path / "old"
+        old_token = secret_data(cluster, "token")
+        old = tmp_path / "old"
         shutil.copytree(cluster.spec.pki, old)
         shutil.copy(cluster.kubeconfig, old)
         async with connect(old / "kubeconfig") as old_client:
@@ -172,7 +173,8 @@ def test_an_interrupted_rotation_survives_a_backup_and_a_restore(tmp_path: Path)
     archive = tmp_path / "backup.tar.gz"
     with running(LocalCluster(tmp_path / "c")) as cluster:
         assert "no rotation is in progress" in rotate_error(cluster, "finish")
-        spec, old = cluster.spec, shutil.copy(cluster.kubeconfig, tmp_path / "old")
+        spec = cluster.spec
+        old = shutil.copy(cluster.kubeconfig, tmp_path / "old")
         first = keys.begin(spec, rotation_state.with_files(spec), ("ca",))
         rotation_state.save(spec, first)  # simulate a crash after only one of the files was written
         (spec.pki / "ca.key").write_text(first.files["ca.key"])

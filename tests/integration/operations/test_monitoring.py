@@ -34,7 +34,8 @@ LOCAL = [*zip(JOBS, PROCESSES, strict=True), ("kube-proxy", "proxy"), ("kubelet"
 
 
 def monitoring(cluster: LocalCluster, directory: Path) -> str:
-    data_dir_flag, port = f"--data-dir={cluster.data_dir}", f"--prometheus-port={free_port()}"
+    data_dir_flag = f"--data-dir={cluster.data_dir}"
+    port = f"--prometheus-port={free_port()}"
     return run(PYBERNETES, "monitoring", directory, data_dir_flag, port)
 
 
@@ -192,7 +193,8 @@ def test_a_node_cannot_redirect_the_token_or_impersonate_a_target(tmp_path: Path
 @pytest.mark.needs("kubectl", "prometheus")
 def test_prometheus_follows_new_nodes_a_restart_and_a_rotation(tmp_path: Path) -> None:
     with running(LocalCluster(tmp_path / "cluster", simulated_nodes=20)) as cluster:
-        data_dir_flag, directory = f"--data-dir={cluster.data_dir}", tmp_path / "output"
+        data_dir_flag = f"--data-dir={cluster.data_dir}"
+        directory = tmp_path / "output"
         output = monitoring(cluster, directory)
         shorten(directory)
         cluster.down()

@@ -93,7 +93,8 @@ def test_every_alert_is_covered_by_a_test() -> None:
 
 @contextmanager
 def monitored(cluster: LocalCluster, directory: Path) -> Iterator[Prometheus]:
-    data_dir_flag, port = f"--data-dir={cluster.data_dir}", f"--prometheus-port={free_port()}"
+    data_dir_flag = f"--data-dir={cluster.data_dir}"
+    port = f"--prometheus-port={free_port()}"
     output = run(PYBERNETES, "monitoring", directory, data_dir_flag, port)
     shorten(directory)
     with running_prometheus(output, directory / "prometheus.log") as prometheus:
@@ -110,7 +111,8 @@ def status_of(request: urllib.request.Request, **options: Any) -> int:
 
 
 def call(cluster: LocalCluster, path: str, body: Any = None, user: str = "") -> int:
-    pki, data = cluster.spec.pki, body and json.dumps(body).encode()
+    pki = cluster.spec.pki
+    data = body and json.dumps(body).encode()
     context = client_ssl_context(TlsFiles(pki / "ca.crt", pki / "admin.crt", pki / "admin.key"))
     headers = {"Content-Type": "application/json"} | ({"Impersonate-User": user} if user else {})
     url = f"https://127.0.0.1:{cluster.api_port}{path}"
@@ -136,7 +138,8 @@ class Shop:
     """A cluster with a healthy application, and its Prometheus."""
 
     def __init__(self, cluster: LocalCluster, prometheus: Prometheus) -> None:
-        self.cluster, self.prometheus = cluster, prometheus
+        self.cluster = cluster
+        self.prometheus = prometheus
         address = "{.status.loadBalancer.ingress[0].ip}"
         self.kubectl("wait", "ingress/storefront", f"--for=jsonpath={address}", "--timeout=90s")
         self._ingress = self.kubectl("get", "ingress/storefront", f"-o=jsonpath={address}")
@@ -178,7 +181,8 @@ def healthy(tmp_path_factory: pytest.TempPathFactory, kubectl: None) -> Iterator
 @pytest.fixture(scope="module")
 def baseline_rules(healthy: Shop) -> list[Any]:
     """The rules as Prometheus reports them under load, before any fault."""
-    prometheus, rules = healthy.prometheus, []
+    prometheus = healthy.prometheus
+    rules = []
     prometheus.wait_for_targets(
         [
             *(("apiserver", "apiserver"), ("kube-scheduler", "scheduler"), ("kube-proxy", "proxy")),
@@ -255,7 +259,8 @@ SELECTED = {"namespace": shop.NAMESPACE, "node": "node-1"}
 
 @pytest.mark.parametrize("name", dashboards())
 def test_every_query_of_a_dashboard_returns_data(broken: Shop, name: str) -> None:
-    dashboard, prometheus = dashboards()[name], broken.prometheus
+    dashboard = dashboards()[name]
+    prometheus = broken.prometheus
     variables = [item for item in dashboard["templating"]["list"] if item["type"] == "query"]
     queries = [item for panel in dashboard["panels"] for item in panel.get("targets", ())]
 
@@ -296,7 +301,8 @@ def test_a_component_that_keeps_restarting_raises_an_alert(broken: Shop) -> None
 
 
 def test_a_stopped_controller_and_a_lost_quorum_raise_alerts(broken: Shop) -> None:
-    stopped, alerts = ("controller", "store-2", "store-3"), CONTROLLER_ALERTS | QUORUM_ALERTS
+    stopped = ("controller", "store-2", "store-3")
+    alerts = CONTROLLER_ALERTS | QUORUM_ALERTS
     for name in stopped:
         broken.cluster.kill(name, signal.SIGSTOP)
     try:

@@ -20,7 +20,8 @@ pytestmark = [
     pytest.mark.timeout(600),
 ]
 
-IMAGE, CAPABILITY = "localhost:1/owners:dev", "security.capability"
+IMAGE = "localhost:1/owners:dev"
+CAPABILITY = "security.capability"
 NET_RAW = struct.pack("<5I", 0x2000001, 1 << 13, 0, 0, 0)
 LAYERS = (
     layer(

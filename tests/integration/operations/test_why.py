@@ -38,7 +38,8 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.timeout(400)]
 
 EXAMPLES = ROOT / "examples"
-WAIT_S, POLL_S = 120, 0.5
+WAIT_S = 120
+POLL_S = 0.5
 CAUSES = {
     "crash-loop": ("CrashLoopBackOff", "checkout"),
     "oom-kill": ("OOMKilled", "32Mi"),
@@ -231,7 +232,8 @@ class TestBroken:
 
     @pytest.mark.parametrize("name", FAULTS)
     def test_diagnosing_the_affected_object_reports_the_root_cause(self, broken, name):
-        fault, (reason, fact) = FAULTS[name], CAUSES[name]
+        fault = FAULTS[name]
+        reason, fact = CAUSES[name]
         arguments = (f"{fault.kind}/{fault.name}", "-n", fault.namespace)
         (finding,) = report(*arguments)["findings"]
         assert finding["reason"] == reason
@@ -241,7 +243,8 @@ class TestBroken:
     @pytest.mark.parametrize("name", ["selector", "hpa"])
     def test_a_bare_name_finds_the_faulty_one_of_several_kinds(self, broken, name):
         kind, name, *_ = FAULTS[name]
-        bare, typed = report(name, "-n", "shop"), report(kind, name, "-n", "shop")
+        bare = report(name, "-n", "shop")
+        typed = report(kind, name, "-n", "shop")
         assert (bare["findings"], bare["unchecked"]) == (typed["findings"], [])
 
     def test_a_bare_name_needs_only_get_on_one_kind(self, broken):
@@ -265,7 +268,8 @@ class TestBroken:
     def test_the_proxy_sends_only_the_routes_of_one_namespace(self, broken):
         async def services(namespace: str) -> list[str]:
             async with open_connection(broken.kubeconfig) as connection:
-                snapshot, addresses = Snapshot(), addresses_of(broken.spec)
+                snapshot = Snapshot()
+                addresses = addresses_of(broken.spec)
                 await evidence.read_reports(snapshot, connection.access, addresses, namespace)
                 return list(snapshot.routes)
 
@@ -332,7 +336,8 @@ class TestBroken:
         assert "denied: isolated by NetworkPolicy shop/sessions-ingress" in verdict
 
     def test_unsupported_or_invalid_kubeconfigs_are_rejected(self, broken, tmp_path):
-        tree, path = yaml.safe_load(broken.kubeconfig.read_text()), tmp_path / "kubeconfig"
+        tree = yaml.safe_load(broken.kubeconfig.read_text())
+        path = tmp_path / "kubeconfig"
         admin = tree["users"][0]["user"]
         for entry, message in (
             (admin | {"as": "eve"}, "user.as: not supported"),

@@ -17,7 +17,8 @@ pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.tim
 
 LABELS = {"app": "web"}
 NETWORKING = "networking.k8s.io/v1"
-TYPO, FIX_TYPO = {"command": ["slep", "infinity"]}, "s/- slep/- sleep/"
+TYPO = {"command": ["slep", "infinity"]}
+FIX_TYPO = "s/- slep/- sleep/"
 JOB_TYPO = {"command": ["slep", "0"]}
 KEY = {"name": "settings", "key": "mode"}
 

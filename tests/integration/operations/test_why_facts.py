@@ -72,7 +72,8 @@ def test_an_admission_webhook_is_named_until_it_works_or_is_deleted(pyb, server)
     assert findings(pyb, "validatingwebhookconfiguration/guard") == [finding]
     assert findings(pyb, "-n", "kube-public") == []
 
-    broken, server.answer = server.answer, accept
+    broken = server.answer
+    server.answer = accept
     pyb.apply(named("Secret", "first"))
     until(lambda: not findings(pyb))
 

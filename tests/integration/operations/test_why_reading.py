@@ -74,7 +74,8 @@ async def test_a_user_with_list_on_namespaces_reads_each_permitted_namespace(clu
             head | {"kind": f"{scope}RoleBinding", **binding},
         ]
 
-    first, second = cluster.namespace("a"), cluster.namespace("b")
+    first = cluster.namespace("a")
+    second = cluster.namespace("b")
     first.apply(
         list_of(*grant("Cluster", "eve", "namespaces"), *grant("", "eve", "pods"), pod("one"))
     )

@@ -65,7 +65,8 @@ def test_a_failed_diagnosis_does_not_hide_the_timeout(pyb, monkeypatch, diagnose
     monkeypatch.setattr(waiting, "EXPLAIN_S", 0.1)
 
     async def wait() -> None:
-        client, never = (await pyb.cluster.access()).client, waiting.predicate_for("Ready")
+        client = (await pyb.cluster.access()).client
+        never = waiting.predicate_for("Ready")
         name = "kube-root-ca.crt"
         await waiting.wait(
             client, ConfigMap.resource, name, pyb.namespace, never, "Ready", 0.2, diagnose

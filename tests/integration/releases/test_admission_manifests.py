@@ -13,8 +13,10 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.quick
 
-GROUP, NAME = "admissionregistration.k8s.io", "guard.static.k8s.io"
-POLICY, WEBHOOK = "ValidatingAdmissionPolicy", "MutatingAdmissionWebhook"
+GROUP = "admissionregistration.k8s.io"
+NAME = "guard.static.k8s.io"
+POLICY = "ValidatingAdmissionPolicy"
+WEBHOOK = "MutatingAdmissionWebhook"
 MAPS = "/api/v1/namespaces/default/configmaps"
 BINDINGS = f"/apis/{GROUP}/v1/validatingadmissionpolicybindings"
 RULE = {"apiGroups": ["*"], "apiVersions": ["v1"], "operations": ["CREATE"]}

@@ -67,7 +67,8 @@ def test_discovery(ours, real):
 
 def openapi_fields(session):
     """Return each built-in field's type, markers and whether it is required; and the enums."""
-    fields, enums = {}, {}
+    fields = {}
+    enums = {}
     for name, definition in session.get("/openapi/v2")["definitions"].items():
         if (
             not name.startswith("io.k8s.")

@@ -34,7 +34,8 @@ def oldest(start):
 
 
 def test_each_rule_changes_for_the_last_time_in_the_release_that_its_probe_names(start):
-    probes, outcomes = release_probes.of_rules(), {}
+    probes = release_probes.of_rules()
+    outcomes = {}
     for minor in range(OLDEST, LATEST + 1):
         session = start(f"--emulated-version=1.{minor}")
         outcomes[minor] = [probe.outcome(session, at + 1) for at, probe in enumerate(probes)]
@@ -82,7 +83,8 @@ def test_repeated_creates_lose_gated_fields_like_the_first(oldest):
 def test_grpc_agrees_with_rest(oldest):
     server = oldest.server
     with secure_channel(f"127.0.0.1:{server.grpc_port}", server.certificates[ADMIN]) as channel:
-        typed, objects = TypedClient(channel), ObjectsStub(channel)
+        typed = TypedClient(channel)
+        objects = ObjectsStub(channel)
         manifest = pod("typed", hostUsers=False, hostnameOverride="a")
         request = {"metadata": {"name": "typed", "namespace": "default"}, "spec": manifest["spec"]}
         spec = typed("core.v1.Pods/Create", request).spec
@@ -95,7 +97,8 @@ def test_grpc_agrees_with_rest(oldest):
 
 
 def test_authorization_comes_before_a_missing_api(oldest):
-    path, bob = "/apis/resource.k8s.io/v1/deviceclasses", ApiSession(oldest.server, BOB)
+    path = "/apis/resource.k8s.io/v1/deviceclasses"
+    bob = ApiSession(oldest.server, BOB)
     assert [each.request("GET", path).status for each in (oldest, bob)] == [404, 403]
     bob.close()
 

@@ -59,7 +59,8 @@ def test_a_removed_field_is_unknown_only_to_the_latest(both):
 
 def test_the_default_release_stores_gated_fields_of_a_template(both):
     deployments = KINDS["apps/v1/deployments"]
-    obj, source = deployments.make(100, "default"), {"name": "a", "path": "a", "optional": True}
+    obj = deployments.make(100, "default")
+    source = {"name": "a", "path": "a", "optional": True}
     spec = obj["spec"]["template"]["spec"]
     spec["volumes"] = [{"name": "a", "projected": {"sources": [{"clusterTrustBundle": source}]}}]
     stored = both[0].post(deployments.collection("default"), obj)["spec"]["template"]["spec"]
@@ -78,13 +79,15 @@ def test_resource_slices_are_selected_by_pool(both):
 
 def test_a_later_rule_for_templates_hides_no_error_of_a_custom_resource(both):
     crds = KINDS["apiextensions.k8s.io/v1/customresourcedefinitions"]
-    crd, text = crds.make(101, "a"), {"type": "string"}
+    crd = crds.make(101, "a")
+    text = {"type": "string"}
     image = {"type": "object", "required": ["reference"], "properties": {"reference": text}}
     spec = {"type": "object", "properties": {"image": image}}
     schema = {"type": "object", "properties": {"spec": spec}}
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = schema
     both[0].post(crds.all_namespaces, crd)
-    version, names = f"{crd['spec']['group']}/v1", crd["spec"]["names"]
+    version = f"{crd['spec']['group']}/v1"
+    names = crd["spec"]["names"]
     obj = {"apiVersion": version, "kind": names["kind"], "metadata": {"name": "a"}}
     path = f"/apis/{version}/namespaces/default/{names['plural']}"
     response = both[0].request("POST", path, obj | {"spec": {"image": {}}})
@@ -113,7 +116,8 @@ def test_crd_columns(both):
 
 
 def test_only_the_effective_default_storage_class_is_marked(both):
-    classes, marked = KINDS["storage.k8s.io/v1/storageclasses"], []
+    classes = KINDS["storage.k8s.io/v1/storageclasses"]
+    marked = []
     annotations = {"storageclass.kubernetes.io/is-default-class": "true"}
     for each in both:
         for number in (102, 101):  # the newer one is also the first by name, which breaks a tie

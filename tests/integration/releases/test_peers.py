@@ -195,7 +195,8 @@ def test_admission_webhooks(servers, peer, kind, version, response):
 
 @pytest.mark.parametrize("version", ["v1", "v1beta1"])
 def test_conversion_webhooks(servers, peer, version):
-    group, schema = f"{version}.example.com", {"type": "object"}
+    group = f"{version}.example.com"
+    schema = {"type": "object"}
     versions = [
         {
             "name": name,
@@ -369,7 +370,8 @@ def test_discovery_of_aggregated_apis(servers, peer):
 
 
 def test_certificate_chains(servers):
-    rng, oddities = Random(SEED), (*HARMLESS, *FATAL)
+    rng = Random(SEED)
+    oddities = (*HARMLESS, *FATAL)
     sets = [(), *((each,) for each in oddities)]
     sets += [("leaf:issuers-subject", each) for each in oddities]
     sets += [(*rng.sample(HARMLESS, 2), rng.choice(oddities)) for _ in range(2 * PAIRS)]

@@ -15,10 +15,12 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.quick
 
-GROUP, NODE = "certificates.k8s.io", "system:node:node-1"
+GROUP = "certificates.k8s.io"
+NODE = "system:node:node-1"
 BUNDLES = f"/apis/{GROUP}/v1/clustertrustbundles"
 REQUESTS = f"/apis/{GROUP}/v1/namespaces/default/podcertificaterequests"
-PODS, RBAC = "/api/v1/namespaces/default/pods", "/apis/rbac.authorization.k8s.io/v1"
+PODS = "/api/v1/namespaces/default/pods"
+RBAC = "/apis/rbac.authorization.k8s.io/v1"
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +79,8 @@ def write(api, user, method, path, body):
 
 
 def test_bundle_of_a_signer_needs_attest(api):
-    bob, spec = partial(write, api, BOB), {"trustBundle": certificate()}
+    bob = partial(write, api, BOB)
+    spec = {"trustBundle": certificate()}
     assert bob("POST", BUNDLES, {"metadata": {"name": "unsigned"}, "spec": spec}) == 201
     bundle = {"metadata": {"name": "a.b:c:one"}, "spec": spec | {"signerName": "a.b/c"}}
     grant(api, BOB, "attest", "signers", name="a.b/other")
@@ -98,7 +101,8 @@ def test_bundle_of_a_signer_needs_attest(api):
 
 
 def test_status_needs_sign_and_a_certificate_that_starts_now(api):
-    stored, path = api.post(REQUESTS, request_for(api, "signed")), f"{REQUESTS}/signed/status"
+    stored = api.post(REQUESTS, request_for(api, "signed"))
+    path = f"{REQUESTS}/signed/status"
     now = datetime.now(UTC).replace(microsecond=0)
     code, message = refusal(api, BOB, "PUT", path, stored | {"status": issued(now)})
     assert code == 422

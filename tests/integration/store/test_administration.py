@@ -207,7 +207,8 @@ def test_auth_enable_enforces_authentication_and_permissions(compare_alone: Comp
         ctl.run("user", "grant-role", "ann", "reader")
         ctl.run("auth", "enable")
         ctl.run("auth", "enable")
-        root, ann = "--user=root:root", "--user=ann:ann"
+        root = "--user=root:root"
+        ann = "--user=ann:ann"
         for user in ((), (ann,), (root,), ("--user=ann:wrong",), ("--user=none:x",)):
             for command in (
                 ("get", "a/0"), ("get", "a/", "--prefix"), ("get", "", "--from-key"),

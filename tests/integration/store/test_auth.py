@@ -162,7 +162,8 @@ def test_watch_requires_read_permission(channel: grpc.Channel) -> None:
 
 
 def test_leases_locks_and_elections_use_the_callers_permissions(channel: grpc.Channel) -> None:
-    ann, root = token(channel, "ann", "ann"), token(channel, "root", "pw")
+    ann = token(channel, "ann", "ann")
+    root = token(channel, "root", "pw")
     locks = lock_pb2_grpc.LockStub(channel)
     lock = locks.Lock(lock_pb2.LockRequest(name=b"a/lock"), timeout=TIMEOUT_S, metadata=ann)
     assert lock.key.startswith(b"a/lock/")
@@ -183,8 +184,10 @@ def test_leases_locks_and_elections_use_the_callers_permissions(channel: grpc.Ch
 
 
 def test_maintenance_and_auth_rpcs_require_root(channel: grpc.Channel) -> None:
-    ann, root = token(channel, "ann", "ann"), token(channel, "root", "pw")
-    maintenance, auth = pb_grpc.MaintenanceStub(channel), ap_grpc.AuthStub(channel)
+    ann = token(channel, "ann", "ann")
+    root = token(channel, "root", "pw")
+    maintenance = pb_grpc.MaintenanceStub(channel)
+    auth = ap_grpc.AuthStub(channel)
     for call, request in (
         (maintenance.HashKV, pb.HashKVRequest()),
         (maintenance.Defragment, pb.DefragmentRequest()),

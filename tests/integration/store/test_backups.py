@@ -79,7 +79,8 @@ def test_restored_cluster_resumes_from_the_backup(
             *("k0", "k2", "k3", "k4", "k5", "k6")
         ]
         assert restored.etcdctl("get", "k1", "--rev=20", "--print-value-only") == "15\n"
-        original_status, restored_status = store.members[0].status(), restored.members[-1].status()
+        original_status = store.members[0].status()
+        restored_status = restored.members[-1].status()
         assert original_status is not None
         assert restored_status is not None
         assert restored_status.header.revision == 22

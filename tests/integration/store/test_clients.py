@@ -51,11 +51,10 @@ def test_third_party_etcd_client_works(address: str, library: str) -> None:
 def test_make_mirror_copies_keys_to_etcd_and_back(tmp_path: Path) -> None:
     """Mirror keys from our store to etcd and back, which needs list, watch and put."""
     with local_store(tmp_path) as store, local_etcd(tmp_path) as members:
-        store_address, etcd_address = store.members[0].listen, members[0].listen
-        store_ctl, etcd_ctl = (
-            Transcript([store_address], tmp_path),
-            Transcript([etcd_address], tmp_path),
-        )
+        store_address = store.members[0].listen
+        etcd_address = members[0].listen
+        store_ctl = Transcript([store_address], tmp_path)
+        etcd_ctl = Transcript([etcd_address], tmp_path)
         for number in range(50):
             store_ctl.run("put", f"a/{number:02}", str(number))
         to_etcd = ("make-mirror", etcd_address, "--prefix=a/", "--dest-prefix=b/")

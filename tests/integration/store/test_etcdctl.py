@@ -183,7 +183,8 @@ def invalid_requests(
     code = grpc.StatusCode
     put_once = pb.RequestOp(request_put=pb.PutRequest(key=b"k", value=b"v"))
     read_once = pb.RequestOp(request_range=pb.RangeRequest(key=b"k"))
-    twice, many = [put_once] * 2, [read_once] * 129
+    twice = [put_once] * 2
+    many = [read_once] * 129
     future_read = pb.RangeRequest(key=b"r", revision=revision + 1_000)
     future = "mvcc: required revision is a future revision"
     return [

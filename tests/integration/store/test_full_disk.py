@@ -69,7 +69,8 @@ def keys(member: Member) -> set[str]:
 @pytest.mark.parametrize("members", [1, 3])
 def test_full_disk_rejects_writes_until_space_is_freed(tmp_path: Path, members: int) -> None:
     with small_disk(tmp_path / "disk") as junk, local_store(junk.parent, members=members) as store:
-        member, acknowledged = store.members[0], {"kept", "k-deleted"}
+        member = store.members[0]
+        acknowledged = {"kept", "k-deleted"}
         for key in acknowledged:
             put_eventually(member, key)
         fill(junk)

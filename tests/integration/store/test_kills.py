@@ -24,7 +24,8 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.core
 
-WRITERS, WRITES = 6, 60
+WRITERS = 6
+WRITES = 60
 TIMEOUT_S = 8.0
 UNKNOWN_OUTCOME_CODES = (
     grpc.StatusCode.UNAVAILABLE,
@@ -79,7 +80,8 @@ class Writer:
         )
         if response.succeeded:
             self.expect(response.header.revision > self.revision, "the revision went back")
-            self.acknowledged, self.revision = number + 1, response.header.revision
+            self.acknowledged = number + 1
+            self.revision = response.header.revision
             self.acknowledgements += 1
 
     def expect(self, condition: bool, message: str) -> None:

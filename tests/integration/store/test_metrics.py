@@ -157,7 +157,8 @@ def test_member_without_quorum_is_live_but_not_ready(store: LocalStore) -> None:
 
 
 def test_up_keeps_the_metrics_address_from_env_when_adding_a_node(tmp_path: Path) -> None:
-    cluster, address = LocalCluster(tmp_path / "c", runtime="fake"), f"127.0.0.1:{free_port()}"
+    cluster = LocalCluster(tmp_path / "c", runtime="fake")
+    address = f"127.0.0.1:{free_port()}"
     environment = {**os.environ, "PYBERNETES_STORE_METRICS_LISTEN": address}
     try:
         run(*cluster.up_command, env=environment)

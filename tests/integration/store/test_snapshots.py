@@ -36,7 +36,8 @@ def state_of(member: Member) -> tuple[int, int]:
     """Return a member's revision and KV hash, once it has caught up."""
     with grpc.insecure_channel(member.listen) as channel:
         # a member gives up a linearizable read after 5 s, and may need longer to catch up
-        kv, read = pb_grpc.KVStub(channel), pb.RangeRequest(key=b"x")
+        kv = pb_grpc.KVStub(channel)
+        read = pb.RangeRequest(key=b"x")
         until(lambda: kv.Range(read, timeout=TIMEOUT_S).header.revision, ignoring=(grpc.RpcError,))
         response = pb_grpc.MaintenanceStub(channel).HashKV(pb.HashKVRequest(), timeout=TIMEOUT_S)
         return response.header.revision, response.hash

@@ -119,7 +119,8 @@ def test_txn_matches_etcd(compare: Compare) -> None:
         ctl.run("put", "txn/a", "1")
         ctl.run("put", "txn/a", "2")
         create_revision = ctl.run_json("get", "txn/a")["kvs"][0]["create_revision"]
-        put, get = "put txn/b yes", "get txn/a\nget txn/ --prefix --limit=1"
+        put = "put txn/b yes"
+        get = "get txn/a\nget txn/ --prefix --limit=1"
         tests = {
             "val": 2,
             "value": 2,

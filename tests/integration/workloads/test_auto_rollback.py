@@ -154,7 +154,8 @@ def apply(pyb: Pyb, file: Path, version: str, *env: str) -> None:
 
 
 def test_what_kubectl_and_why_show_after_a_rollback(pyb: Pyb, tmp_path: Path) -> None:
-    file, names = tmp_path / "release.json", ("client", "server", "pruned")
+    file = tmp_path / "release.json"
+    names = ("client", "server", "pruned")
 
     def pod_specs() -> list[object]:
         specs = (pyb.get(Deployment, name).spec.template.spec for name in names)

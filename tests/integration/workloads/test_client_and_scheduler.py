@@ -56,7 +56,8 @@ class ControlPlane:
 
     def start(self, name: str) -> None:
         """Start `store`, `apiserver` or `scheduler`."""
-        (program, *flags), log = self._command(name), self.directory / f"{name}.log"
+        program, *flags = self._command(name)
+        log = self.directory / f"{name}.log"
         if program == "etcd":
             with log.open("ab") as file:
                 self.processes[name] = subprocess.Popen((program, *flags), stderr=file)
@@ -228,7 +229,8 @@ async def test_scheduler_binds_and_reports_unschedulable_across_kills(
         await client.patch(Node, f"node-{i}", {"status": manifest["status"]}, subresource="status")
 
     async def scenario(informers: Informers, changed: asyncio.Event) -> None:
-        pods, events = informers.of(Pod), informers.of(Event)
+        pods = informers.of(Pod)
+        events = informers.of(Event)
 
         def bound(count: int) -> bool:
             return sum(bool(pod.spec.node_name) for pod in pods.list()) == count

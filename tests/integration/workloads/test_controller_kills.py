@@ -80,7 +80,8 @@ def test_repeated_controller_kills_neither_lose_nor_duplicate_pods(
             started.read_until(lambda _: True)
             cluster.kill("controller", signal.SIGKILL)
             # scale every round, and change the template every second round
-            size, version = 1 + number % 3, number // 2
+            size = 1 + number % 3
+            version = number // 2
             apply(
                 cluster,
                 *(

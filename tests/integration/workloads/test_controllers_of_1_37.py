@@ -196,7 +196,8 @@ def test_the_api_servers_trust_bundle_is_the_root_ca_and_owns_like_any_object(py
     pyb.settle()
     (bundle,) = pyb.list(ClusterTrustBundle)
     assert bundle.spec.trust_bundle == pyb.get(ConfigMap, "kube-root-ca.crt").data["ca.crt"]
-    name, uid = bundle.metadata.name, bundle.metadata.uid
+    name = bundle.metadata.name
+    uid = bundle.metadata.uid
     owner = {"apiVersion": "certificates.k8s.io/v1", "kind": "ClusterTrustBundle", "name": name}
     meta = {"name": "owned", "ownerReferences": [owner | {"uid": uid}]}
     pyb.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta})

@@ -29,7 +29,8 @@ TOTALS = {"tainted": 0, "plain": 300}
 
 
 def add_nodes(api):
-    cluster, room = Cluster(), {"cpu": "1000", "memory": "1000Gi", "pods": "1000"}
+    cluster = Cluster()
+    room = {"cpu": "1000", "memory": "1000Gi", "pods": "1000"}
     for name in TOTALS:
         manifest = {"metadata": {"name": name}, "status": {"allocatable": room}}
         node = api.request("POST", "/api/v1/nodes", manifest)[1]
@@ -50,7 +51,8 @@ async def our_choice(extenders, pod, nodes):
 
 async def test_filter_and_prioritize_replies(tmp_path):
     cases = [each for each in edits(REPLIES, 0) if all(path for path, _ in each)]
-    differences, chosen = {}, set()
+    differences = {}
+    chosen = set()
     with Peer(None) as peer, running_apiserver(tmp_path, "pybernetes") as api:
         for verb in REPLIES:
             peer.routes[f"/{verb}"] = lambda body, verb=verb: edited(

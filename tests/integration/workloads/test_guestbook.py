@@ -206,7 +206,8 @@ def test_a_new_version_rolls_out_with_no_failed_request(guestbook: LocalCluster)
 
 @on_one_runtime
 def test_broken_rollout_stalls_without_downtime_and_is_rolled_back(guestbook: LocalCluster) -> None:
-    good, version = names(guestbook), served_version(guestbook)
+    good = names(guestbook)
+    version = served_version(guestbook)
     with Traffic(service_url(guestbook)) as traffic:
         set_version(guestbook, "3", "BROKEN=yes")
         with guestbook.watch("get", "pods", "-l", "app=guestbook", "-w", "--no-headers") as lines:

@@ -168,8 +168,10 @@ def test_sidecar_starts_before_and_stops_after_the_main_container(pyb: Pyb) -> N
     pyb.apply(job("errand", "echo done", pod={"initContainers": [sidecar]}))
     pyb.wait(Job, "errand", "Complete")
     (pod,) = pods_of(pyb, "errand")
-    (helper,), (work,) = pod.status.init_container_statuses, pod.status.container_statuses
-    sidecar_exit, done = helper.state.terminated, work.state.terminated
+    (helper,) = pod.status.init_container_statuses
+    (work,) = pod.status.container_statuses
+    sidecar_exit = helper.state.terminated
+    done = work.state.terminated
     assert sidecar_exit is not None
     assert done is not None
     assert sidecar_exit.started_at <= done.started_at

@@ -75,7 +75,9 @@ class World:
     def __init__(
         self, api: ApiServerProcess, start: Callable[[], KubeScheduler], rng: Random, file: Any
     ) -> None:
-        self.api, self._start, self.rng = api, start, rng
+        self.api = api
+        self._start = start
+        self.rng = rng
         self.cluster = Cluster()
         (settings,) = settings_of({**KIND, **file})[0].profiles
         self.profile = profile_of(self.cluster, settings, release=release())
@@ -103,7 +105,8 @@ class World:
 
     def add_services(self) -> None:
         for manifest in generated.services(self.rng):
-            namespace, name = manifest["metadata"]["namespace"], manifest["metadata"]["name"]
+            namespace = manifest["metadata"]["namespace"]
+            name = manifest["metadata"]["name"]
             self.request("POST", f"/api/v1/namespaces/{namespace}/services", manifest)
             self.cluster.owners.set_service(namespace, name, manifest["spec"]["selector"])
 

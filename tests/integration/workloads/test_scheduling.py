@@ -19,7 +19,8 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.rpc.scheduling.v1_pb2 import ExplainRequest
 from pybernetes.rpc.scheduling.v1_pb2_grpc import SchedulingStub
 
-HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+HOST = "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 

@@ -54,7 +54,8 @@ def both(directory: Path) -> Iterator[Servers]:
     with ExitStack() as running:
         real = kube_apiserver.Reference(directory / "reference", "etcd", disabled_plugins=_OFF)
         real.path = str(Path(kube_apiserver.controller_manager() or "").with_name("kube-apiserver"))
-        real.store_flags, real.flags = ("--unsafe-no-fsync",), ("--allow-privileged",)
+        real.store_flags = ("--unsafe-no-fsync",)
+        real.flags = ("--allow-privileged",)
         real.flags += ("--api-audiences=https://kubernetes.default.svc.cluster.local",)
         running.enter_context(real.running())
         minor = releases.minor_of(real.request("GET", "/version")[1]["gitVersion"])
@@ -133,7 +134,8 @@ def shrunk(
             simpler = [] if count > len(edits) else [fewer]
             steps, still = differences(servers, kind, history[:at] + simpler + history[at + 1 :])
             if still.keys() & found.keys():
-                history, found = steps, still
+                history = steps
+                found = still
                 if not simpler or at >= len(history):
                     break
     return history, found

@@ -103,7 +103,8 @@ class Edit:
 def _put(tree: Any, path: tuple[str | int, ...], value: Any) -> Any:
     if not path:
         return copy.deepcopy(value)
-    step, rest = path[0], path[1:]
+    step = path[0]
+    rest = path[1:]
     is_removal = not rest and value == REMOVE
     if isinstance(step, int):
         items = tree if isinstance(tree, list) else []
@@ -132,7 +133,8 @@ def _edit(field: Field, value: Any, path: tuple[str | int, ...], random: Random)
     if is_struct and (value or is_top) and random.random() < (0.97 if is_top else 0.8):
         if field.repeated and isinstance(value, list):
             index = random.randrange(len(value))
-            value, path = value[index], (*path, index)
+            value = value[index]
+            path = (*path, index)
         if field.type and not field.map:
             members = value if isinstance(value, dict) else {}
             child = _choose(field.type, members, random)

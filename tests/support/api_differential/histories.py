@@ -102,7 +102,8 @@ class Step:
 
 
 def generate(seed: int) -> tuple[Kind, list[Step]]:
-    random, kind = Random(seed), ROTATION[seed % len(ROTATION)]
+    random = Random(seed)
+    kind = ROTATION[seed % len(ROTATION)]
     manifest = kind.manifest()
     if kind.name in _VARIANTS and random.random() < 0.4:
         manifest = random.choice(_VARIANTS[kind.name]).applied(manifest)
@@ -148,7 +149,8 @@ def _step(kind: Kind, manifest: Json, random: Random) -> tuple[Step, Json]:
         return Step("create", body, (edit_of(type_, body, random),), part), manifest
     body = {**_SCALE, "metadata": metadata} if part == "scale" else manifest
     below = "status" if part in ("status", "approval") and random.random() < 0.85 else ""
-    edit, verb = edit_of(type_, body, random, below), random.choice(_VERBS)
+    edit = edit_of(type_, body, random, below)
+    verb = random.choice(_VERBS)
     if part == "ephemeralcontainers" and random.random() < 0.7:
         edit = Edit(("spec", "ephemeralContainers", 0), {"name": random.choice("ab"), "image": "a"})
     if part == "resize" and random.random() < 0.7:

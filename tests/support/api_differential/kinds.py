@@ -68,7 +68,8 @@ class Kind:
 
 
 def _kind(sample: SampleKind) -> Kind:
-    is_custom, known = sample.resource == WIDGETS, scheme.load()
+    is_custom = sample.resource == WIDGETS
+    known = scheme.load()
     group, _, version = sample.group_version.rpartition("/")
     key = ("apps", "v1", "replicasets") if is_custom else (group, version, sample.plural)
     served = known.by_plural(*key)

@@ -26,7 +26,8 @@ _MISSING_NAME = re.compile(
 
 def diverges(kind: Kind, step: Step, ours: Json, real: Json) -> bool:
     our_meta, real_meta = (it["body"].get("metadata", {}) for it in (ours, real))
-    message, spec = real["body"].get("message", ""), real["body"].get("spec", {})
+    message = real["body"].get("message", "")
+    spec = real["body"].get("spec", {})
     match kind.name:
         case "ConfigMap" | "Secret":  # row "Empty values"
             refused = re.findall(r"(\w+): Forbidden: field is immutable when", message)

@@ -30,7 +30,9 @@ _PLAYS: dict[int, Iterator[int]] = defaultdict(count)
 
 class Player:
     def __init__(self, server: ApiServerProcess, kind: Kind) -> None:
-        self._server, self._kind, self._mask = server, kind, Masks()
+        self._server = server
+        self._kind = kind
+        self._mask = Masks()
         self._name = self._sample_name = kind.manifest()["metadata"].get("name")
         if kind.name == "FlowSchema":  # Kubernetes writes a name's status six times a minute
             self._name += f"-{next(_PLAYS[id(server)])}"
@@ -50,14 +52,16 @@ class Player:
     def send(self, step: Step) -> Json:
         is_collection = step.verb == "create" and not step.subresource
         path = self._kind.collection if is_collection else f"{self._path}/{step.subresource}"
-        path, body = path.rstrip("/"), step.body
+        path = path.rstrip("/")
+        body = step.body
         if step.verb == "update":
             status, live = self._server.request("GET", self._path)
             if status == 200 and step.subresource == "scale":
                 status, live = self._server.request("GET", path)
             body = live if status == 200 else body
         media = {"Content-Type": _PATCHES.get(step.verb, "application/json")}
-        method, body = _METHODS.get(step.verb, "PATCH"), step.edited(body)
+        method = _METHODS.get(step.verb, "PATCH")
+        body = step.edited(body)
         if self._name != self._sample_name:
             sample, own = map(orjson.dumps, (self._sample_name, self._name))
             body = orjson.loads(orjson.dumps(body).replace(sample, own))
@@ -90,7 +94,8 @@ class Player:
 
     def _seen(self, method: str, path: str, body: Any = None, headers: Any = None) -> Json:
         response, raw = self._server.exchange(method, path, body, headers=headers)
-        reply, warnings = orjson.loads(raw), response.headers.get_all("Warning") or []
+        reply = orjson.loads(raw)
+        warnings = response.headers.get_all("Warning") or []
         seen = {"code": response.status, "warnings": self._mask(warnings)}
         if reply.get("status") == "Failure":
             return {**seen, "body": Masks()(reply)}  # its message must not shift the numbers
@@ -105,7 +110,8 @@ class Player:
 
     def _events(self) -> list[Json]:
         """Return the history's watch events; another object's creation marks their end."""
-        last, events = self._kind.manifest(2), []
+        last = self._kind.manifest(2)
+        events = []
         status, reply = self._server.request("POST", self._kind.collection, last)
         assert status == 201, reply
         query = urlencode({"watch": 1, **self._since})

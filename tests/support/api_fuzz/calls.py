@@ -52,9 +52,12 @@ class Caller:
         return name, request, lambda: method(request, timeout=CALL_S)
 
     def _ref(self, served: ResourceType) -> tuple[pb.ResourceRef, Type]:
-        random, resource = self._random, served.resource
-        name, namespace = random.choice(NAMES), random.choice(NAMESPACES)
-        subresource, type_ = "", served.type
+        random = self._random
+        resource = served.resource
+        name = random.choice(NAMES)
+        namespace = random.choice(NAMESPACES)
+        subresource = ""
+        type_ = served.type
         if random.random() < 0.15:
             subresource = random.choice((*served.subresources, "status", "nonsense"))
             sub = served.subresources.get(subresource)
@@ -148,7 +151,8 @@ def _check_call(call: Call, report: Report) -> Iterator[str]:
     try:
         call()
     except grpc.RpcError as error:
-        code, details = error.code(), error.details() or ""
+        code = error.code()
+        details = error.details() or ""
         report.statuses[code.value[0]] += 1
         is_expected = any(text in details for text in _EXPECTED_ERRORS)
         if code in (*_SERVER_ERRORS, *_NO_RESPONSE) and not is_expected:

@@ -16,7 +16,8 @@ if __name__ == "__main__":
     parser.add_argument("--modes", default=",".join(MODES), help="default: %(default)s")
     parsed = parser.parse_args()
     first, _, last = parsed.seeds.partition("-")
-    seeds, failed = range(int(first), int(last or first) + 1), 0
+    seeds = range(int(first), int(last or first) + 1)
+    failed = 0
     with buildkit() as oracle:
         for seed in seeds:
             try:

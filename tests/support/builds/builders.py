@@ -34,7 +34,8 @@ def buildkit() -> Iterator[tuple[ImageRegistry, Sequence[str]]]:
         registry.content["p.tgz"] = ARCHIVES["p.tgz"]
         # With the older image store, `COPY --link` is an ordinary copy.
         (settings := directory / "json").write_text('{"features":{"containerd-snapshotter":true}}')
-        log, socket = directory / "log", f"unix://{directory}/socket"
+        log = directory / "log"
+        socket = f"unix://{directory}/socket"
         command = (f"{BUILDKIT}/usr/sbin/dockerd", f"--host={socket}", f"--config-file={settings}")
         flags = ("--data-root=/run/data", "--bridge=none", "--iptables=false", "--ip6tables=false")
         output = stack.enter_context(log.open("w"))

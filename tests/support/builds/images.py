@@ -71,7 +71,8 @@ def _apply(layer: tarfile.TarFile, files: dict[str, list[str]]) -> None:
 
 
 def _describe(layer: tarfile.TarFile, member: tarfile.TarInfo) -> list[str]:
-    owner, mode = f"{member.uid}:{member.gid}", f"{member.mode & 0o7777:o}"
+    owner = f"{member.uid}:{member.gid}"
+    mode = f"{member.mode & 0o7777:o}"
     attributes = [f"{key}={text}" for key, text in member.pax_headers.items() if "xattr" in key]
     if member.issym():
         return [owner, "->", member.linkname]

@@ -21,8 +21,10 @@ class Project:
     """`mode` is root, rootless or traced. In a Dockerfile, BASE stands for a pullable busybox."""
 
     def __init__(self, user: RootlessUser, mode: str, registry: ImageRegistry) -> None:
-        self.user, self.registry = user, registry
-        self.context, self.archive = user.home / "app", user.home / "image.tar"
+        self.user = user
+        self.registry = registry
+        self.context = user.home / "app"
+        self.archive = user.home / "image.tar"
         self.store = LayerStore(user.home / ".local/share/pybernetes/images")
         rootless = user.prefix
         as_root = rootless[rootless.index("env") :]
@@ -69,7 +71,8 @@ class Project:
         """Yield a build, whose output is on stdout. It gets SIGINT even if the tests ignore it."""
         build = (str(PYBERNETES), "build", f"-o={archive}", str(self.context))
         command = (*self.prefix, "env", "--default-signal=INT", *build)
-        pipe, same = subprocess.PIPE, subprocess.STDOUT
+        pipe = subprocess.PIPE
+        same = subprocess.STDOUT
         with subprocess.Popen(command, stdout=pipe, stderr=same, text=True) as process:
             try:
                 yield process

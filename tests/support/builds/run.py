@@ -36,7 +36,9 @@ def play(
     seed: int, modes: Sequence[str], registry: ImageRegistry, oracle: Sequence[str]
 ) -> Counter[str]:
     """Return how many builds succeeded and failed. Raises AssertionError on a difference."""
-    rng, counts, edits = Random(seed), Counter[str](), list[str]()
+    rng = Random(seed)
+    counts = Counter[str]()
+    edits = list[str]()
     context = contexts.generate(rng)
     project = Project(context, dockerfiles.generate(rng, context))
     with tempfile.TemporaryDirectory(dir="/tmp") as name:

@@ -27,7 +27,8 @@ def main() -> int:
     """Return 0 if nothing crashed and all invariants held or, with --plant, the bug was found."""
     arguments = _parser().parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up the cluster on SIGTERM
-    results, failed = [], []
+    results = []
+    failed = []
     planted = (arguments.plant,) if arguments.plant else ()
     if arguments.runtime == "docker" and (missing := unmet("docker")):
         _echo(f"RUNTIME=docker needs more: {remedy(missing)}")

@@ -191,7 +191,8 @@ def violations(history: History, invariants: Iterable[str] = CHECKERS) -> dict[s
 
 def is_settled(obj: Json) -> bool:
     """Return whether a node is Ready and untainted, a Job complete, or a workload rolled out."""
-    spec, status = obj.get("spec", {}), obj.get("status", {})
+    spec = obj.get("spec", {})
+    status = obj.get("status", {})
     true_conditions = {x["type"] for x in status.get("conditions", ()) if x["status"] == "True"}
     if obj["kind"] == "Node":
         return "Ready" in true_conditions and not spec.get("taints")
@@ -236,7 +237,8 @@ def _changes(history: History, value: Callable[[Json], str]) -> Iterator[tuple[s
     """Yield a pod's name, the old and the new value, for each change of a value."""
     last_values: dict[str, str] = {}
     for pod in _pod_states(history):
-        uid, new = pod["metadata"]["uid"], value(pod)
+        uid = pod["metadata"]["uid"]
+        new = value(pod)
         if last_values.setdefault(uid, new) != new:
             yield pod["metadata"]["name"], last_values[uid], new
             last_values[uid] = new

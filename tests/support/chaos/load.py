@@ -77,7 +77,8 @@ class Load:
         ]
 
     async def _write(self) -> None:
-        name, floor = f"write-{next(self._numbers)}", self._revision
+        name = f"write-{next(self._numbers)}"
+        floor = self._revision
         configmap = {"metadata": {"name": name}, "data": {"payload": name}}
         created = await self._client.create_raw(ConfigMap.resource, configmap, NAMESPACE)
         revision = int(created["metadata"].get("resourceVersion") or 0)
@@ -121,7 +122,8 @@ class Load:
             await self._client.create_raw(Job.resource, job, NAMESPACE)
 
     async def _next_bad_release(self) -> None:
-        resource, name = Deployment.resource, workload.RELEASED
+        resource = Deployment.resource
+        name = workload.RELEASED
         obj = await self._client.get_raw(resource, name, NAMESPACE)
         if is_settled({**obj, "kind": resource.kind}):
             await self._client.patch_raw(resource, name, workload.bad_release(obj), NAMESPACE)

@@ -135,7 +135,8 @@ def leave_pods_running(_clean: Function, *_arguments: Any, **_keywords: Any) -> 
 @bug("I14", "services.controller.core.workloads.rollback:_watch_rollback")
 def retry_unasked(watch: Function, observed: Any, state: Any) -> Any:
     """After every other rollback, the release is tried again although nobody has applied it."""
-    step, last = watch(observed, state), state.last
+    step = watch(observed, state)
+    last = state.last
     if state.rollbacks % 2 == 0:
         return step
     last = replace(last, generation=observed.owner.metadata.generation)

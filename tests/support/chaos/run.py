@@ -41,7 +41,8 @@ WARM_UP_S = 120.0
 JOB_BACKOFF_S = 170.0
 """The Job backoff allowance, sufficient for an index that has failed five times in a row."""
 POLL_S = 0.5
-DOWN, POWER_LOSS = "down", "power loss"
+DOWN = "down"
+POWER_LOSS = "power loss"
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +94,9 @@ def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
 
     Raises ClusterError.
     """
-    result, disk, witness = Result(), directory / "disk", directory / "witness"
+    result = Result()
+    disk = directory / "disk"
+    witness = directory / "witness"
     witness.mkdir()
     if plan.runtime == "docker":
         ensure_python_image()
@@ -190,7 +193,8 @@ async def _start_migration(client: ObjectsClient, name: str, witness: Path) -> N
 
 
 def _reboot(plan: Plan, spec: ClusterSpec, kind: str, history: History) -> Outcome:
-    started_s, data_dir_flag = time.monotonic(), f"--data-dir={spec.data_dir}"
+    started_s = time.monotonic()
+    data_dir_flag = f"--data-dir={spec.data_dir}"
     if kind == POWER_LOSS:
         lose_power(spec)
     else:

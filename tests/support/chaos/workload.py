@@ -134,7 +134,8 @@ def _never_ready(web: Json) -> Json:
     copied = copy.deepcopy(web)
     copied["metadata"] = {"name": NEVER_READY}
     spec = copied["spec"]
-    spec["replicas"], spec["selector"] = 1, {"matchLabels": {"role": NEVER_READY}}
+    spec["replicas"] = 1
+    spec["selector"] = {"matchLabels": {"role": NEVER_READY}}
     spec["template"]["metadata"]["labels"]["role"] = NEVER_READY
     (container,) = spec["template"]["spec"]["containers"]
     container["env"] = [

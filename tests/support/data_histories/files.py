@@ -9,11 +9,15 @@ from random import Random
 from tests.support.image_layers import Entry, layer
 
 NAMES = ("a", "b", "c", "d.e")
-FILE_MODES, DIRECTORY_MODES = (0o644, 0o600, 0o4755, 0o444, 0), (0o755, 0o700, 0o1777)
+FILE_MODES = (0o644, 0o600, 0o4755, 0o444, 0)
+DIRECTORY_MODES = (0o755, 0o700, 0o1777)
 OWNERS = (0, 0, 999)
 CHANGES = 8
 """The number of attempted changes in a layer or a write."""
-FILE, DIRECTORY, SYMLINK, FIFO = tarfile.REGTYPE, tarfile.DIRTYPE, tarfile.SYMTYPE, tarfile.FIFOTYPE
+FILE = tarfile.REGTYPE
+DIRECTORY = tarfile.DIRTYPE
+SYMLINK = tarfile.SYMTYPE
+FIFO = tarfile.FIFOTYPE
 LIST = "cd /; tar c t data | base64"
 """A script that prints a container's image and volume."""
 
@@ -64,7 +68,8 @@ def _path(tree: Tree, rng: Random) -> str:
 
 
 def _file(rng: Random) -> File:
-    kind, owner = rng.choice((FILE, FILE, FILE, DIRECTORY, DIRECTORY, SYMLINK, FIFO)), 0
+    kind = rng.choice((FILE, FILE, FILE, DIRECTORY, DIRECTORY, SYMLINK, FIFO))
+    owner = 0
     if kind == SYMLINK:
         return File(kind, 0o777, owner, rng.choice(("/nowhere", "../a", "b")))
     mode = rng.choice(FILE_MODES if kind == FILE else DIRECTORY_MODES)
@@ -87,7 +92,9 @@ def add_layer(tree: Tree, rng: Random) -> bytes:
 
     def fill(directory: str, depth: int) -> None:
         for path in (f"{directory}/{name}" for name in rng.sample(NAMES, 3 - depth)):
-            old, file, choice = tree.get(path), _file(rng), rng.randrange(4)
+            old = tree.get(path)
+            file = _file(rng)
+            choice = rng.randrange(4)
             linkable = [each.name for each in entries if each.content]
             if old and old.kind == DIRECTORY and choice:
                 add(path, old)
@@ -118,7 +125,9 @@ def write(tree: Tree, rng: Random) -> str:
     """Return a script that changes /data, and apply it to `tree`."""
     commands = ["cd /"]
     for _ in range(CHANGES):
-        path, file, choice = _path(tree, rng), _file(rng), rng.randrange(4)
+        path = _path(tree, rng)
+        file = _file(rng)
+        choice = rng.randrange(4)
         if (old := tree.get(path)) and old.kind == FILE and choice > 1:
             old.content += "+"
             old.mode = rng.choice(FILE_MODES)

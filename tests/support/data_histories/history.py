@@ -67,7 +67,9 @@ class History:
 
     def __init__(self, mode: str, rng: Random, stack: ExitStack) -> None:
         self.log: list[str] = []
-        self._mode, self._rng, self._stack = mode, rng, stack
+        self._mode = mode
+        self._rng = rng
+        self._stack = stack
         self._user = user_of(mode, stack)
         named = self._user.home / "data/clusters"  # a new cluster avoids the networks of those
         self._names = (named / f"cluster-{number}" for number in count())
@@ -120,7 +122,8 @@ class History:
 
     def save(self) -> None:
         """Save the cluster, beside a writer if a pod runs."""
-        cluster, model = self._cluster, self._model
+        cluster = self._cluster
+        model = self._model
         if writing := min(model.running, default=""):
             cluster.shell(writing, START_WRITER)
         try:
@@ -175,12 +178,15 @@ class History:
     def down(self) -> None:
         """Stop the cluster. The next step that needs it starts it."""
         self._cluster.run("down")
-        self._model.is_up, self._model.running = False, {}
+        self._model.is_up = False
+        self._model.running = {}
 
     def move(self) -> None:
         """Move the data directory, or copy it and delete the original."""
         self.down()
-        cluster, old, new = self._cluster, self._cluster.directory, next(self._names)
+        cluster = self._cluster
+        old = self._cluster.directory
+        new = next(self._names)
         command = self._rng.choice((("mv",), ("cp", "-a")))
         self._note(f"{' '.join(command)} to {new.name}")
         assert attempt(*command, old, new).returncode == 0
@@ -215,7 +221,8 @@ class History:
             }
             damages[kind]()
         for _, model in self._all:
-            model.doubtful, model.running = set(model.images), {}
+            model.doubtful = set(model.images)
+            model.running = {}
 
     def _damage_archive(self) -> None:
         if self._saved is None:
@@ -245,7 +252,8 @@ class History:
         assert cause in message, f"expected a failure that names {cause!r}: {message}"
 
     def _create(self, model: Model, *flags: str, is_traced: bool) -> None:
-        self._cluster, self._model = Cluster(self._user, next(self._names), is_traced), model
+        self._cluster = Cluster(self._user, next(self._names), is_traced)
+        self._model = model
         self._note(f"create {self._cluster.directory.name}{', traced' * is_traced}")
         model.is_exact &= not is_traced
         self._all.append((self._cluster, model))
@@ -256,7 +264,8 @@ class History:
         if not self._model.is_up:
             self._note("up")
             self._cluster.up()
-            self._model.is_up, self._model.is_unregistered = True, False
+            self._model.is_up = True
+            self._model.is_unregistered = False
             self._check_pods()
 
     def _check_pods(self) -> None:
@@ -276,7 +285,8 @@ class History:
 
     def _check(self, tag: str) -> None:
         """Compare a pod's files with the model, after starting it if necessary."""
-        cluster, model = self._cluster, self._model
+        cluster = self._cluster
+        model = self._model
         while tag not in model.running:
             self._note(f"start the pod {tag}")
             model.volumes.setdefault(tag, {"data": files.File(files.DIRECTORY, 0o777)})
@@ -294,7 +304,8 @@ class History:
             assert not lines, "\n".join([f"the pod {tag} has other files:", *sorted(lines)])
 
     def _load(self, tag: str) -> None:
-        name, layers = self._user.image(tag), self._model.images[tag].layers
+        name = self._user.image(tag)
+        layers = self._model.images[tag].layers
         (file := self._user.home / "image.tar").write_bytes(
             archive(name, *layers, Env=["PATH=/bin"])
         )

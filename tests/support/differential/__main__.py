@@ -89,7 +89,8 @@ def main() -> int:
 
     with tempfile.TemporaryDirectory() as scratch:
         directory = arguments.logs or Path(scratch)
-        failed, shrinks = 0, not arguments.no_shrink
+        failed = 0
+        shrinks = not arguments.no_shrink
         for part in parts:
             job = (seeds, directory / part, report, shrinks)
             if part == "node":

@@ -85,7 +85,8 @@ class Cluster:
 
     async def watch(self, kind: str) -> None:
         """Watch for good. A server ends the watch of a client that has fallen behind."""
-        path, version = f"{path_of(kind)}?watch=true&timeoutSeconds=86400", "0"
+        path = f"{path_of(kind)}?watch=true&timeoutSeconds=86400"
+        version = "0"
         while True:
             async with self._session.get(f"{path}&resourceVersion={version}") as response:
                 async for line in response.content:
@@ -110,7 +111,8 @@ class Cluster:
             self.caught_up_s = started_s
             await asyncio.sleep(PROBE_INTERVAL_S)
             self._probed.clear()
-            started_s, change = time.monotonic(), {"spec": {"minReadySeconds": count}}
+            started_s = time.monotonic()
+            change = {"spec": {"minReadySeconds": count}}
             await self.request("PATCH", path_of("ReplicaSet", "probe", "probe"), change)
 
     def _probe_changed(self, obj: Json, _: bool) -> None:

@@ -18,7 +18,8 @@ PATIENCE_S = 3.0
 WAITS_MAX = 30
 """How often that patience is renewed while the reference empties a namespace."""
 SETTLE_MAX_S = 400.0
-ROUNDS, ATTEMPTS = 3, 3
+ROUNDS = 3
+ATTEMPTS = 3
 
 History = Sequence[Step]
 
@@ -55,7 +56,8 @@ class Comparison:
             return True, first
         patient = settled(history)
         slow = await self.play(patient)
-        ours, reference = [first], [first, slow]
+        ours = [first]
+        reference = [first, slow]
         for _ in range(ROUNDS):
             if _overlap(ours, reference):
                 break
@@ -105,7 +107,8 @@ def settled(history: History) -> History:
 
 
 async def _play(history: History, players: list[Player], pauses: bool) -> Outcome:
-    outcome, burst = Outcome(()), []
+    outcome = Outcome(())
+    burst = []
     has_quota = any(step.kind == "ResourceQuota" for step in history)
     for length, step in enumerate(history, 1):
         burst.append(step)
@@ -130,7 +133,9 @@ async def _play(history: History, players: list[Player], pauses: bool) -> Outcom
             created = len(players[i].pods_seen) - counts[i]
             side["step"] = [{"status": statuses[i], "podsCreated": created}]
         burst.clear()
-        outcome.history, outcome.ours, outcome.reference[length] = history[:length], ours, reference
+        outcome.history = history[:length]
+        outcome.ours = ours
+        outcome.reference[length] = reference
         outcome.differences = differences(ours, reference)
         if outcome.differences:
             break

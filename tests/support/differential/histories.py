@@ -103,7 +103,8 @@ class Draw:
 
         def accident() -> Step:
             name = self.one(*NODES)
-            lose, back = Step("lose", "Node", name, True), Step("lose", "Node", name, False)
+            lose = Step("lose", "Node", name, True)
+            back = Step("lose", "Node", name, False)
             return self.one(lose, lose, back, node(name), Step("delete", "Node", name, {}))
 
         untaint = [Step("lose", "Node", name, False, settles=False) for name in NODES]

@@ -89,14 +89,16 @@ class Player:
     async def play(self, step: Step) -> int:
         """Take a step; return the HTTP status of its request, or 0 if it has none."""
         self.expect_events(self._delay_s())
-        body, name = self._resolve(step.body), self._resolve(step.name)
+        body = self._resolve(step.body)
+        name = self._resolve(step.name)
         namespace = self._resolve(step.namespace)
         if isinstance(name, int):
             choices = [each["metadata"] for each in self._settled if each["kind"] == step.kind]
             if not choices:
                 return 0
             picked = choices[name % len(choices)]
-            name, namespace = picked["name"], picked.get("namespace", "")
+            name = picked["name"]
+            namespace = picked.get("namespace", "")
         match step.verb:
             case "create":
                 return await self._create(step, namespace, name, body)
@@ -181,9 +183,11 @@ class Player:
 
     async def _sync_pod(self, pod: Json) -> None:
         """Write what a pod needs next. After a conflict, the pod's next event comes here again."""
-        meta, node = pod["metadata"], pod["spec"].get("nodeName")
+        meta = pod["metadata"]
+        node = pod["spec"].get("nodeName")
         image = pod["spec"]["containers"][0]["image"]
-        is_terminal, is_up = _is_terminal(pod), self._is_up(node)
+        is_terminal = _is_terminal(pod)
+        is_up = self._is_up(node)
         if not node:
             if "pending" not in image and meta["namespace"] == self._resolve(HOME):
                 await self._bind(pod)
@@ -223,7 +227,8 @@ class Player:
 
     def _awaits_pod_gc(self, pod: Json) -> bool:
         """Whether PodGC has yet to end a pod that has no kubelet, which can take 80 seconds."""
-        meta, node = pod["metadata"], pod["spec"].get("nodeName")
+        meta = pod["metadata"]
+        node = pod["spec"].get("nodeName")
         is_abandoned = node not in self._nodes() if node else "deletionTimestamp" in meta
         is_ended = meta.get("deletionGracePeriodSeconds") == 0 and _is_terminal(pod)
         return is_abandoned and not is_ended
@@ -246,7 +251,8 @@ class Player:
 
     def _timer_s(self, old: Json, obj: Json, is_deleted: bool) -> float:
         """Return how long kube-controller-manager may wait before it acts on a change."""
-        meta, status = obj["metadata"], obj.get("status", {})
+        meta = obj["metadata"]
+        status = obj.get("status", {})
         match obj["kind"]:
             case "Namespace" if "deletionTimestamp" in meta and not is_deleted:
                 return NAMESPACE_DELAY_S

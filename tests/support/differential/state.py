@@ -90,7 +90,8 @@ def differences(ours: State, reference: State) -> dict[str, str]:
     """Return a line about each field that differs, by the object's name and the field's path."""
     found = {}
     for name in sorted({*ours, *reference}):
-        a, b = ours.get(name, []), reference.get(name, [])
+        a = ours.get(name, [])
+        b = reference.get(name, [])
         if len(a) != len(b):
             found[f"{name} count"] = f"ours {len(a)}, Kubernetes {len(b)}"
             continue
@@ -124,7 +125,8 @@ def canonical(value: Any) -> bytes:
 
 def _fields(ours: Any, reference: Any, path: str) -> Iterable[tuple[str, str]]:
     if isinstance(ours, list) and isinstance(reference, list) and len(ours) == len(reference):
-        ours, reference = dict(enumerate(ours)), dict(enumerate(reference))
+        ours = dict(enumerate(ours))
+        reference = dict(enumerate(reference))
     if isinstance(ours, dict) and isinstance(reference, dict):
         for key in sorted({*ours, *reference}):
             yield from _fields(ours.get(key), reference.get(key), f"{path}.{key}")

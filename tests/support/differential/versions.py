@@ -11,7 +11,8 @@ if TYPE_CHECKING:
 
 def versions(draw: "Draw") -> "Theme":
     kind = draw.one(*crds.VERSIONS)
-    (api_version, plural), (_, names) = crds.RESOURCES[kind], crds.VERSIONS[kind]
+    api_version, plural = crds.RESOURCES[kind]
+    _, names = crds.VERSIONS[kind]
     group = api_version.partition("/")[0]
     owner = Step("create", "ConfigMap", "owner", {})
 

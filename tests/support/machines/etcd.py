@@ -46,7 +46,8 @@ class Etcd:
     def start(self, machine: Machine, state: str = "existing") -> None:
         """Start the member of a machine, with etcd's default timeouts and with PreVote."""
         files = issue(self._ca, machine.name, (), (machine.address,), self._pki)
-        client, peer = _url(machine, CLIENT_PORT), _url(machine, PEER_PORT)
+        client = _url(machine, CLIENT_PORT)
+        peer = _url(machine, PEER_PORT)
         members = ",".join(f"{each.name}={_url(each, PEER_PORT)}" for each in self._members)
         tls = (
             *(f"cert-file={files.cert}", f"key-file={files.key}"),

@@ -60,7 +60,8 @@ class HaCluster:
 
         With etcd it always has the same address, because the API servers are configured with it.
         """
-        name, is_control_plane = f"m{len(self.lab.machines) + 1}", old in self.control_plane
+        name = f"m{len(self.lab.machines) + 1}"
+        is_control_plane = old in self.control_plane
         through = next(each for each in self.control_plane if each.is_on)
         through.pybernetes("remove", old.name)
         if same_address or self._etcd:

@@ -11,7 +11,9 @@ import socket
 import sys
 from pathlib import Path
 
-MS_BIND, MS_MOVE, MNT_DETACH = 4096, 8192, 2
+MS_BIND = 4096
+MS_MOVE = 8192
+MNT_DETACH = 2
 CGROUPS = "/sys/fs/cgroup"
 
 _libc = ctypes.CDLL(None, use_errno=True)

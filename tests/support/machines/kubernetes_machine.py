@@ -23,7 +23,9 @@ from .api import API_PORT, local_request
 from .machine import Machine
 
 NODE = "node-1"
-POD_CIDR, SERVICE_CIDR, DNS = "10.244.1.0/24", "10.96.0.0/16", "10.96.0.10"
+POD_CIDR = "10.244.1.0/24"
+SERVICE_CIDR = "10.96.0.0/16"
+DNS = "10.96.0.10"
 PAUSE = "localhost/pause:1"
 SOCKET = "/run/containerd/containerd.sock"
 CONTAINERD = """
@@ -90,7 +92,9 @@ class KubernetesMachine(Machine):
     def up(self) -> None:
         """Start all programs, each as early as it can work; return once the API server is ready."""
         self._isolate()
-        bin, pki, peer = programs(), self.data_dir / "pki", "http://127.0.0.1:2379"
+        bin = programs()
+        pki = self.data_dir / "pki"
+        peer = "http://127.0.0.1:2379"
         self.start("etcd", f"--data-dir={self.directory}/etcd")
         self.start(
             bin / "kube-apiserver",

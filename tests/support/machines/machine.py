@@ -248,7 +248,8 @@ class Machine:
 
         The disk is preserved, including unsynced writes.
         """
-        power, self._power = self._power, None
+        power = self._power
+        self._power = None
         if power is not None:
             power.close()
 

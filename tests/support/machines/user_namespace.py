@@ -17,7 +17,8 @@ from pybernetes.linux.netlink import Netlink
 from .machine import BIN
 from .namespaces import entered, new_network
 
-SERVER, WORKER = "192.0.2.1", "192.0.2.2"
+SERVER = "192.0.2.1"
+WORKER = "192.0.2.2"
 
 
 def _configure(netlink: Netlink, lan: str, address: str, *others: str) -> None:

@@ -19,12 +19,14 @@ from .steps import Player
 
 CONCURRENCY = 28
 """A history mostly waits, but the reference needs much CPU time for each container."""
-POLL_S, QUIET_S = 0.5, 2.5
+POLL_S = 0.5
+QUIET_S = 2.5
 PATIENCE_S = 25.0
 """How long two sides that differ must both be unchanged: longer than the first backoffs."""
 SETTLE_MAX_S = 150.0
 ATTEMPTS = 3
-LINES_MAX, LINE_SIDES = 8, {"+": "ours", "-": "the reference's"}
+LINES_MAX = 8
+LINE_SIDES = {"+": "ours", "-": "the reference's"}
 
 Differences = dict[str, str]
 
@@ -136,7 +138,8 @@ class Comparison:
         states: list[State] = []
         while True:
             time.sleep(POLL_S)  # the absence of changes is not an event
-            before, now_s = states, time.monotonic()
+            before = states
+            now_s = time.monotonic()
             states = [state_of(side, name) for side in self._both]
             changed_s = changed_s if states == before else now_s
             if now_s - changed_s < QUIET_S and now_s - started_s < SETTLE_MAX_S:

@@ -286,7 +286,8 @@ def port_of(container: Json) -> int:
 
 def generate(seed: int) -> tuple[str, list[Step]]:
     """Return a seed's theme and its history."""
-    draft, theme = Draft(seed), [*THEMES][seed % len(THEMES)]
+    draft = Draft(seed)
+    theme = [*THEMES][seed % len(THEMES)]
     for name, add in THEMES.items():
         if name == theme or draft.random.random() < OTHER_THEME_CHANCE:
             add(draft)

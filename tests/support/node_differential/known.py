@@ -22,7 +22,8 @@ def is_comparable(verb: str, pod: Json, reference: State) -> bool:
 
 
 def without_known(ours: State, reference: State) -> tuple[State, State]:
-    ours, reference = {**ours}, {**reference}
+    ours = {**ours}
+    reference = {**reference}
     for row in (_reboot, _retries, _runtime_details, _mount_errors, _last_state, _streams):
         prefixes = tuple(row(ours, reference))
         for state in (ours, reference):

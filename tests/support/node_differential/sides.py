@@ -104,7 +104,8 @@ def both(directory: Path, bin: Path | None = None) -> Iterator[tuple[Side, Side]
     """Run ours and the reference; ours emulates the reference's release."""
     with Lab(directory) as lab, ThreadPoolExecutor() as pool:
         lab.bin = bin or lab.bin
-        own, real = lab.add("ours"), lab.add_with_kubernetes("reference")
+        own = lab.add("ours")
+        real = lab.add_with_kubernetes("reference")
         gates = {"ContainerRestartRules": True}  # as from 1.35 on; our node follows the newest
         real.install(syncFrequency=f"{SYNC_S}s", maxPods=250, featureGates=gates)
         release = f"1.{releases.minor_of(real.run(programs() / 'kubelet', '--version').split()[1])}"

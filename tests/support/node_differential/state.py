@@ -25,7 +25,8 @@ MASKS = {
     r"ErrImagePull|ImagePullBackOff": "ErrImagePull or ImagePullBackOff",
     r"image can't be pulled|trying and failing to pull image": "image can't be pulled",
 }
-RESTARTS_MAX, MESSAGE_CHARACTERS_MAX = 2, 1000
+RESTARTS_MAX = 2
+MESSAGE_CHARACTERS_MAX = 1000
 EVENT_BURST = 25
 """A kubelet drops a pod's events of one type beyond this many."""
 
@@ -72,7 +73,8 @@ def exhausted_types(side: Side, name: str) -> list[str]:
 
 def logs_of(side: Side, name: str) -> State:
     """Return what `kubectl logs` shows of each container."""
-    pod, logs = side.versions[name][-1], State()
+    pod = side.versions[name][-1]
+    logs = State()
     if "deletionTimestamp" in pod["metadata"]:  # its containers are removed at some point
         return logs
     for kind in ("initContainers", "containers", "ephemeralContainers"):
@@ -88,7 +90,8 @@ def reversed_orders(ours: list[Json], reference: list[Json]) -> Iterator[str]:
 
     Either side may combine changes into one update, or skip a brief state.
     """
-    own, theirs = _milestones(ours), _milestones(reference)
+    own = _milestones(ours)
+    theirs = _milestones(reference)
     for a, b in permutations(sorted(own.keys() & theirs.keys()), 2):
         if own[a] < own[b] and theirs[a] > theirs[b]:
             yield f"{a} before {b}"

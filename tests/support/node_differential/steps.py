@@ -186,7 +186,8 @@ class Player:
 
     @contextmanager
     def _background(self, *words: str) -> Iterator["subprocess.Popen[str]"]:
-        pipe, command = subprocess.PIPE, ("timeout", "--foreground", str(TIMEOUT_S), "kubectl")
+        pipe = subprocess.PIPE
+        command = ("timeout", "--foreground", str(TIMEOUT_S), "kubectl")
         options: Json = {"stdin": pipe, "stdout": pipe, "stderr": subprocess.DEVNULL}
         with suppress(BrokenPipeError), self.side.machine.start(*command, *words, **options) as it:
             try:

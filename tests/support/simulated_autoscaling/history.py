@@ -5,7 +5,8 @@ import random
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
-HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+HOSTNAME = "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
@@ -31,10 +32,8 @@ def generate(rng: random.Random) -> History:
     names = ["web", "db", "cache"][: rng.randint(1, 3)]
     applications = []
     for name in names:
-        kind, cpu = (
-            rng.choice(["ReplicaSet"] * 3 + ["StatefulSet"]),
-            rng.choice([5, 10, 20, 30, 45]),
-        )
+        kind = rng.choice(["ReplicaSet"] * 3 + ["StatefulSet"])
+        cpu = rng.choice([5, 10, 20, 30, 45])
         spec = _placement(rng, name, names)
         applications.append(workload(rng, kind, name, rng.randint(1, 4), 10 * cpu, spec))
         if rng.random() < 0.4:

@@ -69,7 +69,9 @@ class Trace:
 
     def _on_commit(self) -> None:
         change = self._objects.store.history[-1]
-        name, old, new = change.where.name, change.old, change.new
+        name = change.where.name
+        old = change.old
+        new = change.new
         if change.where.resource == "pods" and old and new:
             if (node := new["spec"].get("nodeName")) != old["spec"].get("nodeName"):
                 self.note("bound", f"{name} to {node}")
@@ -133,7 +135,8 @@ def run(seed: int, history: History | None = None) -> Counter[str]:
 async def _play(history: History, file: Path, rng: random.Random) -> Trace:
     use_cluster_clock(CLOCK)
     api = Api(rng)
-    trace, client = Trace(api), api.client()
+    trace = Trace(api)
+    client = api.client()
     write_to(trace)
     async with asyncio.TaskGroup() as tasks:
         running = [
@@ -167,7 +170,8 @@ async def _play(history: History, file: Path, rng: random.Random) -> Trace:
 
 def _could_run(api: Api, history: History) -> list[str]:
     """Name the Pending pods that fit on a node, or on one that could be added."""
-    cluster, found = Cluster(), list[str]()
+    cluster = Cluster()
+    found = list[str]()
     profile = profile_of(cluster, ProfileSettings())
     for node in api.objects.list(Node):
         cluster.set_node(node)

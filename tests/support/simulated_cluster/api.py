@@ -84,7 +84,8 @@ class Api(Servicer):
 
     async def Watch(self, request: pb.WatchRequest, context: Any) -> AsyncIterator[pb.WatchEvent]:
         """Wake only for writes to the watched resource, which keeps a seed cheap."""
-        target, queue = self.objects.admit("Watch", request.ref), asyncio.Queue[int]()
+        target = self.objects.admit("Watch", request.ref)
+        queue = asyncio.Queue[int]()
         selection = Selection(request.selection.label_selector, request.selection.field_selector)
         after = told = int(request.resource_version)
         self._watches[target.resource].append(queue)

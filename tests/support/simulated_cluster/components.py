@@ -73,8 +73,10 @@ async def agent(api: Api, file: Path, rng: random.Random) -> None:
 
 async def scheduler(api: Api, rng: random.Random) -> None:
     async with asyncio.TaskGroup() as tasks:
-        client, cluster = api.client(), Cluster()
-        informers, recorder = Informers(client, tasks), _recorder(api)
+        client = api.client()
+        cluster = Cluster()
+        informers = Informers(client, tasks)
+        recorder = _recorder(api)
         reporter = Reporter(client, recorder, CLOCK)
         binder = Binder(client, DeviceBinder(client, cluster, CLOCK), Extenders(), rng)
         loop = Scheduler(

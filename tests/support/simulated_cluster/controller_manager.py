@@ -79,7 +79,8 @@ class ControllerApi(Api):
         return _reply({"metadata": tree["metadata"], "spec": replicas, "status": status})
 
     async def Create(self, request: pb.CreateRequest, context: Any) -> pb.ObjectReply:
-        ref, tree = request.ref, orjson.loads(request.object)
+        ref = request.ref
+        tree = orjson.loads(request.object)
         if ref.subresource == "eviction" and ref.name in self.refused:
             raise errors.Forbidden("denied by a webhook")
         if ref.subresource == "token":
@@ -115,7 +116,8 @@ class ControllerManager:
         self.clock = LoopClock(self._loop)
         self.api = ControllerApi(random.Random(seed), self.clock)
         self._store = self.api.objects.store
-        self._names, self._config = names, Config(**flags)
+        self._names = names
+        self._config = Config(**flags)
         self._is_settled = False
         self._start()
 
@@ -200,7 +202,8 @@ class ControllerManager:
             self.wait()
 
     def _start(self) -> None:
-        self._client, self._is_settled = self.api.client(), False
+        self._client = self.api.client()
+        self._is_settled = False
         running = components.run_controllers(self._client, self._names, self._config)
         self._task = self._loop.create_task(running)
 

@@ -55,11 +55,13 @@ class WorkloadApi(Api):
             if is_first:
                 self._store.put(self.ref, self.defaulted(new, applier, entries))
             else:
-                options, new = Options(manager=applier), self._normalised(new)
+                options = Options(manager=applier)
+                new = self._normalised(new)
                 strategies.of(self._served).default(new)
                 self._replace(new, options, entries=entries, operation="Apply")
             return
-        last, self._last_release = self._last_release, manifest
+        last = self._last_release
+        self._last_release = manifest
         if applier == "client-side":
             text = orjson.dumps(manifest, option=orjson.OPT_SORT_KEYS).decode() + "\n"
             manifest = copy.deepcopy(manifest)
@@ -76,8 +78,10 @@ class WorkloadApi(Api):
     def patch(
         self, change: Json, manager: str, type_: PatchType = PatchType.MERGE, **more: Any
     ) -> None:
-        request, options = PatchRequest(type_, orjson.dumps(change)), Options(manager=manager)
-        patch, strategy = Patch(request, self._served.type), strategies.of(self._served)
+        request = PatchRequest(type_, orjson.dumps(change))
+        options = Options(manager=manager)
+        patch = Patch(request, self._served.type)
+        strategy = strategies.of(self._served)
         new = patch.decoded(self.workload, options.validation, strategy, manager)
         if new.tree["metadata"]["resourceVersion"] != self.workload["metadata"]["resourceVersion"]:
             raise errors.Conflict("the object has been modified")
@@ -95,7 +99,8 @@ class WorkloadApi(Api):
     async def Patch(self, request: pb.PatchRequest, context: Any) -> pb.ObjectReply:
         if request.ref.resource != self.ref.resource:
             return await super().Patch(request, context)
-        options, part = request.options, request.ref.subresource
+        options = request.options
+        part = request.ref.subresource
         change = orjson.loads(request.patch)
         self.patch(change, options.field_manager, subresource=part, dry_run=options.dry_run)
         return pb.ObjectReply(object=orjson.dumps(self.workload))

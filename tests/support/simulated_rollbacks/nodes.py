@@ -25,7 +25,9 @@ class Nodes:
         self.outages = 0
         self.serving: dict[str, int] = {}
         self._schema = 0
-        self._store, self._history, self._tasks = store, history, tasks
+        self._store = store
+        self._history = history
+        self._tasks = tasks
         self._pods: dict[str, asyncio.Task[None]] = {}
         self._changed = asyncio.Event()
         room = {"cpu": "2", "memory": "1Gi", "pods": "110"}
@@ -63,7 +65,8 @@ class Nodes:
             self._store.delete(ref, {"gracePeriodSeconds": 0, "preconditions": {"uid": uid}})
 
     async def _run(self, ref: ObjectRef, pod: Json) -> None:
-        uid, container = pod["metadata"]["uid"], pod["spec"]["containers"][0]
+        uid = pod["metadata"]["uid"]
+        container = pod["spec"]["containers"][0]
         release = self.releases[container["image"]]
         status: Json = {"name": container["name"], "image": container["image"], "restartCount": 0}
         ready: Json = {"type": "Ready"}
@@ -81,7 +84,8 @@ class Nodes:
             while waiting := self._obstacle(release):
                 report(False, waiting=waiting)
                 await self._changed.wait()
-            works, running = self._start(release), {"startedAt": _now()}
+            works = self._start(release)
+            running = {"startedAt": _now()}
             report(not self._history.has_probe, running=running)
             await asyncio.sleep(1)
             if release.fault == "hangs" and self._history.has_probe:

@@ -72,7 +72,8 @@ class Play:
         self.api = WorkloadApi(rng, history.kind)
         self._history, self._tasks, self._store = history, tasks, self.api.objects.store
         self._nodes = Nodes(self._store, history, tasks)
-        self._wanted, self._summary = Release(0), ""
+        self._wanted = Release(0)
+        self._summary = ""
         self._down_s: float | None = None
         self._running = [tasks.create_task(components.scheduler(self.api, rng))]
         self._controllers = tasks.create_task(self._control(0))
@@ -122,7 +123,8 @@ class Play:
         self.apply_again(None)
 
     def apply_again(self, _: None) -> None:
-        release, applier = self._wanted, self._history.applier
+        release = self._wanted
+        applier = self._history.applier
         data = {"typo" if release.fault == "typo" else "mode": "1"}
         self._put("configmaps", release.config_map, data)
         manifest = self._history.manifest(release)
@@ -197,8 +199,10 @@ class Play:
     def _on_commit(self) -> None:
         if self._store.history[-1].where.resource != self.api.ref.resource:
             return
-        reason, message = self.condition.get("reason"), self.condition.get("message")
-        before, self._summary = self._summary, f"{image_of(self.api.workload)} {reason} {message}"
+        reason = self.condition.get("reason")
+        message = self.condition.get("message")
+        before = self._summary
+        self._summary = f"{image_of(self.api.workload)} {reason} {message}"
         if self._summary == before:
             return
         self._note(self._summary)

@@ -125,7 +125,9 @@ class Client:
             self._truth.fail(f"I1: {self._name} put {value!r} at {revision}, which is not so")
 
     async def _swap(self) -> None:
-        key, value, before = self._key(), self._value(), self._traffic.revision
+        key = self._key()
+        value = self._value()
+        before = self._traffic.revision
         range_result, revision = await self._read(Range(key))
         self._check_read(range_result, revision, before, key)
         mod_revision = range_result.kvs[0].mod_revision if range_result.kvs else 0
@@ -146,7 +148,8 @@ class Client:
             self._truth.fail(f"I1: {self._name} deleted {key!r} at {revision}, which is not so")
 
     async def _get(self) -> None:
-        key, before = self._key(), self._traffic.revision
+        key = self._key()
+        before = self._traffic.revision
         result, revision = await self._read(Range(key))
         self._check_read(result, revision, before, key)
 
@@ -222,7 +225,8 @@ class Client:
         return self._rng.choice(self._world.voters())
 
     async def _write(self, command: Command, value: bytes | None = None) -> tuple[Any, int]:
-        before, member = self._traffic.revision, self._member()
+        before = self._traffic.revision
+        member = self._member()
         try:
             result, revision = await self._world.call(
                 member, lambda life: life.store.write(command)

@@ -112,7 +112,8 @@ class Member:
             self.world.note_members(index, self.state.all())
             self.membership.applied(index)
             if self.state.is_removed(self.id):
-                self.is_gone, self.is_up = True, False
+                self.is_gone = True
+                self.is_up = False
                 return
         self.engine.send_commit()
 
@@ -300,7 +301,8 @@ class World:
         """Shut a member down if it has been removed."""
         member = self.members[name]
         if member not in self.newest:
-            member.is_gone, member.is_up = True, False
+            member.is_gone = True
+            member.is_up = False
 
     def recover(self, within_s: float = 30) -> None:
         """Heal all faults, and assert that all members catch up within `within_s`."""

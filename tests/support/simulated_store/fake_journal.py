@@ -16,7 +16,8 @@ class FakeJournal:
         self._entries: list[Entry] = [(b"", 1, 0)]
         self._durable: list[Entry] = list(self._entries)
         self._unwritten: list[Callable[[list[Entry]], None]] = []
-        self._term, self._vote = 0, ""
+        self._term = 0
+        self._vote = ""
         self.synced_index = 1
         self.committed_index = 1
 
@@ -89,7 +90,8 @@ class FakeJournal:
 
     def setCurrentTerm(self, term: int, vote: str | None) -> None:
         """Record a term and a vote; durable on return."""
-        self._term, self._vote = term, vote or ""
+        self._term = term
+        self._vote = vote or ""
         self.sync(self.unwritten)
 
     def persist_commit(self, index: int) -> None:

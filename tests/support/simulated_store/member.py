@@ -62,8 +62,11 @@ class Incarnation:
 
     def _observe(self) -> None:
         """Hook the node to report leadership, applied entries and snapshots."""
-        node, observer = self.node, self._observer
-        on_leader, apply, skip = node.on_leader, node._apply, node.on_snapshot_installed
+        node = self.node
+        observer = self._observer
+        on_leader = node.on_leader
+        apply = node._apply
+        skip = node.on_snapshot_installed
 
         def observed_leader() -> None:
             if node.engine.is_leader:

@@ -159,7 +159,8 @@ class Nemesis:
     def _repair_disks(self) -> None:
         self._world.tell("mend disks")
         for member in self._world.members.values():
-            member.medium.slowness, member.medium.capacity_bytes = 1.0, None
+            member.medium.slowness = 1.0
+            member.medium.capacity_bytes = None
 
     # Target selection.
 

@@ -20,7 +20,8 @@ class EngineHarness:
         self.sent: list[tuple[str, Message]] = []
         self.rounds: list[int] = []
         self.snapshots_needed: list[str] = []
-        self.voters, self.learners = ("a", *voters), learners
+        self.voters = ("a", *voters)
+        self.learners = learners
         self.start()
 
     def start(self) -> None:

@@ -52,7 +52,8 @@ class Operator:
         voters = self._world.truth.state.members.voters()
         if len(voters) >= VOTERS_MAX and not is_learner:
             return
-        name, id = f"n{self._added}", self._rng.getrandbits(62)
+        name = f"n{self._added}"
+        id = self._rng.getrandbits(62)
         self._added += 1
         self._world.add(name, id)
         await self._change(MemberAdd(id, (self._world.peer_url(name),), is_learner), f"add {name}")

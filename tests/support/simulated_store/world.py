@@ -233,7 +233,8 @@ class World:
         if process is None:
             return
         self.tell(f"{'crash' if is_power_lost else 'kill'} {name}")
-        member.process, member.life = None, None
+        member.process = None
+        member.life = None
         member.gone.set_result(None)
         if is_power_lost:
             self.tcp.power_off(name)
@@ -251,7 +252,9 @@ class World:
         """Run a request on a member. Raises Unreachable if not sent, Lost if indeterminate."""
         member = self.members[name]
         await asyncio.sleep(self._rng.expovariate(1_000))
-        process, life, gone = member.process, member.life, member.gone
+        process = member.process
+        life = member.life
+        gone = member.gone
         if process is None or life is None:
             raise Unreachable
         task = process.spawn(work(life))
@@ -275,7 +278,8 @@ class World:
             await asyncio.wait(list(self._ending))
             await asyncio.sleep(0)  # let `_ended` run
         for name, member in self.members.items():
-            member.medium.slowness, member.medium.capacity_bytes = 1.0, None
+            member.medium.slowness = 1.0
+            member.medium.capacity_bytes = None
             if member.process is None:
                 if not self.is_removed(name):
                     self.start(name)

@@ -22,7 +22,8 @@ from tests.support.waiting import STALL_S, until
 
 HOST = "127.0.0.1"
 CORE = "/api/v1/namespaces/default"
-PODS, EVENTS = f"{CORE}/pods", f"{CORE}/events"
+PODS = f"{CORE}/pods"
+EVENTS = f"{CORE}/events"
 CONNECTION_AGE_MAX_S = 5
 """A connection is not reused for longer, because its client certificate expires."""
 
@@ -31,17 +32,20 @@ class Api:
     """Requests as the administrator. Each thread has its own connection."""
 
     def __init__(self, cluster: LocalCluster) -> None:
-        self._port, self._files = cluster.api_port, cluster.admin
+        self._port = cluster.api_port
+        self._files = cluster.admin
         self._connections: dict[int, tuple[HTTPSConnection, float]] = {}
         self._descriptors: Any = None
 
     def request(self, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, Any]:
         """Return a response's status and its body, which is parsed if it is JSON."""
-        thread, now_s = threading.get_ident(), time.monotonic()
+        thread = threading.get_ident()
+        now_s = time.monotonic()
         connection, opened_s = self._connections.get(thread) or (self.connect(), now_s)
         if now_s - opened_s > CONNECTION_AGE_MAX_S or is_closed_by_server(connection):
             connection.close()
-            connection, opened_s = self.connect(), now_s
+            connection = self.connect()
+            opened_s = now_s
         self._connections[thread] = connection, opened_s
         fields = {name.replace("_", "-"): value for name, value in headers.items()}
         try:

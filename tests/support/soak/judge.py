@@ -46,7 +46,8 @@ def judge(samples: Sequence[float], noise: float) -> Trend:
     if len(samples) < SAMPLES_MIN:
         return Trend(Verdict.TOO_SHORT, (max(samples),))
     size = len(samples) // WINDOWS
-    recent, outliers = samples[-size * WINDOWS :], int(size * OUTLIERS_SHARE)
+    recent = samples[-size * WINDOWS :]
+    outliers = int(size * OUTLIERS_SHARE)
     windows = [sorted(recent[start : start + size]) for start in range(0, len(recent), size)]
     ranges = [(window[outliers], window[-1 - outliers]) for window in windows]
     noise = max(noise, SWING_SHARE * min(high - low for low, high in ranges[1:]))

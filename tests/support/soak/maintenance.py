@@ -83,7 +83,8 @@ class Maintenance:
 
     def change_crd_version(self) -> None:
         """Add a storage version, migrate the objects, and remove the old version."""
-        old, new = self._version, self._version + 1
+        old = self._version
+        new = self._version + 1
         self._api.apply(DEFINITIONS, manifests.crd(old, new))
         self._version = new
         _retry(lambda: self._api.get(self._notes), "the new version is served")

@@ -8,7 +8,9 @@ from contextlib import suppress
 
 PORT = 8081
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-DATA, HEADERS, SETTINGS = 0, 1, 4
+DATA = 0
+HEADERS = 1
+SETTINGS = 4
 END_STREAM = ACK = 1
 END_HEADERS = 4
 STATUS_200 = b"\x88"

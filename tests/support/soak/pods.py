@@ -43,7 +43,8 @@ class Pods:
 
     def prepare(self, *, pull: bool) -> None:
         """Start the long-running pods; with `pull`, they run on the shell's image."""
-        api, programs = self._api, self._programs
+        api = self._api
+        programs = self._programs
         until(lambda: api.request("GET", f"{CORE}/serviceaccounts/default")[0], 200)
         if pull:  # without a command, the process runtime cannot use the host's files
             self._complete({"name": "main", "image": programs.shell_image}, pods=1)
@@ -99,7 +100,8 @@ class Pods:
 
     def pull_images(self, registry: FailingRegistry) -> None:
         """Fail a running pod's pulls. After recovery it must finish, with its emptyDir intact."""
-        runtime, mounts = self._programs.runtime, [{"name": "data", "mountPath": "/shared"}]
+        runtime = self._programs.runtime
+        mounts = [{"name": "data", "mountPath": "/shared"}]
         main = "touch /shared/kept; until [ -e /shared/done ]; do sleep 1; done"
         files = " ".join(f"/{fault}" for fault in FAULTS)
         pulled = {

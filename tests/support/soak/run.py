@@ -45,7 +45,9 @@ LIFETIME_S = 120
 COMPACTION_S = 5
 FAILURE_CHARS = 2_000
 
-DISCONNECTS, REFUSALS, ROUNDS = "disconnects", "refused requests", "rounds"
+DISCONNECTS = "disconnects"
+REFUSALS = "refused requests"
+ROUNDS = "rounds"
 NOISE = {
     DISCONNECTS: {MEMORY: 3.0, DESCRIPTORS: 1.0},
     REFUSALS: {MEMORY: 6.0, DESCRIPTORS: 1.0},
@@ -145,7 +147,10 @@ class _Soak:
         result: Result,
         echo: Callable[[str], None],
     ) -> None:
-        self._spec, self._api, self._result, self._echo = cluster.spec, api, result, echo
+        self._spec = cluster.spec
+        self._api = api
+        self._result = result
+        self._echo = echo
         self._pids = usage.pids(self._spec)
         self._registry = None if unmet("root", "busybox") else registry
         shell_image = registry.add_shell() if self._registry else "busybox"
@@ -158,7 +163,8 @@ class _Soak:
         }
 
     def run(self, seconds: float) -> None:
-        started_s, maintenance = time.monotonic(), self._maintenance
+        started_s = time.monotonic()
+        maintenance = self._maintenance
         if self._registry is None:
             self._echo("Pods run without images, and nothing is pulled: needs root and busybox.")
         self._perform({"start pods": partial(self._pods.prepare, pull=bool(self._registry))})
@@ -173,7 +179,8 @@ class _Soak:
             self._restart(victims.pop())
             if time.monotonic() - started_s < seconds * RESTARTS_SHARE:
                 self._round()
-        meter, rounds = usage.Meter(self._pids), 0
+        meter = usage.Meter(self._pids)
+        rounds = 0
         while not rounds or time.monotonic() - started_s < seconds:
             next_s = min(time.monotonic() + ROUND_MIN_S, started_s + seconds)
             self._round()
@@ -185,7 +192,8 @@ class _Soak:
         self._restart("apiserver")  # it now has only the newest encryption key
 
     def _round(self) -> None:
-        pods, maintenance = self._pods, self._maintenance
+        pods = self._pods
+        maintenance = self._maintenance
         self._perform(
             {
                 "objects at the size limits": maintenance.write_large_objects,

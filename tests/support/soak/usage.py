@@ -8,7 +8,9 @@ from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.operations import faults
 
-MEMORY, DESCRIPTORS, DISK = "memory MiB", "descriptors", "disk MiB"
+MEMORY = "memory MiB"
+DESCRIPTORS = "descriptors"
+DISK = "disk MiB"
 UNMEASURED = ("logs", "images")
 """Directories that grow for a long time before rotation or garbage collection."""
 
@@ -41,7 +43,8 @@ class Meter:
         """
         samples: dict[tuple[str, str], float] = {}
         for name, pid in self._pids.items():
-            before, self._open[name] = self._open[name], _descriptors(pid)
+            before = self._open[name]
+            self._open[name] = _descriptors(pid)
             samples[name, MEMORY] = anonymous_mib(pid)
             samples[name, DESCRIPTORS] = len(before & self._open[name])
         return samples

@@ -8,7 +8,8 @@ import sys
 from collections.abc import Callable
 
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}
-SOFTWARE_EVENT, TASK_CLOCK = 1, 1
+SOFTWARE_EVENT = 1
+TASK_CLOCK = 1
 INHERIT, EXCLUDE_KERNEL = 1 << 1, 1 << 5
 """Users other than root must exclude the kernel, but the task clock counts its time anyway."""
 ATTRIBUTES_BYTES = 64

@@ -41,7 +41,8 @@ class Meter:
         self, item: pytest.Item
     ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         report = yield
-        before_s, self._reported_s = self._reported_s, self._cpu_s()
+        before_s = self._reported_s
+        self._reported_s = self._cpu_s()
         report.user_properties += [("part", part_of(item)), ("cpu_s", self._reported_s - before_s)]
         return report
 

@@ -24,7 +24,8 @@ _has_started = False
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item) -> None:
     global _has_started
-    is_first, _has_started = not _has_started, True
+    is_first = not _has_started
+    _has_started = True
     is_lane = getattr(item.config.option, "loadgroup", False)  # xdist sets it in workers
     if is_first and is_lane and not needs_host(item) and not requirements.unmet("namespaces"):
         leave_host()

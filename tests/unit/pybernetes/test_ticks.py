@@ -11,7 +11,8 @@ from tests.support.loop import simulate
 @pytest.mark.parametrize("period_s", [0.1, 0.5, 2, 10])
 def test_tasks_run_once_in_each_period_at_the_same_times(period_s):
     async def times_s(rng):
-        loop, found = asyncio.get_running_loop(), []
+        loop = asyncio.get_running_loop()
+        found = []
         await asyncio.sleep(rng.uniform(0, period_s / 2))
         for _ in range(100):
             await asyncio.sleep(until_tick_s(period_s) - rng.uniform(0, 0.001))  # fires early

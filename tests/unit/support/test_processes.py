@@ -61,7 +61,8 @@ def test_a_task_group_cancels_its_tasks_in_the_same_order_in_every_run() -> None
 def test_each_process_has_its_own_clock() -> None:
     async def main() -> None:
         loop = running_loop()
-        fast, slow = Process(loop, "fast", started_s=50.0), Process(loop, "slow")
+        fast = Process(loop, "fast", started_s=50.0)
+        slow = Process(loop, "slow")
         fast.run_clock_at(2.0)
         slow.run_clock_at(0.5)
         fast_ticks: list[float] = []

@@ -18,7 +18,8 @@ class Network:
         assert isinstance(loop, TcpLoop)
         self.loop = loop
         self.tcp = loop.tcp = Tcp(random.Random(seed), loop)
-        self.server, self.client = Process(loop, "server"), Process(loop, "client")
+        self.server = Process(loop, "server")
+        self.client = Process(loop, "client")
         self.received = bytearray()
         self.close_reasons: list[str] = []
         self.may_read = asyncio.Event()

@@ -12,7 +12,8 @@ from tests.support.http_server import Handler, HttpServer
 from tests.support.paths import ROOT
 
 TOOL = ROOT / "tools" / "clients.py"
-KUBECTL, HELM = b"#!/bin/sh\necho Client Version: v1.36.3", b"#!/bin/sh\necho v4.2.3+g1"
+KUBECTL = b"#!/bin/sh\necho Client Version: v1.36.3"
+HELM = b"#!/bin/sh\necho v4.2.3+g1"
 KUBECTL_PATH = "/release/v1.36.3/bin/linux/arm64/kubectl"
 HELM_PATH = "/helm-v4.2.3-linux-arm64.tar.gz"
 

@@ -51,7 +51,8 @@ def test_sole_available_interpreter_is_selected(tmp_path: Path) -> None:
 
 
 def test_optimised_build_of_the_default_version_is_preferred(tmp_path: Path) -> None:
-    first, second = tmp_path / "a", tmp_path / "b"
+    first = tmp_path / "a"
+    second = tmp_path / "b"
     install(first, "python3")
     newer = install(first, "python3.13", (3, 13), is_optimised=True)
     assert run_tool(first, second).stdout == f"{newer}\n"

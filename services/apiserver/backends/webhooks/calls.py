@@ -127,13 +127,15 @@ class Calls:
         self, location: WebhookEndpoint, bundle: str, identity: Identity
     ) -> ConnectionKey:
         """Resolve a webhook's backend and TLS settings. Raises ApiError, OSError."""
-        upstream, is_external = Upstream(location.scheme, location.host, location.port), True
+        upstream = Upstream(location.scheme, location.host, location.port)
+        is_external = True
         if location.service:
             service = self._service(location)
             if external_name := trees.text(service, "spec.externalName"):
                 upstream = Upstream(location.scheme, external_name, location.port)
             else:
-                upstream, is_external = self._ready_endpoint(service, location), False
+                upstream = self._ready_endpoint(service, location)
+                is_external = False
         tls = _tls(identity, bundle) if location.scheme == HTTPS else None
         return ConnectionKey(upstream, is_external, location.host, tls)
 

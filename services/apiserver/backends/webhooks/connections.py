@@ -84,7 +84,8 @@ class PooledConnection:
         try:
             await exchange.send_request(call.target, call.fields, call.body)
             head = await exchange.head()
-            chunks, size = [], 0
+            chunks = []
+            size = 0
             async for chunk in exchange.body():
                 chunks.append(chunk)
                 size += len(chunk)
@@ -133,7 +134,8 @@ class Connections:
         return None
 
     async def _connect(self, destination: ConnectionKey) -> PooledConnection:
-        upstream, tls = destination.upstream, destination.tls
+        upstream = destination.upstream
+        tls = destination.tls
 
         def dial() -> AbstractAsyncContextManager[Pipe]:
             if destination.is_external:
@@ -147,7 +149,8 @@ class Connections:
     async def _release(self, connection: PooledConnection) -> None:
         now_s = self._clock.monotonic_s()
         if connection.is_reusable:
-            connection.is_used, connection.idle_since_s = True, now_s
+            connection.is_used = True
+            connection.idle_since_s = now_s
             self._idle[id(connection)] = connection
         else:
             await connection.close()
@@ -161,7 +164,8 @@ class Connections:
 @asynccontextmanager
 async def external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
     """Connect to a host outside the cluster. Raises OSError, Disconnected, Unavailable."""
-    host, port = upstream.host, upstream.port
+    host = upstream.host
+    port = upstream.port
     proxy = proxy_for(upstream.scheme, host, port)
     if proxy is None:
         async with dialled(host, port) as pipe:
@@ -169,7 +173,8 @@ async def external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
         return
     authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     fields = [("Host", authority), *login_headers(proxy).items()]
-    proxy_host, proxy_port = proxy.hostname or "", proxy.port or DEFAULT_PORTS[proxy.scheme]
+    proxy_host = proxy.hostname or ""
+    proxy_port = proxy.port or DEFAULT_PORTS[proxy.scheme]
     async with AsyncExitStack() as stack:
         try:
             pipe = await stack.enter_async_context(dialled(proxy_host, proxy_port))

@@ -144,7 +144,8 @@ class ExtensionServers:
         now_s = self._clock.monotonic_s()
         async with TaskGroup() as tasks:
             for name, tree in remote.items():
-                inputs, state = self._inputs(tree), self._states.get(name)
+                inputs = self._inputs(tree)
+                state = self._states.get(name)
                 is_due = state is None or state.inputs != inputs or state.due_s <= now_s
                 if is_due or self._is_overwritten(tree):
                     failures = state.failures if state is not None and state.inputs == inputs else 0
@@ -154,7 +155,8 @@ class ExtensionServers:
     def _service_and_slices(self, apiservice: Json) -> tuple[Json | None, list[Json]]:
         """Return the service and its EndpointSlices."""
         reference = trees.members(apiservice, "spec.service")
-        namespace, name = reference["namespace"], reference["name"]
+        namespace = reference["namespace"]
+        name = reference["name"]
         service = self._caches.of(SERVICES).get(paths.key(SERVICES, namespace, name))
         selection = Selection(namespace, by_labels=labels.from_map({well_known.SERVICE_NAME: name}))
         prefix = paths.collection(SLICES, namespace)

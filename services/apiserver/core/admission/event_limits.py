@@ -62,7 +62,8 @@ def faults(limits: Sequence[Json]) -> list[Cause]:
         return [checks.invalid("limits", None, "must not be empty")]
     messages = []
     for index, limit in enumerate(limits):
-        path, kind = f"limits[{index}]", limit.get("type") or ""
+        path = f"limits[{index}]"
+        kind = limit.get("type") or ""
         if kind not in TYPES:
             messages.append(checks.not_supported(f"{path}.type", kind, TYPES))
         for key in ("burst", "qps"):

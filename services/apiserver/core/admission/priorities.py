@@ -34,7 +34,8 @@ class PriorityClasses:
 
 def classes(objects: Iterable[Json]) -> PriorityClasses:
     """Index PriorityClass objects by name and pick the default."""
-    by_name, defaults = {}, []
+    by_name = {}
+    defaults = []
     for tree in objects:
         policy = tree.get("preemptionPolicy")
         name = trees.name_of(tree)

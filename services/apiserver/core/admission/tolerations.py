@@ -51,7 +51,8 @@ def for_extended_resources(spec: Json) -> list[Json]:
 
 def merged(first: Sequence[Json], second: Sequence[Json]) -> list[Json]:
     """Merge two lists of tolerations, dropping those that another one covers."""
-    combined, result = [*first, *second], list[Json]()
+    combined = [*first, *second]
+    result = list[Json]()
     for index, each in enumerate(combined):
         later = (other for other in combined[index + 1 :] if other != each)
         if any(covers(other, each) for other in result):
@@ -72,7 +73,8 @@ def covers(wide: Json, narrow: Json) -> bool:
     """Return whether `wide` tolerates every taint that `narrow` does."""
     if wide == narrow:
         return True
-    key, effect = wide.get("key") or "", wide.get("effect") or ""
+    key = wide.get("key") or ""
+    effect = wide.get("effect") or ""
     exists = wide.get("operator") == "Exists"
     if (narrow.get("key") or "") != key and (key or not exists):
         return False

@@ -39,8 +39,10 @@ def check_service(
     reference: Json, service: Json | None, slices: Sequence[Json]
 ) -> Condition | None:
     """Check the APIService's Service and endpoints. Return the failure condition, or None."""
-    name, namespace = reference["name"], reference["namespace"]
-    description, port = f'service/{name} in "{namespace}"', reference.get("port") or HTTPS_PORT
+    name = reference["name"]
+    namespace = reference["namespace"]
+    description = f'service/{name} in "{namespace}"'
+    port = reference.get("port") or HTTPS_PORT
     if service is None:
         return Condition("False", "ServiceNotFound", f"{description} is not present")
     if (trees.text(service, "spec.type") or "ClusterIP") != "ClusterIP":

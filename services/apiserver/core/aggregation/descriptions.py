@@ -22,7 +22,8 @@ ACCEPT: Final = ",".join(
         "application/json",
     ]
 )
-CURRENT, STALE = "Current", "Stale"
+CURRENT = "Current"
+STALE = "Stale"
 
 _GVK: Final = {"group": str, "version": str, "kind": str}
 _NAMES: Final = {"verbs": [str], "shortNames": [str], "categories": [str]}

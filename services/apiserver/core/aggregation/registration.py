@@ -16,7 +16,8 @@ from .conditions import LOCAL, with_condition
 
 MANAGED: Final = "kube-aggregator.kubernetes.io/automanaged"
 """Label on auto-registered APIServices: created at startup, or kept in sync with a CRD."""
-ON_START, ALWAYS = "onstart", "true"
+ON_START = "onstart"
+ALWAYS = "true"
 
 _GROUPS: Final = {
     "apiregistration.k8s.io": 20_000,

@@ -94,7 +94,8 @@ def _names(
 
 
 def _free_name(existing: Mapping[str, Any], name: str) -> str:
-    new_name, number = name, 1
+    new_name = name
+    number = 1
     while new_name in existing:
         number += 1
         new_name = f"{name}_v{number}"

@@ -55,7 +55,8 @@ def from_resource_attributes(attributes: Json) -> tuple[Access, list[str]]:
         namespace=trees.text(attributes, "namespace"),
         name=trees.text(attributes, "name"),
     )
-    by_fields, by_labels = access.fields, access.labels
+    by_fields = access.fields
+    by_labels = access.labels
     if selector := trees.at(attributes, "fieldSelector"):
         try:
             raw = trees.text(selector, "rawSelector")
@@ -84,7 +85,8 @@ def _term(requirement: Json) -> Term:
 @memoized
 def with_selectors(access: Access, label_selector: str, field_selector: str) -> Access:
     """Add a request's selectors to an access. An unparsable selector selects everything."""
-    by_labels, by_fields = access.labels, access.fields
+    by_labels = access.labels
+    by_fields = access.fields
     try:
         by_labels = labels.parse(label_selector)
         by_fields = fields.parse(field_selector)

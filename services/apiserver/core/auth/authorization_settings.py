@@ -93,7 +93,8 @@ def read(tree: Json, compile_: Compile) -> tuple[list[Mode], list[Cause]]:
     types: set[str] = set()
     seen_names: set[str] = set()
     for path, each in trees.indexed(tree, "authorizers"):
-        kind, name = trees.text(each, "type"), trees.text(each, "name")
+        kind = trees.text(each, "type")
+        name = trees.text(each, "name")
         if not kind:
             causes.append(checks.required(f"{path}.type"))
         elif kind not in MODES:
@@ -189,7 +190,8 @@ def _one_of(
 
 
 def _file(path: str, connection: Json, causes: list[Cause]) -> str:
-    kind, file = trees.text(connection, "type"), trees.text(connection, "kubeConfigFile")
+    kind = trees.text(connection, "type")
+    file = trees.text(connection, "kubeConfigFile")
     if not kind:
         causes.append(checks.required(f"{path}.type"))
     elif kind != _FILE:  # InClusterConfig is unsupported: this server never runs as a pod

@@ -123,7 +123,8 @@ def reconciled(stored: Json, desired: Json) -> Json | None:
 
     The autoupdate annotation can opt it out. A result without a uid must replace the stored object.
     """
-    metadata, expected = stored["metadata"], desired["metadata"]
+    metadata = stored["metadata"]
+    expected = desired["metadata"]
     if (metadata.get("annotations") or {}).get(AUTOUPDATE) == "false":
         return None
     marks = {
@@ -175,7 +176,8 @@ def _reconcile_rules(role: Json, desired: Json) -> None:
     required = [] if "aggregationRule" in desired else desired["rules"]
     if current != required and (missing := list(_missing_grants(current, required))):
         role["rules"] = [*current, *map(grants.rule, missing)]
-    existing, selectors = role.get("aggregationRule"), "clusterRoleSelectors"
+    existing = role.get("aggregationRule")
+    selectors = "clusterRoleSelectors"
     expected = trees.items(desired.get("aggregationRule"), selectors)
     if existing is not None and not expected:
         del role["aggregationRule"]
@@ -228,7 +230,8 @@ def _rule(words: list[str]) -> Json:
 
 def _local_binding(role: str, namespace: str) -> Json:
     """Return the RoleBinding for a namespaced default Role."""
-    name, subjects = role, [_account(role.removeprefix(_CONTROLLER_PREFIX))]
+    name = role
+    subjects = [_account(role.removeprefix(_CONTROLLER_PREFIX))]
     if role == _READER:
         name = f"system::{role}"
         users = ("system:kube-controller-manager", "system:kube-scheduler")

@@ -98,7 +98,8 @@ def of_rules(rules: Iterable[Json]) -> Iterator[Grant]:
     for rule in rules:
         verbs = tuple(rule.get("verbs") or ())
         if resources := rule.get("resources"):
-            groups, names = rule.get("apiGroups") or (), rule.get("resourceNames") or ()
+            groups = rule.get("apiGroups") or ()
+            names = rule.get("resourceNames") or ()
             yield ResourceGrant(verbs, tuple(groups), tuple(resources), tuple(names))
         if paths := rule.get("nonResourceURLs"):
             yield PathGrant(verbs, tuple(paths))

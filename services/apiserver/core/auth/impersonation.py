@@ -18,7 +18,8 @@ from .grants import ALL, Access
 
 AUTHENTICATION: Final = "authentication.k8s.io"
 NODE_PREFIX: Final = "system:node:"
-NODES, MASTERS = "system:nodes", "system:masters"
+NODES = "system:nodes"
+MASTERS = "system:masters"
 NODE_NAME: Final = "authentication.kubernetes.io/node-name"
 """The user extra key with the node name of a pod-bound token."""
 WILDCARD_CHECK_MIN: Final = 4
@@ -67,7 +68,8 @@ def modes(
     requester: str, requester_extra: Extra, requested: ImpersonatedUser, access: Access
 ) -> Iterator[Mode]:
     """Yield the impersonation modes that could allow a request, in the order to try them."""
-    node, account = node_of(requested.name), account_of(requested.name)
+    node = node_of(requested.name)
+    account = account_of(requested.name)
     if requested.is_name_only and node:
         if account_of(requester) and dict(requester_extra).get(NODE_NAME) in ((node,), [node]):
             yield _constrained("associated-node", requested, access, ALL)

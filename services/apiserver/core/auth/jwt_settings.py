@@ -124,7 +124,8 @@ class _Parser:
             return None
 
     def mapping(self, tree: Json, path: str, *, has_prefix: bool) -> Mapping:
-        claim, text = trees.text(tree, "claim"), trees.text(tree, "expression")
+        claim = trees.text(tree, "claim")
+        text = trees.text(tree, "expression")
         prefix = tree.get("prefix")
         if claim and text:
             self.causes.append(checks.invalid(path, "", "claim and expression can't both be set"))
@@ -146,8 +147,10 @@ class _Parser:
         required: dict[str, str] = {}
         rules: dict[str, Rule] = {}
         for at, rule in trees.indexed(tree, "claimValidationRules", path):
-            claim, text = trees.text(rule, "claim"), trees.text(rule, "expression")
-            message, value = trees.text(rule, "message"), trees.text(rule, "requiredValue")
+            claim = trees.text(rule, "claim")
+            text = trees.text(rule, "expression")
+            message = trees.text(rule, "message")
+            value = trees.text(rule, "requiredValue")
             if claim and text:
                 detail = "claim and expression can't both be set"
                 self.causes.append(checks.invalid(at, claim, detail))
@@ -170,7 +173,8 @@ class _Parser:
     def user_rules(self, tree: Json, path: str) -> list[Rule]:
         rules: dict[str, Rule] = {}
         for at, rule in trees.indexed(tree, "userValidationRules", path):
-            text, message = trees.text(rule, "expression"), trees.text(rule, "message")
+            text = trees.text(rule, "expression")
+            message = trees.text(rule, "message")
             if text:
                 self._rule(rules, f"{at}.expression", text, message, "user")
             else:
@@ -180,7 +184,8 @@ class _Parser:
     def extra(self, tree: Json, path: str) -> list[tuple[str, Expression]]:
         expressions: dict[str, Expression] = {}
         for at, each in trees.indexed(tree, "extra", path):
-            key, text = trees.text(each, "key"), trees.text(each, "valueExpression")
+            key = trees.text(each, "key")
+            text = trees.text(each, "valueExpression")
             self.causes += _key_causes(f"{at}.key", key)
             if key in expressions:
                 self.causes.append(checks.duplicate(f"{at}.key", key))
@@ -228,8 +233,10 @@ def read(
 
 
 def _issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[str]) -> Issuer:
-    issuer, at = trees.members(tree, "issuer"), f"{path}.issuer"
-    url, discovery_url = trees.text(issuer, "url"), trees.text(issuer, "discoveryURL")
+    issuer = trees.members(tree, "issuer")
+    at = f"{path}.issuer"
+    url = trees.text(issuer, "url")
+    discovery_url = trees.text(issuer, "discoveryURL")
     parser.causes += _url_causes(f"{at}.url", url, own_issuers)
     if discovery_url:
         if url.rstrip("/") == discovery_url.rstrip("/"):
@@ -238,7 +245,8 @@ def _issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[str]) 
         parser.causes += _url_causes(f"{at}.discoveryURL", discovery_url, ())
     parser.causes += _audience_causes(at, issuer)
     required, claim_rules = parser.claim_rules(tree, f"{path}.")
-    mappings, at = trees.members(tree, "claimMappings"), f"{path}.claimMappings"
+    mappings = trees.members(tree, "claimMappings")
+    at = f"{path}.claimMappings"
     username = parser.mapping(
         trees.members(mappings, "username"), f"{at}.username", has_prefix=True
     )

@@ -93,7 +93,8 @@ def groups_source(issuer: Issuer, claims: Json) -> tuple[str, str] | None:
 
     None if the token has the claim itself, or names no endpoint for it.
     """
-    claim, names = issuer.groups.claim, claims.get("_claim_names")
+    claim = issuer.groups.claim
+    names = claims.get("_claim_names")
     if not claim or claim in claims or not isinstance(names, dict) or claim not in names:
         return None
     sources = claims.get("_claim_sources")
@@ -108,7 +109,8 @@ def groups_source(issuer: Issuer, claims: Json) -> tuple[str, str] | None:
 
 
 def _username(issuer: Issuer, claims: Json) -> str:
-    mapping, description = issuer.username, "username claim expression"
+    mapping = issuer.username
+    description = "username claim expression"
     if mapping.expression is not None:
         value = _value(mapping.expression, claims, description)
         if not isinstance(value, str):
@@ -125,7 +127,8 @@ def _username(issuer: Issuer, claims: Json) -> str:
 
 
 def _uid(issuer: Issuer, claims: Json) -> str:
-    mapping, description = issuer.uid, "uid claim expression"
+    mapping = issuer.uid
+    description = "uid claim expression"
     if mapping.expression is None:
         return _text(claims, mapping.claim, "uid claim") if mapping.claim else ""
     value = _value(mapping.expression, claims, description)

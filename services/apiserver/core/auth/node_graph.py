@@ -15,7 +15,8 @@ from .. import trees
 from . import pod_references
 from .pod_references import CLAIMS, SECRETS
 
-PODS, VOLUMES = "pods", "persistentvolumes"
+PODS = "pods"
+VOLUMES = "persistentvolumes"
 Object = tuple[str, str, str]
 """An object reference: resource, namespace and name."""
 

@@ -73,7 +73,9 @@ def pod(write: NodeWrite) -> str | None:
 
 def pod_status(write: NodeWrite) -> str | None:
     """Allow a node to update the status of its own pods, except labels and claim statuses."""
-    new, old, node = write.new or {}, write.old or {}, f'node "{write.node}"'
+    new = write.new or {}
+    old = write.old or {}
+    node = f'node "{write.node}"'
     if trees.text(old, "spec.nodeName") != write.node:
         return f"{node} can only update pod status for pods with spec.nodeName set to itself"
     if trees.labels_of(new) != trees.labels_of(old):
@@ -100,7 +102,8 @@ def node(write: NodeWrite) -> str | None:
     name = write.name or trees.name_of(write.new)
     if name != write.node:
         return f'{subject} is not allowed to modify node "{name}"'
-    new, old = write.new or {}, write.old
+    new = write.new or {}
+    old = write.old
     if write.verb == "delete":
         return None
     source = trees.at(new, "spec.configSource")
@@ -200,7 +203,8 @@ def certificate_request(write: NodeWrite) -> str | None:
     """Allow a node to request kubelet certificates only in its own name."""
     if write.verb != "create" or trees.text(write.new, "spec.signerName") not in _KUBELET_SIGNERS:
         return None
-    pem, user = base64.b64decode(trees.text(write.new, "spec.request")), f"system:node:{write.node}"
+    pem = base64.b64decode(trees.text(write.new, "spec.request"))
+    user = f"system:node:{write.node}"
     if certificate_rules.subject_values(pem, "CN") == [user]:
         return None
     return f"can only create a node CSR with CN={user}"

@@ -16,7 +16,8 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
 
     Raises Unexplained if an object is missing or was recreated, so that a kubelet retries.
     """
-    spec, node = trees.members(write.new, "spec"), write.node
+    spec = trees.members(write.new, "spec")
+    node = write.node
     pod = f'pod "{write.namespace}/{spec["podName"]}"'
     request = f"PodCertificateRequest for {pod}"
     if not write.uid:
@@ -33,7 +34,8 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
         return f'{pod} is not running on node "{node}" named in the PodCertificateRequest'
     if well_known.MIRROR_POD in trees.annotations_of(write.pod):
         return f"{pod} is a mirror pod"
-    name, named_uid = spec["serviceAccountName"], spec["serviceAccountUID"]
+    name = spec["serviceAccountName"]
+    named_uid = spec["serviceAccountUID"]
     if name != (actual := trees.text(write.pod, "spec.serviceAccountName")):
         detail = f'that differs from running pod ("{actual}")'
         return f'{request} contains serviceAccountName ("{name}") {detail}'

@@ -9,8 +9,11 @@ from pybernetes.machinery.resource import Json
 
 from .. import trees
 
-SECRETS, CONFIG_MAPS = "secrets", "configmaps"
-ACCOUNTS, CLAIMS, RESOURCE_CLAIMS = "serviceaccounts", "persistentvolumeclaims", "resourceclaims"
+SECRETS = "secrets"
+CONFIG_MAPS = "configmaps"
+ACCOUNTS = "serviceaccounts"
+CLAIMS = "persistentvolumeclaims"
+RESOURCE_CLAIMS = "resourceclaims"
 _CONTAINERS = ("containers", "initContainers", "ephemeralContainers")
 
 

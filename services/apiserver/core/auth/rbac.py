@@ -225,7 +225,8 @@ def _binding(key: ObjectKey, binding: Json) -> _Binding:
 
 
 def _subject(subject: Json, namespace: str) -> _Subject | None:
-    kind, name = subject.get("kind"), subject.get("name", "")
+    kind = subject.get("kind")
+    name = subject.get("name", "")
     if kind == "ServiceAccount":
         account_ns = subject.get("namespace") or namespace
         display_name = f'ServiceAccount "{name}/{account_ns}"'

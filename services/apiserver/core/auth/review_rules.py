@@ -32,10 +32,8 @@ def validate_local(review: Json) -> Causes:
     """Validate a LocalSubjectAccessReview whose namespace is already set."""
     yield from _subject_spec(review)
     yield from _metadata(review, "namespace")
-    attributes, path = (
-        trees.at(review, _RESOURCE_ATTRIBUTES),
-        trees.at(review, _NON_RESOURCE_ATTRIBUTES),
-    )
+    attributes = trees.at(review, _RESOURCE_ATTRIBUTES)
+    path = trees.at(review, _NON_RESOURCE_ATTRIBUTES)
     namespace = trees.text(attributes, "namespace") if attributes is not None else ""
     if attributes is not None and namespace != trees.namespace_of(review):
         yield checks.invalid(
@@ -55,10 +53,8 @@ def _subject_spec(review: Json) -> Causes:
 
 
 def _attributes(review: Json) -> Causes:
-    attributes, path = (
-        trees.at(review, _RESOURCE_ATTRIBUTES),
-        trees.at(review, _NON_RESOURCE_ATTRIBUTES),
-    )
+    attributes = trees.at(review, _RESOURCE_ATTRIBUTES)
+    path = trees.at(review, _NON_RESOURCE_ATTRIBUTES)
     if attributes is not None and path is not None:
         detail = "cannot be specified in combination with resourceAttributes"
         yield checks.invalid(_NON_RESOURCE_ATTRIBUTES, _internal_form(path), detail)
@@ -74,10 +70,8 @@ def _selectors(review: Json) -> Causes:
         selector = trees.at(review, field)
         if selector is None:
             continue
-        raw, requirements = (
-            trees.text(selector, "rawSelector"),
-            trees.items(selector, "requirements"),
-        )
+        raw = trees.text(selector, "rawSelector")
+        requirements = trees.items(selector, "requirements")
         if raw and requirements:
             detail = "may not specified at the same time as requirements"
             yield checks.invalid(f"{field}.rawSelector", raw, detail)

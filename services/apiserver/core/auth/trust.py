@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable, Mapping
 
 import orjson
 
-CLIENT_CA, REQUEST_HEADER_CA = "client-ca-file", "requestheader-client-ca-file"
+CLIENT_CA = "client-ca-file"
+REQUEST_HEADER_CA = "requestheader-client-ca-file"
 ALLOWED_NAMES = "requestheader-allowed-names"
 LISTS = (
     ALLOWED_NAMES,

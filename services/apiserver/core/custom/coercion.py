@@ -56,7 +56,8 @@ def compiled(schema: Json, mode: Mode, *, is_root: bool = False) -> Coerce | Non
     """Compile a schema to a coercion function, or return None if no value needs coercion."""
     if _is_scalar(schema):
         return None
-    preserves_unknown, items = bool(schema.get(PRESERVE)), schema.get("items")
+    preserves_unknown = bool(schema.get(PRESERVE))
+    items = schema.get("items")
     has_members = schema.get("properties") or schema.get("additionalProperties") is not None
     if schema.get("type") == "array" or (isinstance(items, dict) and not has_members):
         return _list(
@@ -172,7 +173,8 @@ def _additional_fields(
             return True
 
         return any_value
-    handle, factory = compiled(additional, mode), _default(additional, mode)
+    handle = compiled(additional, mode)
+    factory = _default(additional, mode)
     is_nullable = bool(additional.get("nullable"))
 
     def one_of_many(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:

@@ -34,7 +34,8 @@ def of(specs: Iterable[Json]) -> tuple[Column, ...]:
 
 def _columns(specs: Iterable[Json]) -> Iterator[Column]:
     for column in specs:
-        json_path, type_ = column["jsonPath"], column["type"]
+        json_path = column["jsonPath"]
+        type_ = column["type"]
         try:
             path = parse(json_path)
         except JsonPathError:

@@ -51,7 +51,8 @@ def converted(
     """Return the response's objects, with their original metadata restored. Raises Unexplained."""
     request = request_review["request"]
     converted_objects = _converted_objects(request_review, response_review, subject)
-    originals, desired = request["objects"], request["desiredAPIVersion"]
+    originals = request["objects"]
+    desired = request["desiredAPIVersion"]
     if len(converted_objects) != len(originals):
         count = f"returned {len(converted_objects)} objects, expected {len(originals)}"
         raise Unexplained(f"conversion webhook for {subject} {count}")
@@ -68,12 +69,14 @@ def _converted_objects(request_review: Json, response_review: Json, subject: str
         raise failed(subject, str(error)) from None
     response = response_review.get("response")
     if request_review["apiVersion"].endswith("/v1"):
-        actual, desired = trees.gvk_text(response_review), trees.gvk_text(request_review)
+        actual = trees.gvk_text(response_review)
+        desired = trees.gvk_text(request_review)
         if actual != desired:
             raise failed(subject, f"expected webhook response of {desired}, got {actual}")
     if response is None:
         raise failed(subject, "no response provided")
-    request_uid, uid = request_review["request"]["uid"], response.get("uid") or ""
+    request_uid = request_review["request"]["uid"]
+    uid = response.get("uid") or ""
     if request_review["apiVersion"].endswith("/v1") and uid != request_uid:
         raise failed(subject, f'expected response.uid="{request_uid}", got "{uid}"')
     result = trees.members(response, "result")
@@ -110,7 +113,8 @@ def _restore_metadata(before: Json, after: Json) -> str:
     """Restore the original metadata, except labels and annotations. Return the error, or ""."""
     if "metadata" not in after:
         return "missing metadata in converted object"
-    actual, original = after["metadata"], before.get("metadata") or {}
+    actual = after["metadata"]
+    original = before.get("metadata") or {}
     if not isinstance(actual, dict):
         return f"invalid metadata of type {golang.type_of(actual)} in converted object"
     metadata = trees.without(original, *_MUTABLE_METADATA)

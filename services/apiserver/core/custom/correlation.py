@@ -24,12 +24,15 @@ def is_unchanged(schema: Json, new: Any, old: Any, steps: Sequence[str | int]) -
             child = _member(schema, step)
             before = old.get(step) if old.__class__ is dict else None
         else:
-            child, before = schema.get("items"), None
+            child = schema.get("items")
+            before = None
             if old.__class__ is list and (find := by_keys(schema, old)) is not None:
                 before = find(new[step])
         if child is None or before is None:
             break
-        schema, new, old = child, new[step], before
+        schema = child
+        new = new[step]
+        old = before
     return is_same(schema, new, old)
 
 

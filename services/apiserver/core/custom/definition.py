@@ -94,7 +94,9 @@ class Definition:
     def __init__(self, raw: bytes, revision: int, before: "Definition | None" = None) -> None:
         """`before` is the previous revision of the CRD, if any."""
         tree: Json = orjson.loads(raw)
-        metadata, spec, status = tree["metadata"], tree["spec"], tree.get("status") or {}
+        metadata = tree["metadata"]
+        spec = tree["spec"]
+        status = tree.get("status") or {}
         self.raw = raw
         """Its JSON, shared with the cache."""
         self.revision = revision

@@ -60,7 +60,8 @@ def scheme_with(scheme: Scheme, custom: Iterable[CustomResource]) -> Scheme:
     resource_types: list[ResourceType] = list(scheme.resources())
     kinds: list[Published] = []
     for each in custom:
-        definition, version = each.definition, each.resource.version
+        definition = each.definition
+        version = each.resource.version
         selectable = next(v.selectable for v in definition.versions if v.name == version)
         published_schemas = published(each, partial(definition.schema, version), selectable)
         kinds += published_schemas

@@ -140,7 +140,8 @@ class _Validator:
         return Cause(self._field(path), "FieldValueTypeInvalid", message)
 
     def _string(self, schema: Json, value: str, path: str) -> list[Cause]:
-        max_length, min_length = schema.get("maxLength"), schema.get("minLength")
+        max_length = schema.get("maxLength")
+        min_length = schema.get("minLength")
         if max_length is not None and len(value) > max_length:
             return [checks.too_long(self._field(path), max_length)]
         if min_length is not None and len(value) < min_length:
@@ -177,13 +178,15 @@ class _Validator:
 
     def _object(self, schema: Json, value: Json, path: str, old: Any) -> _Result:
         result = _Result()
-        minimum, maximum = schema.get("minProperties"), schema.get("maxProperties")
+        minimum = schema.get("minProperties")
+        maximum = schema.get("maxProperties")
         if minimum is not None and len(value) < minimum:
             detail = f"{path} in body should have at least {minimum} properties"
             result.found.append(self._invalid(path, len(value), detail))
         if maximum is not None and len(value) > maximum:
             result.found.append(checks.too_many(self._field(path), len(value), maximum))
-        properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
+        properties = schema.get("properties") or {}
+        additional = schema.get("additionalProperties")
         before = old if old.__class__ is dict else {}
         for key, item in value.items():
             old_value = before.get(key, ABSENT)

@@ -30,13 +30,16 @@ def resolve(path: str, schema: Json) -> str | None:
     """Return the path as errors show it, like `spec.ports[http].number`, or None if it is
     invalid.
     """
-    resolved, at = "", 0
+    resolved = ""
+    at = 0
     while at < len(path):
         step = _STEP.match(path, at)
         if step is None:
             return None
-        name, at = _name(step), step.end()
-        properties, additional = schema.get("properties"), schema.get("additionalProperties")
+        name = _name(step)
+        at = step.end()
+        properties = schema.get("properties")
+        additional = schema.get("additionalProperties")
         if name is not None and properties and name in properties:
             schema = properties[name]
             resolved += f".{name}" if resolved else name

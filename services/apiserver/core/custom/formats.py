@@ -43,7 +43,8 @@ _MAC: Final = (
 
 def of(schema: Json) -> str:
     """Return the format to enforce for a schema, or "" if there is none."""
-    format_, type_ = schema.get("format") or "", schema.get("type") or ""
+    format_ = schema.get("format") or ""
+    type_ = schema.get("type") or ""
     if schema.get("x-kubernetes-int-or-string"):
         type_ = ""
     if type_ in NUMERIC:

@@ -194,7 +194,8 @@ def _filter(text: str) -> _Step:
     if compared is None:
         path = parse(text)
         return lambda found: [item for item in _items(found) if _exists(path, item)]
-    left, right = parse(compared[1]), parse(compared[3])
+    left = parse(compared[1])
+    right = parse(compared[3])
     compare = _COMPARISONS.get(compared[2])
     if compare is None:
         raise JsonPathError(f"unrecognized filter operator {compared[2]}")
@@ -225,7 +226,8 @@ def _value(path: JsonPath, item: Any) -> list[Any]:
 def _compare(
     compare: Callable[[Any, Any], bool], left: JsonPath, right: JsonPath, item: Any
 ) -> bool:
-    one, other = _value(left, item), _value(right, item)
+    one = _value(left, item)
+    other = _value(right, item)
     if not one or not other:
         return False
     try:

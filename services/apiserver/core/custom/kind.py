@@ -146,7 +146,8 @@ def written(raw: bytes, served: CustomResource) -> bytes:
     """
     if raw.startswith(served.head):
         return raw
-    objects, stored = served.definition.objects, served.storage.version
+    objects = served.definition.objects
+    stored = served.storage.version
     if objects.is_renamed(stored, served.resource.version):
         return served.head + raw[raw.index(_METADATA) :]
     return orjson.dumps(objects.converted(orjson.loads(raw), served.resource.api_version))

@@ -56,7 +56,8 @@ def _compiled(schema: Json, make_check: CheckFactory) -> Check | None:
         for name, child in properties.items()
         if (child_check := _compiled(child, make_check))
     }
-    additional, items = schema.get("additionalProperties"), schema.get("items")
+    additional = schema.get("additionalProperties")
+    items = schema.get("items")
     others = _compiled(additional, make_check) if isinstance(additional, dict) else None
     of_item = _compiled(items, make_check) if isinstance(items, dict) else None
     node_check = make_check(schema)
@@ -82,7 +83,8 @@ def _compiled(schema: Json, make_check: CheckFactory) -> Check | None:
 
 
 def _list(schema: Json) -> Check | None:
-    kind, keys = schema.get(_LIST_TYPE), tuple(schema.get("x-kubernetes-list-map-keys") or ())
+    kind = schema.get(_LIST_TYPE)
+    keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
     if kind not in ("set", "map"):
         return None
 

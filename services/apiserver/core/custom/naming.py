@@ -91,15 +91,15 @@ def compute_status(tree: Json, used: tuple[Container[str], Container[str]], now:
         updated, "NamesAccepted", names, now=now, reason=reason, message=message
     )
     if not conditions.is_true(updated, "Established"):
-        state, reason, message = (
-            names,
-            "InitialNamesAccepted",
-            "the initial names have been accepted",
-        )
+        state = names
+        reason = "InitialNamesAccepted"
+        message = "the initial names have been accepted"
         if conflict:
-            reason, message = "NotAccepted", "not all names are accepted"
+            reason = "NotAccepted"
+            message = "not all names are accepted"
         elif bundle_fault(tree):
-            state, reason = "False", "InvalidCABundle"
+            state = "False"
+            reason = "InvalidCABundle"
             message = "The conversion webhook CABundle is invalid"
         updated = conditions.put(
             updated, "Established", state, now=now, reason=reason, message=message

@@ -66,7 +66,8 @@ def _multiple(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
 
 def _out_of_range(schema: Json, value: Any, label: str, path: str) -> str:
     """Return the error for a number that does not fit the type and format, or ""."""
-    types, format_ = types_of(schema), formats.of(schema)
+    types = types_of(schema)
+    format_ = formats.of(schema)
     if len(types) != 1 or types[0] not in ("integer", "number"):
         return ""
     if types[0] == "number":

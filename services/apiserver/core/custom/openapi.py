@@ -29,7 +29,8 @@ def published(
 ) -> tuple[Published, Published]:
     """Return the published kind and list kind; `read` returns a fresh copy of the schema."""
     resource = served.resource
-    group, version = resource.group, resource.version
+    group = resource.group
+    version = resource.version
 
     def extensions(kind: str) -> Json:
         kind_schema: Json = {
@@ -67,7 +68,8 @@ def _field(name: str) -> Field:
 def _identity(model: str = _MODEL) -> Json:
     """Return the properties that every object has."""
     type_ = scheme.load().types[model]
-    comments, metadata = type_.field_comments, type_.fields["metadata"].type
+    comments = type_.field_comments
+    metadata = type_.fields["metadata"].type
     assert metadata is not None
     return {
         "apiVersion": {"type": "string", "description": comments["apiVersion"]},
@@ -127,7 +129,8 @@ def _embedded(schema: Json) -> Json:
 def _to_v2(schema: Json) -> Json:
     for key in ("default", *_ALTERNATIVES):
         schema.pop(key, None)
-    preserves_unknown, is_nullable = schema.get(PRESERVE), schema.pop("nullable", False)
+    preserves_unknown = schema.get(PRESERVE)
+    is_nullable = schema.pop("nullable", False)
     properties = schema.get("properties") or {}
     if nullable := {name for name, child in properties.items() if child.get("nullable")}:
         schema["required"] = [n for n in schema.get("required") or () if n not in nullable]

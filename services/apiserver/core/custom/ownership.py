@@ -54,7 +54,8 @@ def metadata_type() -> Type:
 def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True) -> Shape:
     """Return a schema's shape; `preserves_unknown` is inherited from enclosing schemas."""
     preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE))
-    type_, items = schema.get("type") or "", schema.get("items")
+    type_ = schema.get("type") or ""
+    items = schema.get("items")
     if type_ == "array" and isinstance(items, dict):
         return _list(schema, items, preserves_unknown=preserves_unknown)
     is_atomic = schema.get("x-kubernetes-map-type") == "atomic"
@@ -136,7 +137,8 @@ def _value(
 def _members(
     schema: Json, value: Json, path: str, *, preserves_unknown: bool, is_root: bool
 ) -> _Faults:
-    properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
+    properties = schema.get("properties") or {}
+    additional = schema.get("additionalProperties")
     has_identity = is_root or schema.get(EMBEDDED)
     for name, part in value.items():
         child_path = f"{path}.{name}"
@@ -158,7 +160,8 @@ def _members(
 
 
 def _items(schema: Json, value: list[Any], path: str, *, preserves_unknown: bool) -> _Faults:
-    items, to_step = schema.get("items") or {}, shape(schema, is_root=False).step
+    items = schema.get("items") or {}
+    to_step = shape(schema, is_root=False).step
     seen: set[str] = set()
     for index, item in enumerate(value):
         child_path = f"{path}[{index}]"

@@ -80,7 +80,8 @@ def _defaults(field: str, schema: Json) -> Causes:
     """Check that defaults satisfy the rules, on both create and update."""
     default = schema.get("default")
     if default is not None and has_rules(schema):
-        rules, at = Rules(schema, is_object=is_resource(schema)), f"{field}.default"
+        rules = Rules(schema, is_object=is_resource(schema))
+        at = f"{field}.default"
         for cause in (*rules.validate(default, default), *rules.validate(default)):
             path = "" if cause.field == ROOT_FIELD else cause.field
             separator = "." if path and path[0] != "[" else ""
@@ -128,7 +129,8 @@ def _check_node(
         return
     cardinality = declared.times_max if location.times is None else location.times
     for index, rule in enumerate(compile_rules(schema, declared)):
-        spec, at = schema[RULES][index], f"{field}[{index}]"
+        spec = schema[RULES][index]
+        at = f"{field}[{index}]"
         if spec.get("fieldPath") and not rule.path:
             yield checks.invalid(f"{at}.fieldPath", spec["fieldPath"], "must be a valid path")
         yield from _check_cost(at, rule, declared, cardinality, costs)

@@ -59,7 +59,8 @@ def compile_rules(schema: Json, declared: Declared) -> Iterator[Rule]:
         may_lack_old = bool(rule.get("optionalOldSelf"))
         old = optional_of(declared.type) if may_lack_old else declared.type
         environment = Environment({_SELF: declared.type, _OLD: old}, KUBERNETES)
-        text, static_message = rule.get("rule") or "", (rule.get("message") or "").strip()
+        text = rule.get("rule") or ""
+        static_message = (rule.get("message") or "").strip()
         message = rule.get("messageExpression") or ""
         test = _compiled_rule(environment, text)
         has_message = message and test.program is not None

@@ -136,7 +136,8 @@ def _node(schema: Json, *, is_root: bool = False) -> _Node | None:
         for name, child in (schema.get("properties") or {}).items()
         if (child_node := _node(child)) is not None
     }
-    additional, items = schema.get("additionalProperties"), schema.get("items")
+    additional = schema.get("additionalProperties")
+    items = schema.get("items")
     others = _node(additional) if isinstance(additional, dict) else None
     each = _node(items) if isinstance(items, dict) else None
     if not (schema.get(RULES) or property_nodes or others or each):
@@ -244,7 +245,8 @@ class _RuleEvaluation:
             program = rule.message.program
             text, cost = inline_budget.evaluate(program, values, EXPRESSION_COST_MAX)
         except EvaluationError as error:
-            text, cost = "", error.cost
+            text = ""
+            cost = error.cost
         except CostExceeded as error:
             self._spend(error.cost, node, location, _MESSAGE_OUT_OF_BUDGET)
             source = json.dumps(rule.message.source, ensure_ascii=False)

@@ -115,7 +115,8 @@ def _at(obj: Json, path: str, expected: type) -> Any:
 
 
 def _wrong_type(steps: list[str], value: Any, expected: str) -> WrongTypeError:
-    path, actual = ".".join(["", *steps]), "<nil>" if value is None else golang.type_of(value)
+    path = ".".join(["", *steps])
+    actual = "<nil>" if value is None else golang.type_of(value)
     return WrongTypeError(
         f"{path} accessor error: {golang.text(value)} is of the type {actual}, expected {expected}"
     )

@@ -92,7 +92,8 @@ class Structural:
                 yield from faults.faults(self._schema, new, old)
             yield from _run_check(self._embedded, new)
         elif _STATUS in new and self._status_test and not self._status_test(new[_STATUS]):
-            schema, before = self._schema["properties"][_STATUS], old.get(_STATUS)
+            schema = self._schema["properties"][_STATUS]
+            before = old.get(_STATUS)
             yield from faults.faults(schema, new[_STATUS], before, at=_STATUS)
         duplicates = _run_check(self._unique, new)
         if duplicates and not _run_check(self._unique, old):

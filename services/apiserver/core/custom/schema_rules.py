@@ -189,7 +189,8 @@ def _standard(field: str, tree: Json, context: _SchemaContext) -> Causes:
 def _needs_type(field: str, tree: Json, expected: str, key: str) -> Causes:
     type_ = tree.get("type") or ""
     if tree.get(key) is not None and type_ != expected:
-        subpath, detail = f"{field}.type", f"must be {expected} if {key} is specified"
+        subpath = f"{field}.type"
+        detail = f"must be {expected} if {key} is specified"
         yield checks.invalid(subpath, type_, detail) if type_ else checks.required(subpath, detail)
 
 
@@ -202,7 +203,9 @@ def _map(field: str, tree: Json) -> Causes:
 
 
 def _list(field: str, tree: Json) -> Causes:
-    kind, keys, items = tree.get(_LIST_TYPE), trees.items(tree, _LIST_KEYS), tree.get("items")
+    kind = tree.get(_LIST_TYPE)
+    keys = trees.items(tree, _LIST_KEYS)
+    items = tree.get("items")
     yield from _needs_type(field, tree, "array", _LIST_TYPE)
     if kind == "set" and tree.get("type") == "array" and isinstance(items, dict):
         detail = f"must be atomic as item of a list with {_LIST_TYPE}=set"
@@ -213,7 +216,8 @@ def _list(field: str, tree: Json) -> Causes:
     if kind is not None:
         yield from checks.unset_or_one_of(f"{field}.{_LIST_TYPE}", kind, ("atomic", "set", "map"))
     if keys and kind != "map":
-        subpath, detail = f"{field}.{_LIST_TYPE}", f"must be map if {_LIST_KEYS} is non-empty"
+        subpath = f"{field}.{_LIST_TYPE}"
+        detail = f"must be map if {_LIST_KEYS} is non-empty"
         yield (
             checks.required(subpath, detail)
             if kind is None
@@ -257,10 +261,8 @@ def _not_nullable(field: str, kind: str, keys: list[Any], items: Json) -> Causes
         detail = f"cannot be nullable when {_LIST_TYPE} is {kind}"
         yield checks.forbidden(f"{field}.items.nullable", detail)
     for key in keys if kind == "map" else ():
-        key_schema, subpath = (
-            trees.members(items, "properties").get(key),
-            f"items.properties[{key}]",
-        )
+        key_schema = trees.members(items, "properties").get(key)
+        subpath = f"items.properties[{key}]"
         if key_schema is None:
             continue
         reason = f"this property is in {_LIST_KEYS}, so it"

@@ -68,7 +68,8 @@ class CustomStrategy(Strategy):
             new.pop("status", None)
             if "status" in old:
                 new["status"] = old["status"]
-        before, after = trees.without(old, "metadata"), trees.without(new, "metadata")
+        before = trees.without(old, "metadata")
+        after = trees.without(new, "metadata")
         generation = trees.count(old, "metadata.generation")
         trees.ensure(new, "metadata")["generation"] = generation + (not equal(before, after))
 

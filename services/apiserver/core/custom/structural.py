@@ -62,7 +62,8 @@ def junctors(schema: Json) -> Iterator[tuple[str, Json]]:
 
 
 def _invariants(field: str, schema: Json, level: _Level) -> Causes:
-    type_, items = schema.get("type") or "", schema.get("items")
+    type_ = schema.get("type") or ""
+    items = schema.get("items")
     if type_ == "array" and items is None:
         yield checks.required(f"{field}.items", "must be specified")
     if isinstance(items, dict):
@@ -86,7 +87,8 @@ def _invariants(field: str, schema: Json, level: _Level) -> Causes:
 
 
 def _type(field: str, schema: Json, level: _Level) -> Causes:
-    type_, path = schema.get("type") or "", f"{field}.type"
+    type_ = schema.get("type") or ""
+    path = f"{field}.type"
     if schema.get(_EMBEDDED):
         if type_ != "object":
             detail = f"must be object if {_EMBEDDED} is true"

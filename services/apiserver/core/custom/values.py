@@ -107,12 +107,14 @@ def _never(value: Any) -> bool:
 
 
 def _string(schema: Json) -> Test | None:
-    max_length, min_length = schema.get("maxLength"), schema.get("minLength")
+    max_length = schema.get("maxLength")
+    min_length = schema.get("minLength")
     pattern = schema.get("pattern")
     format_ = "" if types_of(schema) in (("integer",), ("number",)) else formats.of(schema)
     if max_length is None and min_length is None and not pattern and not format_:
         return None
-    low, high = min_length or 0, math.inf if max_length is None else max_length
+    low = min_length or 0
+    high = math.inf if max_length is None else max_length
     regexp: regexps.Regexp | None = None
 
     def test(value: Any) -> bool:
@@ -154,19 +156,23 @@ def _range(schema: Json) -> tuple[float, float]:
     if is_open or factor is not None or not is_whole or types_of(schema) != ("integer",):
         return math.inf, -math.inf
     bits = 31 if formats.of(schema) == "int32" else 63
-    minimum, maximum = -(1 << bits), (1 << bits) - 1
+    minimum = -(1 << bits)
+    maximum = (1 << bits) - 1
     return max(minimum, minimum if low is None else low), min(
         maximum, maximum if high is None else high
     )
 
 
 def _items(schema: Json) -> Test | None:
-    items, maximum, minimum = schema.get("items"), schema.get("maxItems"), schema.get("minItems")
+    items = schema.get("items")
+    maximum = schema.get("maxItems")
+    minimum = schema.get("minItems")
     of_item = compiled(items) if isinstance(items, dict) else None
     is_unique = schema.get("uniqueItems")
     if of_item is None and maximum is None and minimum is None and not is_unique:
         return None
-    low, high = minimum or 0, math.inf if maximum is None else maximum
+    low = minimum or 0
+    high = math.inf if maximum is None else maximum
 
     def test(value: Any) -> bool:
         if value.__class__ is not list:
@@ -193,8 +199,10 @@ def _enum(schema: Json) -> Test | None:
 
 
 def _members(schema: Json) -> Test | None:
-    maximum, minimum = schema.get("maxProperties"), schema.get("minProperties")
-    required, additional = tuple(schema.get("required") or ()), schema.get("additionalProperties")
+    maximum = schema.get("maxProperties")
+    minimum = schema.get("minProperties")
+    required = tuple(schema.get("required") or ())
+    additional = schema.get("additionalProperties")
     properties = schema.get("properties") or {}
     tests: dict[str, Test | None] = {}
     for name, child in properties.items():
@@ -205,7 +213,8 @@ def _members(schema: Json) -> Test | None:
     is_open = other is None and not any(tests.values())
     if is_open and maximum is None and minimum is None and not required:
         return None
-    low, high = minimum or 0, math.inf if maximum is None else maximum
+    low = minimum or 0
+    high = math.inf if maximum is None else maximum
     classes = {
         name: _CLASSES[kind]
         for name, test in tests.items()

@@ -143,7 +143,8 @@ class Versions:
 
     def cache_response(self, obj: Json, target_version: str, response: Json) -> None:
         """Cache the webhook's conversion of an object."""
-        responses, original = self._responses, orjson.dumps(obj, option=_SORTED)
+        responses = self._responses
+        original = orjson.dumps(obj, option=_SORTED)
         if (previous := responses.pop((target_version, original), None)) is not None:
             self._responses_bytes -= len(original) + len(previous)
         responses[target_version, original] = encoded = orjson.dumps(response)

@@ -16,7 +16,8 @@ MANDATORY: Final = frozenset({"exempt", "catch-all"})
 """The mandatory objects, whose spec is always reset to the default."""
 
 _ALL_USER_GROUPS = ("system:unauthenticated", "system:authenticated")
-_CONTROLLER, _SCHEDULER = "system:kube-controller-manager", "system:kube-scheduler"
+_CONTROLLER = "system:kube-controller-manager"
+_SCHEDULER = "system:kube-scheduler"
 
 
 def _groups(*names: str) -> list[Json]:

@@ -75,7 +75,9 @@ def schemas_of(objects: Iterable[Json]) -> list[Schema]:
 
 
 def _rule_of(rule: Json) -> Rule:
-    users, groups, prefixes = set(), set(), []
+    users = set()
+    groups = set()
+    prefixes = []
     for subject in trees.items(rule, "subjects"):
         match subject.get("kind"):
             case "User":
@@ -84,7 +86,8 @@ def _rule_of(rule: Json) -> Rule:
                 groups.add(trees.text(subject, "group.name"))
             case _:
                 account = trees.members(subject, "serviceAccount")
-                namespace, name = trees.text(account, "namespace"), trees.text(account, "name")
+                namespace = trees.text(account, "namespace")
+                name = trees.text(account, "name")
                 if name == ALL:
                     prefixes.append(service_accounts.user_of(namespace, ""))
                 else:

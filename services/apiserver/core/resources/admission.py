@@ -39,10 +39,8 @@ class ValidatingWebhookConfigurations(Strategy):
         seen: set[str] = set()
         for path, webhook in trees.indexed(obj, "webhooks"):
             yield from _webhook(path, webhook, is_mutating=self.is_mutating)
-            field, versions = (
-                f"{path}.admissionReviewVersions",
-                trees.items(webhook, "admissionReviewVersions"),
-            )
+            field = f"{path}.admissionReviewVersions"
+            versions = trees.items(webhook, "admissionReviewVersions")
             if not versions:
                 supported = ", ".join(webhook_rules.REVIEW_VERSIONS)
                 yield checks.required(field, f"must specify one of {supported}")
@@ -69,7 +67,8 @@ def _webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
         ("matchPolicy", admission_rules.MATCH_POLICIES),
     ):
         yield from checks.unset_or_one_of(f"{path}.{key}", webhook.get(key), supported)
-    effects, field = webhook.get("sideEffects"), f"{path}.sideEffects"
+    effects = webhook.get("sideEffects")
+    field = f"{path}.sideEffects"
     if effects is None:
         yield checks.required(field, f"must specify one of {', '.join(_SIDE_EFFECTS)}")
     elif effects not in _SIDE_EFFECTS:

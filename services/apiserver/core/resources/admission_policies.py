@@ -137,7 +137,8 @@ class ValidatingBindings(MutatingBindings):
     def validate(self, obj: Json) -> Causes:
         """Validate the policy name, paramRef, matchResources and validationActions."""
         yield from _binding(obj)
-        field, actions = "spec.validationActions", trees.items(obj, "spec.validationActions")
+        field = "spec.validationActions"
+        actions = trees.items(obj, "spec.validationActions")
         for index, action in enumerate(actions):
             if action not in _ACTIONS:
                 yield checks.not_supported(f"{field}[{index}]", action, _ACTIONS)
@@ -166,7 +167,8 @@ def _policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Ca
     yield from checks.unset_or_one_of("spec.failurePolicy", spec.get("failurePolicy"), policies)
     if spec.get("paramKind") is not None:
         yield from _kind("spec.paramKind", spec["paramKind"])
-    field, constraints = "spec.matchConstraints", spec.get("matchConstraints")
+    field = "spec.matchConstraints"
+    constraints = spec.get("matchConstraints")
     if constraints is None:
         yield checks.required(field)
     else:
@@ -192,7 +194,8 @@ def _policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Ca
 
 
 def _kind(path: str, param_kind: Json) -> Causes:
-    api_version, kind = param_kind.get("apiVersion") or "", param_kind.get("kind") or ""
+    api_version = param_kind.get("apiVersion") or ""
+    kind = param_kind.get("kind") or ""
     field = f"{path}.apiVersion"
     group, _, version = api_version.rpartition("/")
     if not api_version:
@@ -243,7 +246,8 @@ def _validation(path: str, validation: Json, compiler: "Compiler") -> Causes:
 
 
 def _audit(path: str, annotation: Json, policy: str, compiler: "Compiler") -> Causes:
-    key, value = annotation.get("key") or "", annotation.get("valueExpression") or ""
+    key = annotation.get("key") or ""
+    value = annotation.get("valueExpression") or ""
     expression = value.strip()
     if policy:
         yield from checks.named(f"{path}.key", f"{policy}/{key}", names.qualified_name)
@@ -264,7 +268,8 @@ def _mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
     kind = mutation.get("patchType")
     yield from checks.required_one_of(f"{path}.patchType", kind, _PATCHES)
     for patch_type, member in _PATCHES.items() if kind in _PATCHES else ():
-        value, field = mutation.get(member), f"{path}.{member}"
+        value = mutation.get(member)
+        field = f"{path}.{member}"
         if kind != patch_type:
             if value is not None:
                 detail = f"must not be specified when patchType is {kind}"
@@ -279,7 +284,8 @@ def _mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
 
 
 def _binding(obj: Json) -> Causes:
-    name, reference = trees.text(obj, "spec.policyName"), trees.at(obj, "spec.paramRef")
+    name = trees.text(obj, "spec.policyName")
+    reference = trees.at(obj, "spec.paramRef")
     yield from checks.required_name("spec.policyName", name, names.dns1123_subdomain)
     if reference is not None:
         yield from _reference("spec.paramRef", reference)
@@ -289,7 +295,8 @@ def _binding(obj: Json) -> Causes:
 
 
 def _reference(path: str, reference: Json) -> Causes:
-    name, selector = reference.get("name") or "", reference.get("selector")
+    name = reference.get("name") or ""
+    selector = reference.get("selector")
     has_both = bool(name) and selector is not None
     detail = "name and selector are mutually exclusive"
     if name:

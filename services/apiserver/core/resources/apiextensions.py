@@ -253,7 +253,8 @@ def _group(group: str) -> Causes:
 
 
 def _deprecation(path: str, version: Json) -> Causes:
-    warning, field = version.get("deprecationWarning"), f"{path}.deprecationWarning"
+    warning = version.get("deprecationWarning")
+    field = f"{path}.deprecationWarning"
     if warning is None:
         return
     if not version.get("deprecated"):
@@ -302,10 +303,8 @@ def _content(
         yield checks.invalid(f"{path}.selectableFields", "", detail)
         return
     for index, selectable in enumerate(fields):
-        item_path, json_path = (
-            f"{path}.selectableFields[{index}].jsonPath",
-            selectable.get("jsonPath"),
-        )
+        item_path = f"{path}.selectableFields[{index}].jsonPath"
+        json_path = selectable.get("jsonPath")
         yield from _selectable(item_path, json_path or "", schema)
         if json_path and selectable in fields[:index]:
             yield checks.duplicate(item_path, json_path)
@@ -319,7 +318,8 @@ def _scale(path: str, scale: Json) -> Causes:
         ("statusReplicasPath", (".status",)),
         ("labelSelectorPath", (".spec", ".status")),
     ):
-        value, field = scale.get(key) or "", f"{path}.{key}"
+        value = scale.get(key) or ""
+        field = f"{path}.{key}"
         if not value:
             if len(roots) == 1:
                 yield checks.required(field)
@@ -393,7 +393,8 @@ def _label(field: str, value: str) -> Causes:
 
 
 def _conversion(path: str, conversion: Json) -> Causes:
-    strategy, webhook = conversion.get("strategy"), conversion.get("webhook")
+    strategy = conversion.get("strategy")
+    webhook = conversion.get("webhook")
     yield from checks.required_one_of(f"{path}.strategy", strategy, ("None", "Webhook"))
     config = trees.at(webhook, "clientConfig")
     versions = trees.items(webhook, "conversionReviewVersions")
@@ -416,7 +417,8 @@ def _conversion(path: str, conversion: Json) -> Causes:
 
 
 def _stored_versions(obj: Json) -> Causes:
-    field, stored_versions = "status.storedVersions", trees.items(obj, "status.storedVersions")
+    field = "status.storedVersions"
+    stored_versions = trees.items(obj, "status.storedVersions")
     if not stored_versions:
         yield checks.invalid(
             field, stored_versions or None, "must have at least one stored version"

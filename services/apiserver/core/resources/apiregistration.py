@@ -60,7 +60,8 @@ class ApiServices(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the group, version, priorities, Service reference and TLS settings."""
         spec = trees.members(obj, "spec")
-        version, group = spec.get("version") or "", spec.get("group") or ""
+        version = spec.get("version") or ""
+        group = spec.get("group") or ""
         if group:
             yield from checks.named("spec.group", group, names.dns1123_subdomain)
         elif version != "v1":
@@ -69,7 +70,8 @@ class ApiServices(Strategy):
         yield from checks.named("spec.version", version, names.dns1035_label)
         yield from _within("groupPriorityMinimum", spec, GROUP_PRIORITY_MAX)
         yield from _within("versionPriority", spec, VERSION_PRIORITY_MAX)
-        bundle, skips_verify = spec.get("caBundle"), bool(spec.get("insecureSkipTLSVerify"))
+        bundle = spec.get("caBundle")
+        skips_verify = bool(spec.get("insecureSkipTLSVerify"))
         service = spec.get("service")
         if service is None:
             if bundle:
@@ -115,6 +117,7 @@ def _service(obj: Json) -> str:
 def _available(obj: Json) -> str:
     for condition in trees.items(obj, "status.conditions"):
         if condition.get("type") == "Available":
-            status, reason = condition.get("status") or "", condition.get("reason") or ""
+            status = condition.get("status") or ""
+            reason = condition.get("reason") or ""
             return f"{status} ({reason})" if status != "True" and reason else status
     return "Unknown"

@@ -61,7 +61,8 @@ class HorizontalPodAutoscalers(Strategy):
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Compare in v2, since v1 has parts of both spec and status in annotations."""
-        converted, stored = _as_v2(new), _as_v2(old)
+        converted = _as_v2(new)
+        stored = _as_v2(old)
         super().prepare_for_update(converted, stored, ctx)
         is_changed = not equal(converted.get("spec"), stored.get("spec"))
         if is_changed and not ctx.release.disables("HPAGeneration"):
@@ -72,7 +73,8 @@ class HorizontalPodAutoscalers(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         spec = trees.members(_as_v2(obj), "spec")
-        min_replicas, max_replicas = spec.get("minReplicas"), spec.get("maxReplicas") or 0
+        min_replicas = spec.get("minReplicas")
+        max_replicas = spec.get("maxReplicas") or 0
         yield from checks.at_least("spec.minReplicas", min_replicas, self.replicas_min)
         if max_replicas:
             yield from checks.at_least("spec.maxReplicas", max_replicas, 1)
@@ -161,7 +163,8 @@ def _validate_metric(metric: Json, field: str) -> Causes:
 
 
 def _validate_source(kind: str, source: Json, field: str) -> Causes:
-    target, path = trees.members(source, "target"), f"{field}.target"
+    target = trees.members(source, "target")
+    path = f"{field}.target"
     value, average, utilization = (
         target.get(key) is not None for key in ("value", "averageValue", "averageUtilization")
     )
@@ -169,7 +172,8 @@ def _validate_source(kind: str, source: Json, field: str) -> Causes:
         described_object = trees.members(source, "describedObject")
         yield from _validate_reference(described_object, f"{field}.describedObject")
     if kind in ("object", "external", "pods"):
-        name, at = trees.text(source, "metric.name"), f"{field}.metric.name"
+        name = trees.text(source, "metric.name")
+        at = f"{field}.metric.name"
         if not name:
             yield checks.required(at, "must specify a metric name")
         else:
@@ -212,7 +216,8 @@ def _validate_names(kind: str, source: Json, field: str) -> Causes:
 
 
 def _validate_target(target: Json, field: str) -> Causes:
-    kind, utilization = target.get("type") or "", target.get("averageUtilization")
+    kind = target.get("type") or ""
+    utilization = target.get("averageUtilization")
     if not kind:
         yield checks.required(f"{field}.type", "must specify a metric target type")
     if kind not in _TARGETS:
@@ -227,7 +232,8 @@ def _validate_target(target: Json, field: str) -> Causes:
 
 
 def _validate_scaling(scaling: Json, field: str) -> Causes:
-    window, selection = scaling.get("stabilizationWindowSeconds"), scaling.get("selectPolicy")
+    window = scaling.get("stabilizationWindowSeconds")
+    selection = scaling.get("selectPolicy")
     if window is not None and window < 0:
         text = "must be greater than or equal to zero"
         yield checks.invalid(f"{field}.stabilizationWindowSeconds", window, text)
@@ -239,7 +245,8 @@ def _validate_scaling(scaling: Json, field: str) -> Causes:
     if not scaling.get("policies"):
         yield checks.required(f"{field}.policies", "must specify at least one Policy")
     for path, policy in trees.indexed(scaling, "policies", f"{field}."):
-        kind, period = policy.get("type") or "", policy.get("periodSeconds") or 0
+        kind = policy.get("type") or ""
+        period = policy.get("periodSeconds") or 0
         if kind not in _POLICY_TYPES:
             yield checks.not_supported(f"{path}.type", kind, _POLICY_TYPES)
         yield from checks.positive(f"{path}.value", policy.get("value") or 0)

@@ -96,11 +96,10 @@ class CertificateSigningRequests(Strategy):
                 keep(new, old, key)
             return
         self.keep_all_but_status(new, old)
-        status, old_status = new["status"], trees.members(old, "status")
-        conditions, before = (
-            trees.items(status, "conditions"),
-            trees.items(old_status, "conditions"),
-        )
+        status = new["status"]
+        old_status = trees.members(old, "status")
+        conditions = trees.items(status, "conditions")
+        before = trees.items(old_status, "conditions")
         if ctx.subresource == "approval":
             new["status"] = status = {**old_status}
             status.pop("conditions", None)
@@ -142,7 +141,8 @@ class CertificateSigningRequests(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid removing Approved, Denied or Failed, and changing an issued certificate."""
-        after, before = trees.members(new, "status"), trees.members(old, "status")
+        after = trees.members(new, "status")
+        before = trees.members(old, "status")
         if subresource == "status":  # `validate` does not run
             yield from _status(after)
         for kind in _FINAL:
@@ -162,7 +162,8 @@ def _status(status: Json) -> Causes:
     seen: set[str] = set()
     field = "status.conditions"
     for path, condition in trees.indexed(status, "conditions", "status."):
-        kind, value = condition.get("type") or "", condition.get("status") or ""
+        kind = condition.get("type") or ""
+        value = condition.get("status") or ""
         if not kind:
             yield checks.required(f"{path}.type")
         allowed = ("True",) if kind in _FINAL else STATUSES

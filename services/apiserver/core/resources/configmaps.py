@@ -50,7 +50,8 @@ class ConfigMaps(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Require valid, unique keys and a total size within the limit."""
-        data, binary = trees.members(obj, "data"), trees.members(obj, "binaryData")
+        data = trees.members(obj, "data")
+        binary = trees.members(obj, "binaryData")
         yield from _validate_keys("data", data)
         yield from _validate_keys("binaryData", binary)
         for key in sorted(data.keys() & binary.keys()):

@@ -149,7 +149,8 @@ def _validate_ephemeral(spec: Json, field: str, pod: _PodContext) -> Causes:
     for path, container in trees.indexed(spec, "ephemeralContainers", f"{field}."):
         yield from _validate_common(container, path, pod)
         yield from _validate_image(container, path)
-        name, target = container.get("name") or "", container.get("targetContainerName")
+        name = container.get("name") or ""
+        target = container.get("targetContainerName")
         if name in seen:
             yield checks.duplicate(f"{path}.name", name)
         seen.add(name)
@@ -240,7 +241,8 @@ def _validate_host_ports(container: Json, field: str, used_ports: set[str]) -> C
 
 
 def _validate_restarts(container: Json, field: str) -> Causes:
-    policy, rules = container.get("restartPolicy"), trees.items(container, "restartPolicyRules")
+    policy = container.get("restartPolicy")
+    rules = trees.items(container, "restartPolicyRules")
     if policy is not None:
         if policy not in _RESTART_POLICIES:
             yield checks.not_supported(f"{field}.restartPolicy", policy, _RESTART_POLICIES)
@@ -260,7 +262,8 @@ def _validate_restart_rule(rule: Json, field: str) -> Causes:
     if not isinstance(codes, dict):
         yield checks.required(f"{field}.exitCodes", "must be specified")
         return
-    operator, values = codes.get("operator") or "", trees.items(codes, "values")
+    operator = codes.get("operator") or ""
+    values = trees.items(codes, "values")
     if operator not in _EXIT_CODE_OPERATORS:
         yield checks.not_supported(f"{field}.exitCodes.operator", operator, _EXIT_CODE_OPERATORS)
     if len(values) > _EXIT_CODES_MAX:

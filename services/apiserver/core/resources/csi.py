@@ -52,7 +52,8 @@ class VolumeAttachments(Strategy):
         spec = trees.members(obj, "spec")
         yield from checks.driver("spec.attacher", spec.get("attacher") or "")
         source = trees.members(spec, "source")
-        inline, name = source.get("inlineVolumeSpec"), source.get("persistentVolumeName")
+        inline = source.get("inlineVolumeSpec")
+        name = source.get("persistentVolumeName")
         if inline is None and name is None:
             yield checks.required("spec.source", _ONE_SOURCE)
         elif inline is not None and name is not None:
@@ -91,7 +92,8 @@ def _validate_attachment_status(status: Json) -> Causes:
         yield checks.too_long("status.attachmentMetadata", METADATA_BYTES_MAX)
     for key in ("attachError", "detachError"):
         error = trees.members(status, key)
-        field, code = f"status.{key}", error.get("errorCode")
+        field = f"status.{key}"
+        code = error.get("errorCode")
         message = error.get("message") or ""
         yield from checks.at_most_bytes(f"{field}.message", message, MESSAGE_BYTES_MAX)
         if code is not None:
@@ -158,7 +160,8 @@ class CsiDrivers(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changing attachRequired and volumeLifecycleModes."""
-        after, before = trees.members(new, "spec"), trees.members(old, "spec")
+        after = trees.members(new, "spec")
+        before = trees.members(old, "spec")
         # The misspelled field path matches Kubernetes.
         yield from checks.immutable(
             "spec.attachedRequired", after.get("attachRequired"), before.get("attachRequired")
@@ -177,7 +180,8 @@ def _audiences(driver: Json) -> str:
 def _tokens(requests: list[Any]) -> Causes:
     seen: set[str] = set()
     for index, request in enumerate(requests):
-        path, audience = f"spec.tokenRequests[{index}]", request.get("audience") or ""
+        path = f"spec.tokenRequests[{index}]"
+        audience = request.get("audience") or ""
         if audience in seen:
             yield checks.duplicate(f"{path}.audience", audience)
             continue
@@ -201,7 +205,8 @@ class CsiNodes(Strategy):
         """Require unique drivers, each with a nodeID and valid topology keys."""
         seen: set[str] = set()
         for path, driver in trees.indexed(obj, "spec.drivers"):
-            name, node_id = driver.get("name") or "", driver.get("nodeID") or ""
+            name = driver.get("name") or ""
+            node_id = driver.get("nodeID") or ""
             yield from checks.driver(f"{path}.name", name)
             if not node_id:
                 yield checks.required(f"{path}.nodeID")

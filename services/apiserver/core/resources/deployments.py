@@ -80,7 +80,8 @@ class Deployments(Workloads):
 
 
 def _validate_strategy(strategy: Json, field: str) -> Causes:
-    kind, rolling = strategy.get("type"), strategy.get("rollingUpdate")
+    kind = strategy.get("type")
+    rolling = strategy.get("rollingUpdate")
     if kind not in _STRATEGY_TYPES:
         value = {"Type": kind or "", "RollingUpdate": rolling}
         yield checks.not_supported(field, value, _STRATEGY_TYPES)

@@ -15,7 +15,8 @@ from ..rules import checks, condition_rules, device_rules
 from ..rules.checks import Causes
 
 CONDITIONS_MAX: Final = 8
-_SELECTOR, _TAINT = "spec.deviceSelector", "spec.taint"
+_SELECTOR = "spec.deviceSelector"
+_TAINT = "spec.taint"
 
 
 class DeviceTaintRules(Strategy):
@@ -41,8 +42,10 @@ class DeviceTaintRules(Strategy):
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Restart timeAdded with a new effect, unless the client sets another time."""
-        taint, before = trees.members(new, _TAINT), trees.members(old, _TAINT)
-        added, is_new_effect = taint.get("timeAdded"), taint.get("effect") != before.get("effect")
+        taint = trees.members(new, _TAINT)
+        before = trees.members(old, _TAINT)
+        added = taint.get("timeAdded")
+        is_new_effect = taint.get("effect") != before.get("effect")
         if not added or (is_new_effect and added == before.get("timeAdded")):
             taint["timeAdded"] = timestamps.format(ctx.now)
         super().prepare_for_update(new, old, ctx)

@@ -83,9 +83,12 @@ class ResourceClaims(Strategy):
         yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
         if subresource != "status":
             return
-        after, before = trees.members(new, "status"), trees.members(old, "status")
-        allocation, old_allocation = after.get("allocation"), before.get("allocation")
-        field, consumers = "status.reservedFor", trees.items(after, "reservedFor")
+        after = trees.members(new, "status")
+        before = trees.members(old, "status")
+        allocation = after.get("allocation")
+        old_allocation = before.get("allocation")
+        field = "status.reservedFor"
+        consumers = trees.items(after, "reservedFor")
         yield from device_rules.each(
             field, consumers, _consumer, key="uid", items_max=CONSUMERS_MAX
         )
@@ -103,7 +106,8 @@ class ResourceClaims(Strategy):
             yield from checks.immutable("status.allocation", allocation, old_allocation)
         elif allocation is not None:
             yield from _validate_allocation(new)
-        devices, seen = _allocated_devices(new), set()
+        devices = _allocated_devices(new)
+        seen = set()
         for path, device_status in trees.indexed(new, "status.devices"):
             identity = _identity(device_status)
             device_id = "/".join(filter(None, identity))
@@ -178,10 +182,12 @@ def _validate_device_status(path: str, status: Json) -> Causes:
         yield checks.too_long(f"{path}.data", DATA_BYTES_MAX)
     elif not isinstance(data, dict | None):
         yield checks.invalid(f"{path}.data", "<value omitted>", "must be a valid JSON object")
-    path, network = f"{path}.networkData", trees.members(status, "networkData")
+    path = f"{path}.networkData"
+    network = trees.members(status, "networkData")
     for key, bytes_max in _NETWORK_BYTES_MAX.items():
         yield from checks.at_most_bytes(f"{path}.{key}", network.get(key) or "", bytes_max)
-    path, addresses = f"{path}.ips", trees.items(network, "ips")
+    path = f"{path}.ips"
+    addresses = trees.items(network, "ips")
     yield from device_rules.each(path, addresses, ips.interface_address, items_max=IPS_MAX)
     for index, address in enumerate(addresses[:IPS_MAX]):
         if address in addresses[:index]:

@@ -47,7 +47,8 @@ class PodDisruptionBudgets(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Allow only one of minAvailable and maxUnavailable, as a valid number or percentage."""
         spec = trees.members(obj, "spec")
-        min_available, max_unavailable = spec.get("minAvailable"), spec.get("maxUnavailable")
+        min_available = spec.get("minAvailable")
+        max_unavailable = spec.get("maxUnavailable")
         if min_available is not None and max_unavailable is not None:
             value = {
                 "MinAvailable": min_available,

@@ -21,7 +21,8 @@ _HOSTNAME_LENGTH_MAX = 64  # the kernel's limit
 
 def validate_dns(spec: Json, field: str) -> Causes:
     """Validate a pod's dnsConfig against its dnsPolicy."""
-    config, field = spec.get("dnsConfig"), f"{field}.dnsConfig"
+    config = spec.get("dnsConfig")
+    field = f"{field}.dnsConfig"
     if spec.get("dnsPolicy") == "None":
         if config is None:
             yield checks.required(field, "must provide `dnsConfig` when `dnsPolicy` is None")
@@ -32,7 +33,8 @@ def validate_dns(spec: Json, field: str) -> Causes:
             return
     if config is None:
         return
-    servers, searches = trees.items(config, "nameservers"), trees.items(config, "searches")
+    servers = trees.items(config, "nameservers")
+    searches = trees.items(config, "searches")
     if len(servers) > _SERVERS_MAX:
         text = f"must not have more than {_SERVERS_MAX} nameservers"
         yield checks.invalid(f"{field}.nameservers", servers, text)
@@ -54,7 +56,8 @@ def validate_dns(spec: Json, field: str) -> Causes:
 
 def validate_hostname_override(spec: Json, field: str) -> Causes:
     """Validate a pod's hostnameOverride, if set."""
-    name, field = spec.get("hostnameOverride"), f"{field}.hostnameOverride"
+    name = spec.get("hostnameOverride")
+    field = f"{field}.hostnameOverride"
     if name is None:
         return
     for key in ("setHostnameAsFQDN", "hostNetwork"):

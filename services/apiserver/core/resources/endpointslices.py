@@ -130,7 +130,8 @@ def _app_protocol(path: str, port: Json) -> Causes:
 
 
 def _endpoint(path: str, endpoint: Json, type_: str) -> Causes:
-    addresses, field = trees.items(endpoint, "addresses"), f"{path}.addresses"
+    addresses = trees.items(endpoint, "addresses")
+    field = f"{path}.addresses"
     if not addresses:
         yield checks.required(field, "must contain at least 1 address")
     elif len(addresses) > ADDRESSES_MAX:

@@ -63,7 +63,8 @@ _DIVISORS: dict[str, tuple[Collection[str], str]] = {
 def validate_environment(container: Json, field: str) -> Causes:
     """Validate a container's `env` and `envFrom`."""
     for index, variable in enumerate(trees.items(container, "env")):
-        name, source = variable.get("name") or "", variable.get("valueFrom")
+        name = variable.get("name") or ""
+        source = variable.get("valueFrom")
         if names.env_var_name(name):
             yield from checks.required_name(f"{field}.env[{index}].name", name, names.env_var_name)
         if source is not None:
@@ -92,7 +93,8 @@ def validate_field_reference(
     reference: Json, field: str, supported: Collection[str] = _FIELDS
 ) -> Causes:
     """Validate a fieldRef against the supported pod fields."""
-    version, path = reference.get("apiVersion", "v1"), reference.get("fieldPath") or ""
+    version = reference.get("apiVersion", "v1")
+    path = reference.get("fieldPath") or ""
     if not version:
         yield checks.required(f"{field}.apiVersion")
         return
@@ -172,7 +174,8 @@ def _validate_key(source: Json, field: str, rule: checks.NameRule) -> Causes:
 
 def _validate_file(source: Json, field: str) -> Causes:
     yield from _validate_key(source, f"{field}.key", names.env_var_name)
-    volume, path = source.get("volumeName") or "", source.get("path") or ""
+    volume = source.get("volumeName") or ""
+    path = source.get("path") or ""
     if not volume:
         yield checks.required(f"{field}.volumeName")
     else:

@@ -110,7 +110,8 @@ class Events(Strategy):
         """Check the namespace against involvedObject's, and the reporting fields if eventTime is
         set.
         """
-        involved_ns, event_ns = trees.text(obj, "involvedObject.namespace"), trees.namespace_of(obj)
+        involved_ns = trees.text(obj, "involvedObject.namespace")
+        event_ns = trees.namespace_of(obj)
         is_new = bool(obj.get("eventTime"))
         if involved_ns:
             is_valid = is_new or involved_ns == event_ns
@@ -190,7 +191,8 @@ class NewEvents(Events):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Only the series may change; the other fields are immutable."""
-        after, before = _as_stored(new), _as_stored(old)
+        after = _as_stored(new)
+        before = _as_stored(old)
         if after.get("series") != before.get("series"):
             yield from _series(after)
         for key, field_name in _IMMUTABLE_FIELDS.items():

@@ -80,7 +80,8 @@ class FlowSchemas(_Configuration):
     def validate(self, obj: Json) -> Causes:
         """Validate the precedence, distinguisher, priority level reference and rules."""
         spec = trees.members(obj, "spec")
-        field, precedence = "spec.matchingPrecedence", spec.get("matchingPrecedence") or 0
+        field = "spec.matchingPrecedence"
+        precedence = spec.get("matchingPrecedence") or 0
         if precedence <= 0:
             yield checks.invalid(field, precedence, "must be a positive value")
         if precedence > PRECEDENCE_MAX:
@@ -90,12 +91,11 @@ class FlowSchemas(_Configuration):
             yield checks.invalid(field, precedence, detail)
         method = spec.get("distinguisherMethod")
         if method is not None and method.get("type") not in ("ByNamespace", "ByUser"):
-            value, supported = checks.internal(method, Type="type"), ("ByNamespace", "ByUser")
+            value = checks.internal(method, Type="type")
+            supported = ("ByNamespace", "ByUser")
             yield checks.not_supported("spec.distinguisherMethod.type", value, supported)
-        field, level = (
-            "spec.priorityLevelConfiguration.name",
-            trees.text(spec, "priorityLevelConfiguration.name"),
-        )
+        field = "spec.priorityLevelConfiguration.name"
+        level = trees.text(spec, "priorityLevelConfiguration.name")
         if level:
             yield from checks.named(field, level, names.dns1123_subdomain)
         else:
@@ -160,7 +160,8 @@ class PriorityLevels(_Configuration):
 
 def _fixed_spec(obj: Json, defaults: Iterable[Json]) -> Causes:
     """Require the default spec in a mandatory object; only `spec.exempt` may differ."""
-    name, spec = trees.name_of(obj), trees.members(obj, "spec")
+    name = trees.name_of(obj)
+    spec = trees.members(obj, "spec")
     for default in defaults if name in MANDATORY else ():
         is_fixed = trees.without(spec, _EXEMPT) == trees.without(default["spec"], _EXEMPT)
         if trees.name_of(default) == name and not is_fixed:
@@ -207,7 +208,8 @@ def _subject(path: str, subject: Json) -> Causes:
         yield checks.not_supported(f"{path}.kind", kind, _SUBJECTS)
         return
     member = _SUBJECTS[kind]
-    subject_spec, field = subject.get(member), f"{path}.{member}"
+    subject_spec = subject.get(member)
+    field = f"{path}.{member}"
     if subject_spec is None:
         yield checks.required(field, f"{member} is required when subject kind is '{kind}'")
     elif not subject_spec.get("name"):
@@ -237,7 +239,8 @@ def _resources(path: str, rule: Json) -> Causes:
     ):
         detail = f"resource rules must supply at least one {singular}"
         yield from checks.all_or_some(f"{path}.{key}", trees.items(rule, key), plural, detail)
-    field, namespaces = f"{path}.namespaces", trees.items(rule, "namespaces")
+    field = f"{path}.namespaces"
+    namespaces = trees.items(rule, "namespaces")
     if namespaces or not rule.get("clusterScope"):
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
         yield from checks.all_or_some(field, namespaces, "namespaces", detail)
@@ -248,7 +251,8 @@ def _resources(path: str, rule: Json) -> Causes:
 
 
 def _verbs(path: str, rule: Json) -> Causes:
-    field, verbs = f"{path}.verbs", trees.items(rule, "verbs")
+    field = f"{path}.verbs"
+    verbs = trees.items(rule, "verbs")
     yield from checks.all_or_some(field, verbs, "verbs", "verbs must contain at least one value")
     if "*" not in verbs and not set(verbs) <= set(_VERBS):
         yield checks.not_supported(field, verbs, _VERBS)
@@ -275,7 +279,8 @@ def _limited(limited: Json) -> Causes:
     shares = limited.get("nominalConcurrencyShares")
     yield from _non_negative(f"{path}.nominalConcurrencyShares", shares)
     response = trees.members(limited, "limitResponse")
-    queuing, type_ = response.get("queuing"), response.get("type")
+    queuing = response.get("queuing")
+    type_ = response.get("type")
     if type_ not in ("Queue", "Reject"):
         yield checks.not_supported(f"{path}.limitResponse.type", type_ or "", ("Queue", "Reject"))
     if type_ == "Reject" and queuing is not None:

@@ -55,10 +55,8 @@ class Ingresses(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Require the legacy class annotation to match ingressClassName if both are set."""
-        old, new = (
-            trees.annotations_of(obj).get(well_known.INGRESS_CLASS),
-            trees.at(obj, "spec.ingressClassName"),
-        )
+        old = trees.annotations_of(obj).get(well_known.INGRESS_CLASS)
+        new = trees.at(obj, "spec.ingressClassName")
         if old is not None and new is not None and old != new:
             yield checks.invalid(
                 f"annotations.{well_known.INGRESS_CLASS}",
@@ -97,7 +95,8 @@ class Ingresses(Strategy):
             return
         old_ips = {entry.get("ip") for entry in trees.items(old, "status.loadBalancer.ingress")}
         for path, entry in trees.indexed(new, "status.loadBalancer.ingress"):
-            ip, hostname = entry.get("ip"), entry.get("hostname")
+            ip = entry.get("ip")
+            hostname = entry.get("hostname")
             if ip and ip not in old_ips:
                 yield from ips.address(f"{path}.ip", ip)
             if hostname:
@@ -112,7 +111,8 @@ def _host(field: str, host: str) -> Causes:
 
 
 def _path(field: str, entry: Json) -> Causes:
-    type_, path = entry.get("pathType"), entry.get("path") or ""
+    type_ = entry.get("pathType")
+    path = entry.get("path") or ""
     if type_ is None:
         yield checks.required(f"{field}.pathType", "pathType must be specified")
         return
@@ -131,7 +131,8 @@ def _path(field: str, entry: Json) -> Causes:
 
 
 def _backend(field: str, backend: Json) -> Causes:
-    service, resource = backend.get("service"), backend.get("resource")
+    service = backend.get("service")
+    resource = backend.get("resource")
     if service is not None and resource is not None:
         yield checks.invalid(field, "", "cannot set both resource and service backends")
     elif resource is not None:
@@ -146,7 +147,8 @@ def _service(field: str, service: Json) -> Causes:
     yield from checks.required_name(
         f"{field}.service.name", service.get("name"), names.dns1123_label
     )
-    name, number = trees.text(service, "port.name"), trees.count(service, "port.number")
+    name = trees.text(service, "port.name")
+    number = trees.count(service, "port.number")
     if name and number:
         yield checks.invalid(field, "", "cannot set both port name & port number")
     elif name:
@@ -207,7 +209,8 @@ class IngressClasses(Strategy):
         if parameters is None:
             return
         yield from _reference("spec.parameters", parameters)
-        field, namespace = "spec.parameters.namespace", parameters.get("namespace")
+        field = "spec.parameters.namespace"
+        namespace = parameters.get("namespace")
         match parameters.get("scope"):
             case "Cluster":
                 if namespace is not None:

@@ -56,7 +56,8 @@ def validate_job_spec(spec: Json, field: str) -> Causes:
         for key in ("backoffLimitPerIndex", "maxFailedIndexes"):
             if spec.get(key) is not None:
                 yield checks.invalid(f"{field}.{key}", spec[key], _NEEDS_INDEXES)
-    failure_policy, success_policy = spec.get("podFailurePolicy"), spec.get("successPolicy")
+    failure_policy = spec.get("podFailurePolicy")
+    success_policy = spec.get("successPolicy")
     if failure_policy is not None:
         yield from _validate_failure_policy(spec, failure_policy, f"{field}.podFailurePolicy")
     if success_policy is not None:
@@ -85,8 +86,10 @@ def _validate_restarts(spec: Json, field: str) -> Causes:
 
 
 def _validate_indexed(spec: Json, field: str) -> Causes:
-    completions, parallelism = spec.get("completions"), spec.get("parallelism") or 0
-    failed, failed_path = spec.get("maxFailedIndexes"), f"{field}.maxFailedIndexes"
+    completions = spec.get("completions")
+    parallelism = spec.get("parallelism") or 0
+    failed = spec.get("maxFailedIndexes")
+    failed_path = f"{field}.maxFailedIndexes"
     if completions is None:
         yield checks.required(f"{field}.completions", f"when completion mode is {INDEXED}")
     if parallelism > _INDEXES_MAX:
@@ -118,7 +121,8 @@ def _validate_failure_policy(spec: Json, policy: Json, field: str) -> Causes:
         for each in trees.items(pods, list_name)
     }
     for path, rule in trees.indexed(policy, "rules", f"{field}."):
-        action, codes = rule.get("action") or "", rule.get("onExitCodes")
+        action = rule.get("action") or ""
+        codes = rule.get("onExitCodes")
         conditions = trees.items(rule, "onPodConditions")
         if action == "FailIndex" and spec.get("backoffLimitPerIndex") is None:
             text = "requires the backoffLimitPerIndex to be set"
@@ -129,7 +133,8 @@ def _validate_failure_policy(spec: Json, policy: Json, field: str) -> Causes:
         if len(conditions) > _RULES_MAX:
             yield checks.too_many(f"{path}.onPodConditions", len(conditions), _RULES_MAX)
         for item_path, condition in trees.indexed(rule, "onPodConditions", f"{path}."):
-            type_, status = condition.get("type"), condition.get("status") or ""
+            type_ = condition.get("type")
+            status = condition.get("status") or ""
             yield from checks.named(f"{item_path}.type", type_, names.qualified_name)
             yield from _one_of(status, f"{item_path}.status", STATUSES)
         if (codes is None) == (not conditions):
@@ -151,11 +156,9 @@ def _quoted(text: str) -> str:
 
 
 def _validate_codes(codes: Json, field: str, containers: set[Any]) -> Causes:
-    operator, name, values = (
-        codes.get("operator") or "",
-        codes.get("containerName"),
-        f"{field}.values",
-    )
+    operator = codes.get("operator") or ""
+    name = codes.get("containerName")
+    values = f"{field}.values"
     yield from _one_of(operator, f"{field}.operator", _OPERATORS)
     if name is not None and name not in containers:
         text = "must be one of the container or initContainer names in the pod template"
@@ -175,14 +178,16 @@ def _validate_codes(codes: Json, field: str, containers: set[Any]) -> Causes:
 
 
 def _validate_success_policy(spec: Json, policy: Json, field: str) -> Causes:
-    policy_rules, completions = trees.items(policy, "rules"), spec.get("completions") or 0
+    policy_rules = trees.items(policy, "rules")
+    completions = spec.get("completions") or 0
     if not policy_rules:
         text = "at least one rules must be specified when the successPolicy is specified"
         yield checks.required(f"{field}.rules", text)
     if len(policy_rules) > _RULES_MAX:
         yield checks.too_many(f"{field}.rules", len(policy_rules), _RULES_MAX)
     for path, rule in trees.indexed(policy, "rules", f"{field}."):
-        count, indexes = rule.get("succeededCount"), rule.get("succeededIndexes")
+        count = rule.get("succeededCount")
+        indexes = rule.get("succeededIndexes")
         if count is None and indexes is None:
             text = "at least one of succeededCount or succeededIndexes must be specified"
             yield checks.required(path, text)
@@ -214,7 +219,8 @@ def _validate_count(
 
 def count_indexes(text: str, completions: int) -> int:
     """Count the indexes in `1,3-5`. Raises ValueError if malformed, out of range or unordered."""
-    total, last = 0, -1
+    total = 0
+    last = -1
     for interval in text.split(",") if text else ():
         limits = interval.split("-")
         if len(limits) > 2:

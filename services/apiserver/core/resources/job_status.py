@@ -16,7 +16,8 @@ from ..rules import checks
 from ..rules.checks import Causes
 from .job_specs import INDEXED, count_indexes
 
-_MET, _TARGET = "SuccessCriteriaMet", "FailureTarget"
+_MET = "SuccessCriteriaMet"
+_TARGET = "FailureTarget"
 _FINAL = {"Complete": _MET, "Failed": _TARGET}
 """The conditions of a finished Job, each with the one that must precede it."""
 _EXCLUSIVE = (("Complete", "Failed"), ("Complete", _TARGET), (_MET, "Failed"), (_MET, _TARGET))
@@ -25,8 +26,10 @@ _EXCLUSIVE = (("Complete", "Failed"), ("Complete", _TARGET), (_MET, "Failed"), (
 def validate_job_status(new: Json, old: Json) -> Causes:
     """Require a consistent status, and forbid undoing a Job's progress."""
     yield from checks.introduced(_validate, new, old)
-    after, before = trees.members(new, "status"), trees.members(old, "status")
-    reached, was_reached = _true_conditions(after), _true_conditions(before)
+    after = trees.members(new, "status")
+    before = trees.members(old, "status")
+    reached = _true_conditions(after)
+    was_reached = _true_conditions(before)
     for type_ in ("Failed", "Complete", _TARGET, _MET):
         if type_ in was_reached - reached:
             name = type_ if type_ == _MET else f"terminal {type_}"
@@ -77,7 +80,8 @@ def _validate_conditions(reached: set[str], status: Json) -> Causes:
     for one, other in _EXCLUSIVE:
         if one in reached and other in reached:
             yield _invalid_conditions(f"cannot set {one}=True and {other}=true conditions")
-    field, end = "status.completionTime", status.get("completionTime")
+    field = "status.completionTime"
+    end = status.get("completionTime")
     if end and "Complete" not in reached:
         text = "cannot set completionTime when there is no Complete=True condition"
         yield checks.invalid(field, end, text)

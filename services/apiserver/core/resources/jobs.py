@@ -21,7 +21,8 @@ from .podspec import default_template
 
 UID_LABEL = "batch.kubernetes.io/controller-uid"
 NAME_LABEL = "batch.kubernetes.io/job-name"
-_OLD_UID_LABEL, _OLD_NAME_LABEL = "controller-uid", "job-name"
+_OLD_UID_LABEL = "controller-uid"
+_OLD_NAME_LABEL = "job-name"
 _CONCURRENCY = ("Allow", "Forbid", "Replace")
 _ZONE_PART = re.compile(r"(?!-)[A-Za-z._0-9+-]{1,14}")
 _IMMUTABLE = (
@@ -55,7 +56,8 @@ def _completions(job: Json) -> str:
 
 
 def _duration(job: Json, now: datetime) -> str:
-    start, end = trees.text(job, "status.startTime"), trees.text(job, "status.completionTime")
+    start = trees.text(job, "status.startTime")
+    end = trees.text(job, "status.completionTime")
     if not start:
         return ""
     finish = timestamps.parse(end) if end else now
@@ -116,7 +118,8 @@ class Jobs(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the spec, the selector and the generated labels."""
         spec = trees.members(obj, "spec")
-        selector, pod_labels = spec.get("selector"), workloads.template_labels(obj)
+        selector = spec.get("selector")
+        pod_labels = workloads.template_labels(obj)
         if selector is not None and not spec.get("manualSelector"):
             yield from _validate_generated(obj, selector, pod_labels)
         yield from validate_job_spec(spec, "spec")
@@ -137,7 +140,8 @@ class Jobs(Strategy):
         if subresource:
             yield from validate_job_status(new, old)
             return
-        after, before = trees.members(new, "spec"), trees.members(old, "spec")
+        after = trees.members(new, "spec")
+        before = trees.members(old, "spec")
         completions = after.get("completions")
         if after.get("completionMode") != INDEXED:
             yield from checks.immutable("spec.completions", completions, before.get("completions"))
@@ -156,14 +160,16 @@ class Jobs(Strategy):
 
 
 def _generated_labels(job: Json) -> dict[str, str]:
-    uid, name = trees.text(job, "metadata.uid"), trees.name_of(job)
+    uid = trees.text(job, "metadata.uid")
+    name = trees.name_of(job)
     return {_OLD_UID_LABEL: uid, _OLD_NAME_LABEL: name, UID_LABEL: uid, NAME_LABEL: name}
 
 
 def _validate_generated(job: Json, selector: Json, pod_labels: Json) -> Causes:
     generated = _generated_labels(job)
     for key, value in generated.items():
-        path, text = f"spec.template.metadata.labels[{key}]", f"must be '{value}'"
+        path = f"spec.template.metadata.labels[{key}]"
+        text = f"must be '{value}'"
         if key not in pod_labels:
             yield checks.required(path, text)
         elif pod_labels[key] != value:
@@ -174,7 +180,8 @@ def _validate_generated(job: Json, selector: Json, pod_labels: Json) -> Causes:
 
 def _validate_template_update(after: Json, old: Json) -> Causes:
     """Allow changes to scheduling directives and resources only while the Job is suspended."""
-    template, before = trees.members(after, "template"), trees.members(old, "spec.template")
+    template = trees.members(after, "template")
+    before = trees.members(old, "spec.template")
     is_suspended = conditions.is_true(trees.items(old, "status.conditions"), "Suspended")
     is_mutable = (
         bool(trees.at(old, "spec.suspend"))
@@ -190,7 +197,8 @@ def _validate_template_update(after: Json, old: Json) -> Causes:
 
 def without_scheduling(template: Json) -> Json:
     """Return a pod template without its scheduling directives."""
-    spec, keys = trees.members(template, "spec"), ("nodeSelector", "tolerations", "schedulingGates")
+    spec = trees.members(template, "spec")
+    keys = ("nodeSelector", "tolerations", "schedulingGates")
     affinity = trees.without(trees.members(spec, "affinity"), "nodeAffinity")
     return {
         "metadata": trees.without(trees.members(template, "metadata"), "labels", "annotations"),
@@ -242,10 +250,8 @@ class CronJobs(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the schedule, time zone, policies and Job template."""
-        schedule, policy = (
-            trees.text(obj, "spec.schedule"),
-            trees.text(obj, "spec.concurrencyPolicy"),
-        )
+        schedule = trees.text(obj, "spec.schedule")
+        policy = trees.text(obj, "spec.concurrencyPolicy")
         if not schedule:
             yield checks.required("spec.schedule")
         else:
@@ -254,7 +260,8 @@ class CronJobs(Strategy):
         yield from workloads.validate_counts(obj, "startingDeadlineSeconds")
         yield from _validate_zone(trees.at(obj, "spec.timeZone"), "spec.timeZone")
         yield from checks.required_one_of("spec.concurrencyPolicy", policy, _CONCURRENCY)
-        spec, field = trees.members(obj, "spec.jobTemplate.spec"), "spec.jobTemplate.spec"
+        spec = trees.members(obj, "spec.jobTemplate.spec")
+        field = "spec.jobTemplate.spec"
         yield from validate_job_spec(spec, field)
         if (selector := spec.get("selector")) is not None:
             yield checks.invalid(f"{field}.selector", selector, "`selector` will be auto-generated")

@@ -29,7 +29,8 @@ class Leases(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate leaseDurationSeconds, leaseTransitions, strategy and preferredHolder."""
         spec = trees.members(obj, "spec")
-        duration, strategy = spec.get("leaseDurationSeconds"), spec.get("strategy")
+        duration = spec.get("leaseDurationSeconds")
+        strategy = spec.get("strategy")
         if duration is not None and duration <= 0:
             yield checks.invalid("spec.leaseDurationSeconds", duration, "must be greater than 0")
         yield from checks.at_least("spec.leaseTransitions", spec.get("leaseTransitions"), 0)

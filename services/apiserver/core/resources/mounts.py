@@ -22,7 +22,8 @@ def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) ->
     devices = _paths_by_name(container, "volumeDevices", "devicePath")
     seen: set[str] = set()
     for path, mount in trees.indexed(container, "volumeMounts", f"{field}."):
-        name, container_path = mount.get("name") or "", mount.get("mountPath") or ""
+        name = mount.get("name") or ""
+        container_path = mount.get("mountPath") or ""
         yield from _validate_name(name, f"{path}.name", volumes)
         yield from _validate_path(container_path, f"{path}.mountPath", seen)
         seen.add(container_path)
@@ -63,7 +64,8 @@ def _validate_path(container_path: str, field: str, seen: set[str]) -> Causes:
 
 def _validate_sub_path(mount: Json, path: str, field: str) -> Causes:
     """Validate subPath and subPathExpr. Path errors are reported at the list, not the mount."""
-    sub_path, expression = mount.get("subPath") or "", mount.get("subPathExpr") or ""
+    sub_path = mount.get("subPath") or ""
+    expression = mount.get("subPathExpr") or ""
     if sub_path:
         yield from checks.descending_path(f"{field}.subPath", sub_path)
     if expression:
@@ -74,7 +76,8 @@ def _validate_sub_path(mount: Json, path: str, field: str) -> Causes:
 
 
 def _validate_modes(mount: Json, field: str, *, is_privileged: bool) -> Causes:
-    propagation, recursive = mount.get("mountPropagation"), mount.get("recursiveReadOnly")
+    propagation = mount.get("mountPropagation")
+    recursive = mount.get("recursiveReadOnly")
     if propagation is not None:
         path = f"{field}.mountPropagation"
         if propagation not in _PROPAGATIONS:
@@ -101,7 +104,8 @@ def _validate_devices(
     names: set[str] = set()
     container_paths: set[str] = set()
     for path, device in trees.indexed(container, "volumeDevices", f"{field}."):
-        name, container_path = device.get("name") or "", device.get("devicePath") or ""
+        name = device.get("name") or ""
+        container_path = device.get("devicePath") or ""
         if not name:
             yield checks.required(f"{path}.name")
         if name in names:

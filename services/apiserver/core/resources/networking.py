@@ -64,7 +64,8 @@ class NetworkPolicies(Strategy):
 
 
 def _port(field: str, entry: Json) -> Causes:
-    port, last = entry.get("port"), entry.get("endPort")
+    port = entry.get("port")
+    last = entry.get("endPort")
     yield from checks.unset_or_one_of(f"{field}.protocol", entry.get("protocol"), _PROTOCOLS)
     if isinstance(port, int):
         yield from checks.port(f"{field}.port", port)
@@ -156,7 +157,8 @@ class IpAddresses(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Require a valid parentRef."""
-        field, parent = "spec.parentRef", trees.at(obj, "spec.parentRef")
+        field = "spec.parentRef"
+        parent = trees.at(obj, "spec.parentRef")
         if parent is None:
             yield checks.required(field)
             return
@@ -204,7 +206,8 @@ class ServiceCidrs(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Require one CIDR, or one per IP family."""
-        field, cidrs = "spec.cidrs", trees.items(obj, "spec.cidrs")
+        field = "spec.cidrs"
+        cidrs = trees.items(obj, "spec.cidrs")
         if not cidrs:
             yield checks.required(field, "at least one CIDR required")
             return
@@ -223,11 +226,9 @@ class ServiceCidrs(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Existing CIDRs are immutable; one of the other IP family may be added."""
-        field, after, before = (
-            "spec.cidrs",
-            trees.items(new, "spec.cidrs"),
-            trees.items(old, "spec.cidrs"),
-        )
+        field = "spec.cidrs"
+        after = trees.items(new, "spec.cidrs")
+        before = trees.items(old, "spec.cidrs")
         if len(after) < len(before) or len(after) > 2:
             yield checks.invalid(field, after, checks.IMMUTABLE)
             return

@@ -134,7 +134,8 @@ class Nodes(Strategy):
                 details = {"Type": address.get("type"), "Address": address.get("address")}
                 yield checks.duplicate(f"status.addresses[{index}]", details)
         for key, field_name in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
-            before, after = trees.at(old, f"spec.{key}"), trees.at(new, f"spec.{key}")
+            before = trees.at(old, f"spec.{key}")
+            after = trees.at(new, f"spec.{key}")
             if before and before != after:
                 text = f'node updates may not change {field_name} except from "" to valid'
                 yield checks.forbidden(f"spec.{key}", text)
@@ -152,7 +153,8 @@ class Nodes(Strategy):
 
 def _validate_features(features: list[str]) -> Causes:
     for index, name in enumerate(features):
-        field, subject = f"status.declaredFeatures[{index}]", f'invalid feature name "{name}"'
+        field = f"status.declaredFeatures[{index}]"
+        subject = f'invalid feature name "{name}"'
         if index and name == features[index - 1]:
             yield checks.duplicate(field, name)
         elif index and name < features[index - 1]:

@@ -69,7 +69,8 @@ class PersistentVolumes(Strategy):
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Also set lastPhaseTransitionTime if a status update changes the phase."""
         super().prepare_for_update(new, old, ctx)
-        status, before = new.get("status") or {}, trees.members(old, "status")
+        status = new.get("status") or {}
+        before = trees.members(old, "status")
         if ctx.subresource != "status" or status.get(_TRANSITION_TIME) not in (
             None,
             before.get(_TRANSITION_TIME),
@@ -95,7 +96,8 @@ class PersistentVolumes(Strategy):
         policy = spec.get("persistentVolumeReclaimPolicy")
         yield from checks.one_of("spec.persistentVolumeReclaimPolicy", policy, _POLICIES)
         if (affinity := spec.get("nodeAffinity")) is not None:
-            required, path = affinity.get("required"), "spec.nodeAffinity.required"
+            required = affinity.get("required")
+            path = "spec.nodeAffinity.required"
             if required is None:
                 yield checks.required(path, "must specify required node constraints")
             else:
@@ -119,14 +121,17 @@ class PersistentVolumes(Strategy):
         """The volume source, volumeMode and nodeAffinity are immutable."""
         if subresource:
             return
-        after, before = trees.members(new, "spec"), trees.members(old, "spec")
-        source, old_source = _source(after, before), _source(before, before)
+        after = trees.members(new, "spec")
+        before = trees.members(old, "spec")
+        source = _source(after, before)
+        old_source = _source(before, before)
         if source != old_source:
             text = "spec.persistentvolumesource is immutable after creation\n"
             text += diffs.unified(old_source, source)
             yield checks.forbidden("spec.persistentvolumesource", text)
         yield from checks.immutable("volumeMode", after.get("volumeMode"), before.get("volumeMode"))
-        affinity, old_affinity = after.get("nodeAffinity"), before.get("nodeAffinity")
+        affinity = after.get("nodeAffinity")
+        old_affinity = before.get("nodeAffinity")
         if (
             old_affinity is not None
             and affinity != old_affinity
@@ -205,9 +210,11 @@ def _validate_csi(source: Json, field: str) -> Causes:
     if not source.get("volumeHandle"):
         yield checks.required(f"{field}.volumeHandle")
     for key in _SECRETS:
-        secret, path = source.get(key), f"{field}.{key}"
+        secret = source.get(key)
+        path = f"{field}.{key}"
         if secret is not None:
-            name, namespace = secret.get("name"), secret.get("namespace")
+            name = secret.get("name")
+            namespace = secret.get("namespace")
             yield from checks.required_name(f"{path}.name", name, names.dns1123_subdomain)
             yield from checks.required_name(f"{path}.namespace", namespace, names.dns1123_label)
 

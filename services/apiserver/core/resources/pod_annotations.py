@@ -100,10 +100,8 @@ def validate_annotations_match_fields(
         profile = trees.members(context, "seccompProfile")
         yield from _check_match(annotations[well_known.POD_SECCOMP], profile, path, "seccomp")
     for path, container in _containers(spec, field):
-        container_context, name = (
-            trees.members(container, "securityContext"),
-            container.get("name") or "",
-        )
+        container_context = trees.members(container, "securityContext")
+        name = container.get("name") or ""
         path = f"{path}.securityContext"
         if (profile_annotation := annotations.get(SECCOMP + name)) is not None:
             profile = trees.members(container_context, "seccompProfile")
@@ -138,7 +136,8 @@ def _containers(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
 
 
 def _check_match(annotation: str, profile: Json, field: str, label: str) -> Causes:
-    kind, name = profile.get("type"), profile.get("localhostProfile")
+    kind = profile.get("type")
+    name = profile.get("localhostProfile")
     is_same = {
         "Unconfined": annotation == _UNCONFINED,
         "RuntimeDefault": annotation in _DEFAULTS,

@@ -25,7 +25,8 @@ RSA_BITS: Final = (3072, 4096)
 
 _CURVES: Final = ("secp256r1", "secp384r1", "secp521r1")
 _STATES: Final = ("Issued", "Denied", "Failed")
-_SIGNER, _ANNOTATIONS = "spec.signerName", "spec.unverifiedUserAnnotations"
+_SIGNER = "spec.signerName"
+_ANNOTATIONS = "spec.unverifiedUserAnnotations"
 _CONDITIONS: Final = "status.conditions"
 
 
@@ -65,12 +66,14 @@ class PodCertificateRequests(Strategy):
             _ANNOTATIONS, trees.members(obj, _ANNOTATIONS)
         )
         for kind in ("pod", "serviceAccount", "node"):
-            name, uid = f"spec.{kind}Name", f"spec.{kind}UID"
+            name = f"spec.{kind}Name"
+            uid = f"spec.{kind}UID"
             yield from checks.named(name, trees.text(obj, name), names.dns1123_subdomain)
             if not trees.text(obj, uid):
                 yield checks.invalid(uid, "", "must not be empty")
             yield from checks.at_most_bytes(uid, trees.text(obj, uid), UID_BYTES_MAX)
-        field, limit_s = "spec.maxExpirationSeconds", certificate_rules.lifetime_s_max(signer)
+        field = "spec.maxExpirationSeconds"
+        limit_s = certificate_rules.lifetime_s_max(signer)
         if not LIFETIME_S_MIN <= (lifetime_s := trees.count(obj, field)) <= limit_s:
             detail = f"must be in the range [{LIFETIME_S_MIN}, {limit_s}]"
             yield checks.invalid(field, lifetime_s, detail)
@@ -107,7 +110,8 @@ def _state(obj: Json) -> str:
 def _conditions(conditions: list[Json]) -> Causes:
     has_state = False
     for index, condition in enumerate(conditions):
-        path, kind = f"{_CONDITIONS}.[{index}]", condition.get("type") or ""
+        path = f"{_CONDITIONS}.[{index}]"
+        kind = condition.get("type") or ""
         if kind not in _STATES:
             yield checks.not_supported(f"{path}.type", kind, _STATES)
             continue

@@ -125,7 +125,8 @@ def _termination_reason(terminated: Json) -> str:
 
 def _running(pod: Json, reason: str) -> str:
     """Derive STATUS from the container statuses; the first container takes precedence."""
-    is_any_ready, error = False, ""
+    is_any_ready = False
+    error = ""
     for status in reversed(trees.items(pod, "status.containerStatuses")):
         waiting = trees.text(status, "state.waiting.reason")
         terminated = trees.at(status, "state.terminated")

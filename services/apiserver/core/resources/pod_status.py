@@ -31,7 +31,8 @@ _HEALTH_MESSAGE_BYTES_MAX = 1024
 def validate_pod_status(new: Json, old: Json) -> Causes:
     """Validate a pod status update."""
     yield from validate_annotation_update(trees.annotations_of(new), trees.annotations_of(old))
-    status, before = trees.members(new, "status"), trees.members(old, "status")
+    status = trees.members(new, "status")
+    before = trees.members(old, "status")
     for path, condition in trees.indexed(status, "conditions", "status."):
         type_ = condition.get("type") or ""
         if type_ not in _BUILT_IN_CONDITIONS:
@@ -91,7 +92,8 @@ def _extended_claim_faults(claim: Json, spec: Json) -> Causes:
     if not claim.get("requestMappings"):
         text = "at least one request mapping is required"
         yield checks.required(f"{field}.requestMappings", text)
-    seen, keys = set(), ("containerName", "resourceName", "requestName")
+    seen = set()
+    keys = ("containerName", "resourceName", "requestName")
     for path, mapping in trees.indexed(claim, "requestMappings", f"{field}."):
         container, resource, request = values = tuple(trees.text(mapping, key) for key in keys)
         if container not in requests:

@@ -28,12 +28,14 @@ def keep_all_but_ephemeral(new: Json, old: Json) -> None:
 
 def keep_all_but_resources(new: Json, old: Json, release: Release) -> None:
     """Drop, in place, every change but a resize. Reordered containers are kept, to be rejected."""
-    after, before = trees.members(new, "spec"), trees.members(old, "spec")
+    after = trees.members(new, "spec")
+    before = trees.members(old, "spec")
     if any(len(trees.items(after, key)) != len(trees.items(before, key)) for key in _LISTS):
         return
     spec = dict(before)
     for list_name in _LISTS:
-        requested, previous = trees.items(after, list_name), trees.items(before, list_name)
+        requested = trees.items(after, list_name)
+        previous = trees.items(before, list_name)
         if [each.get("name") for each in requested] != [each["name"] for each in previous]:
             spec[list_name] = requested
         elif previous:
@@ -87,7 +89,8 @@ def validate_resize(new: Json, old: Json, qos: tuple[str, str]) -> Causes:
 
 def _validate_pod_level(new: Json, old: Json) -> Causes:
     """Validate a resize of pod-level resources."""
-    after, before = new.get("resources"), old.get("resources")
+    after = new.get("resources")
+    before = old.get("resources")
     if before is not None and after is None:
         yield checks.forbidden("spec.resources", "pod-level resources cannot be removed")
         return
@@ -103,7 +106,8 @@ def _validate_pod_level(new: Json, old: Json) -> Causes:
 def _validate_order(new: Json, old: Json) -> Causes:
     for list_name in _LISTS:
         path = f"spec.{list_name}"
-        after, before = trees.items(new, path), trees.items(old, path)
+        after = trees.items(new, path)
+        before = trees.items(old, path)
         if len(after) != len(before):
             yield checks.forbidden(path, f"{list_name} may not be added or removed on resize")
             continue

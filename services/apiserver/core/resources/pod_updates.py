@@ -22,7 +22,8 @@ _IMMUTABLE_SPEC = (
 def validate_pod_update(new: Json, old: Json) -> Causes:
     """Forbid changes to a pod's immutable spec fields and annotations."""
     yield from validate_annotation_update(trees.annotations_of(new), trees.annotations_of(old))
-    after, before = trees.members(new, "spec"), trees.members(old, "spec")
+    after = trees.members(new, "spec")
+    before = trees.members(old, "spec")
     if after == before:
         return
     for list_name in ("containers", "initContainers"):
@@ -36,7 +37,8 @@ def validate_pod_update(new: Json, old: Json) -> Causes:
         return
     yield from _toleration_faults(after, before)
     yield from _gate_faults(after, before)
-    new_spec, old_spec = _comparable(after), _comparable(before)
+    new_spec = _comparable(after)
+    old_spec = _comparable(before)
     if before.get("schedulingGates"):
         yield from _selection_faults(new_spec, old_spec)
     if new_spec != old_spec:
@@ -55,8 +57,10 @@ def _comparable(spec: Json) -> Json:
 
 
 def _deadline_faults(after: Json, before: Json) -> Causes:
-    field, key = "spec.activeDeadlineSeconds", "activeDeadlineSeconds"
-    new, old = after.get(key), before.get(key)
+    field = "spec.activeDeadlineSeconds"
+    key = "activeDeadlineSeconds"
+    new = after.get(key)
+    old = before.get(key)
     if old is not None and new is None:
         yield checks.invalid(field, None, "must not update from a positive integer to nil value")
     elif old is not None and new > old:
@@ -91,7 +95,8 @@ def _selection_faults(after: Json, before: Json) -> Causes:
 
     Removes these fields from both specs, in place.
     """
-    new, old = after.pop("nodeSelector", None) or {}, before.pop("nodeSelector", None) or {}
+    new = after.pop("nodeSelector", None) or {}
+    old = before.pop("nodeSelector", None) or {}
     if not old.items() <= new.items():
         text = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
         yield checks.invalid("spec.nodeSelector", new, text)

@@ -135,7 +135,8 @@ class Pods(Strategy):
         elif ctx.subresource == "ephemeralcontainers":
             keep_all_but_ephemeral(new, old)
         elif not ctx.subresource:
-            spec, before = trees.ensure(new, "spec"), trees.members(old, "spec")
+            spec = trees.ensure(new, "spec")
+            before = trees.members(old, "spec")
             _keep_priority(spec, before)
             self.prepare_pod_level(spec, before, ctx)
             _drop_gated_sources(spec, before, ctx.release)
@@ -212,7 +213,8 @@ class Pods(Strategy):
 
 def check_binding(binding: Json, release: Release = DEFAULT) -> None:
     """Raise Invalid unless a v1 Binding names a node, and has metadata that a pod may have."""
-    kind, causes = trees.text(binding, "target.kind"), []
+    kind = trees.text(binding, "target.kind")
+    causes = []
     if kind not in ("", "Node"):
         causes.append(checks.not_supported("target.kind", kind, ("Node", "<empty>")))
     if not (node := trees.text(binding, "target.name")):
@@ -232,7 +234,8 @@ def bind(pod: Json, binding: Json, now: datetime, release: Release = DEFAULT) ->
     Raises Conflict if the pod is already bound, is being deleted, or has another UID or
     resourceVersion than the Binding.
     """
-    name, target = trees.name_of(pod), trees.text(binding, "target.name")
+    name = trees.name_of(pod)
+    target = trees.text(binding, "target.name")
     meta.check_preconditions(trees.members(binding, "metadata"), pod, PODS)
     if trees.text(pod, "metadata.deletionTimestamp"):
         detail = f"pod {name} is being deleted, cannot be assigned to a host"
@@ -264,7 +267,8 @@ def qos_class(pod: Json) -> str:
     is_pod_level = _has_pod_level(pod)
     for container in [spec] if is_pod_level else containers(spec, "initContainers", "containers"):
         resources = container.get("resources") or {}
-        limits, container_requests = resources.get("limits") or {}, resources.get("requests") or {}
+        limits = resources.get("limits") or {}
+        container_requests = resources.get("requests") or {}
         for name in _QOS_RESOURCES:
             for amount in (limits.get(name), container_requests.get(name, limits.get(name))):
                 if amount is not None and amount != "0":

@@ -128,7 +128,8 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
 
 def validate_template(template: Json, field: str) -> Causes:
     """Validate the pod template at `field`."""
-    annotations, spec = trees.annotations_of(template), trees.members(template, "spec")
+    annotations = trees.annotations_of(template)
+    spec = trees.members(template, "spec")
     yield from checks.labels(f"{field}.labels", trees.labels_of(template))
     yield from checks.annotation_keys(f"{field}.annotations", annotations)
     yield from validate_annotations(annotations, spec, f"{field}.annotations")

@@ -43,7 +43,8 @@ class PriorityClasses(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Reserve the `system-` prefix and the highest values for the system classes."""
-        name, value = trees.name_of(obj), trees.count(obj, "value")
+        name = trees.name_of(obj)
+        value = trees.count(obj, "value")
         if name.startswith(_SYSTEM_PREFIX):
             if fault := _system_fault(name, value, is_default=bool(obj.get("globalDefault"))):
                 detail = (

@@ -51,7 +51,8 @@ def validate_probe(probe: Any, field: str, kind: str) -> Causes:
     for key in _NUMBERS:
         if (probe.get(key) or 0) < 0:
             yield from checks.at_least(f"{field}.{key}", probe[key], 0)
-    grace_s, path = probe.get("terminationGracePeriodSeconds"), "terminationGracePeriodSeconds"
+    grace_s = probe.get("terminationGracePeriodSeconds")
+    path = "terminationGracePeriodSeconds"
     if grace_s is not None and grace_s <= 0:
         yield checks.invalid(f"{field}.{path}", grace_s, "must be greater than 0")
     if kind == "readinessProbe":

@@ -138,7 +138,8 @@ def _validate_order(field: str, limit: Json) -> Causes:
         amounts |= {part: {} for part in _DEFAULTS}
     for name in sorted({name for quantities in amounts.values() for name in quantities}):
         for reported, lower, upper, text in _ORDER:
-            low, high = amounts[lower].get(name), amounts[upper].get(name)
+            low = amounts[lower].get(name)
+            high = amounts[upper].get(name)
             if low is not None and high is not None and quantity.parse(low) > quantity.parse(high):
                 # For `default`, the error shows the violated bound.
                 value = amounts[reported][name]
@@ -146,9 +147,11 @@ def _validate_order(field: str, limit: Json) -> Causes:
                     value = low if lower == "min" else high
                 yield checks.invalid(f"{field}.{reported}[{name}]", value, text.format(low, high))
         if (ratio := amounts[_RATIO].get(name)) is not None:
-            minimum, maximum = amounts["min"].get(name), amounts["max"].get(name)
+            minimum = amounts["min"].get(name)
+            maximum = amounts["max"].get(name)
             yield from _validate_ratio(f"{field}.{_RATIO}[{name}]", ratio, minimum, maximum)
-        default, request = amounts["default"].get(name), amounts["defaultRequest"].get(name)
+        default = amounts["default"].get(name)
+        request = amounts["defaultRequest"].get(name)
         if None in (default, request) or may_overcommit(name):
             continue
         if quantity.parse(str(default)) != quantity.parse(str(request)):
@@ -168,7 +171,8 @@ def _validate_ratio(field: str, ratio: str, minimum: str | None, maximum: str | 
 
 
 def _usage(obj: Json, *, is_limits: bool) -> str:
-    hard, used = trees.members(obj, "status.hard"), trees.members(obj, "status.used")
+    hard = trees.members(obj, "status.hard")
+    used = trees.members(obj, "status.used")
     return ", ".join(
         f"{name}: {used.get(name, '0')}/{amount}"
         for name, amount in sorted(hard.items())
@@ -212,7 +216,8 @@ class ResourceQuotas(Strategy):
             for part in ("hard", "used"):
                 yield from _amounts(f"status.{part}", trees.members(new, f"status.{part}"))
             return
-        after, before = trees.items(new, "spec.scopes"), trees.items(old, "spec.scopes")
+        after = trees.items(new, "spec.scopes")
+        before = trees.items(old, "spec.scopes")
         if set(after) != set(before):
             yield checks.invalid("spec.scopes", after, checks.IMMUTABLE)
 
@@ -249,7 +254,8 @@ def _selector(selector: Json, scopes: list[Any], resources: Iterable[str]) -> Ca
     field = "spec.scopeSelector.matchExpressions"
     expressions = trees.items(selector, "matchExpressions")
     for expression in expressions:
-        scope, operator = expression.get("scopeName") or "", expression.get("operator") or ""
+        scope = expression.get("scopeName") or ""
+        operator = expression.get("operator") or ""
         values = trees.items(expression, "values")
         if scope not in _SCOPES:
             yield checks.invalid(f"{field}.scopeName", scope, "unsupported scope")

@@ -53,7 +53,8 @@ class Roles(Strategy):
                 )
 
     def _urls(self, path: str, rule: Json) -> Causes:
-        field, urls = f"{path}.nonResourceURLs", rule["nonResourceURLs"]
+        field = f"{path}.nonResourceURLs"
+        urls = rule["nonResourceURLs"]
         if not self.allows_non_resource_urls:
             detail = "namespaced rules cannot apply to non-resource URLs"
             yield checks.invalid(field, urls, detail)
@@ -123,7 +124,8 @@ class Bindings(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the roleRef and the subjects."""
-        reference, is_namespaced = trees.members(obj, "roleRef"), bool(trees.namespace_of(obj))
+        reference = trees.members(obj, "roleRef")
+        is_namespaced = bool(trees.namespace_of(obj))
         kinds = ("Role", "ClusterRole") if is_namespaced else ("ClusterRole",)
         if reference.get("apiGroup") != GROUP:
             yield checks.not_supported(

@@ -81,7 +81,8 @@ class ReplicationControllers(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         yield from workloads.validate_counts(obj, "minReadySeconds")
-        selector, pod_labels = trees.members(obj, "spec.selector"), workloads.template_labels(obj)
+        selector = trees.members(obj, "spec.selector")
+        pod_labels = workloads.template_labels(obj)
         if not selector:
             yield checks.required("spec.selector")
         yield from workloads.validate_counts(obj, "replicas")

@@ -84,7 +84,8 @@ def _totals(spec: Json, kind: str) -> dict[str, str]:
 
 def validate_pod_resources(spec: Json, field: str) -> Causes:
     """Validate pod-level resources."""
-    resources, field = spec.get("resources"), f"{field}.resources"
+    resources = spec.get("resources")
+    field = f"{field}.resources"
     if not isinstance(resources, dict):
         return
     if trees.text(spec, "os.name") == "windows":
@@ -109,9 +110,11 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
 
 def validate_resize_policy(container: Json, field: str, restart_policy: str) -> Causes:
     """Validate a container's resizePolicy against the pod's restartPolicy."""
-    field, seen = f"{field}.resizePolicy", set()
+    field = f"{field}.resizePolicy"
+    seen = set()
     for index, policy in enumerate(trees.items(container, "resizePolicy")):
-        name, restart = policy.get("resourceName") or "", policy.get("restartPolicy") or ""
+        name = policy.get("resourceName") or ""
+        restart = policy.get("restartPolicy") or ""
         if name in seen:
             yield checks.duplicate(f"{field}[{index}]", name)
         seen.add(name)
@@ -168,7 +171,8 @@ def is_extended(name: str) -> bool:
 
 
 def _validate_amounts(resources: Json, field: str, *, is_pod: bool) -> Causes:
-    limits, requests = trees.members(resources, "limits"), trees.members(resources, "requests")
+    limits = trees.members(resources, "limits")
+    requests = trees.members(resources, "requests")
     if _is_plainly_valid(limits, requests):
         return
     for name, amount in limits.items():
@@ -199,7 +203,8 @@ def _validate_against_limit(
             text = "Limit must be set for non overcommitable resources"
             yield checks.required(f"{field}.limits", text)
         return
-    request, limit = quantity.parse(amount), quantity.parse(limits[name])
+    request = quantity.parse(amount)
+    limit = quantity.parse(limits[name])
     text = ""
     if not can_overcommit and request != limit:
         text = "must be equal to"
@@ -251,7 +256,8 @@ def _validate_claims(resources: Json, field: str, claims: Collection[str]) -> Ca
     """Require each claim to be referenced once as a whole, or once per request."""
     seen: set[str] = set()
     for path, claim in trees.indexed(resources, "claims", field.removesuffix("claims")):
-        name, request = claim.get("name") or "", claim.get("request") or ""
+        name = claim.get("name") or ""
+        request = claim.get("request") or ""
         if not name:
             yield checks.required(path)
             continue

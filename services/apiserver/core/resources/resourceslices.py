@@ -67,7 +67,8 @@ class ResourceSlices(Strategy):
         yield from checks.driver("spec.driver", spec.get("driver") or "")
         pool = trees.members(spec, "pool")
         yield from device_rules.pool("spec.pool.name", pool.get("name") or "")
-        count, generation = pool.get("resourceSliceCount") or 0, pool.get("generation") or 0
+        count = pool.get("resourceSliceCount") or 0
+        generation = pool.get("generation") or 0
         if count <= 0:
             yield checks.invalid("spec.pool.resourceSliceCount", count, "must be greater than zero")
         if generation < 0:

@@ -101,7 +101,8 @@ def _after_client_write(state: State, new: Json, old: Json, writer: Manager) -> 
     """
     if (last := state.last) is None:
         return state
-    before, after = trees.members(old, "spec"), trees.members(new, "spec")
+    before = trees.members(old, "spec")
+    after = trees.members(new, "spec")
     is_changed = before.get("template") != after.get("template")
     is_named = is_changed or rollback_ownership.names_containers(new, writer)
     if is_named and not _is_rejected(state, new):

@@ -105,8 +105,10 @@ def annotated_list(text: str, spec_type: str, key: str) -> list[Json]:
 
 
 def validate_toleration(toleration: Mapping[str, Any], field: str) -> Causes:
-    key, operator = toleration.get("key") or "", toleration.get("operator") or ""
-    value, effect = toleration.get("value") or "", toleration.get("effect") or ""
+    key = toleration.get("key") or ""
+    operator = toleration.get("operator") or ""
+    value = toleration.get("value") or ""
+    effect = toleration.get("effect") or ""
     if key:
         yield from checks.named(f"{field}.key", key, names.qualified_name)
     elif operator != "Exists":
@@ -190,7 +192,8 @@ def _validate_node_term(term: Json, field: str, *, is_strict: bool) -> Causes:
 
 
 def _validate_node_field(expression: Json, field: str) -> Causes:
-    operator, key = expression.get("operator") or "", expression.get("key") or ""
+    operator = expression.get("operator") or ""
+    key = expression.get("key") or ""
     if operator not in ("In", "NotIn"):
         yield checks.invalid(f"{field}.operator", operator, "not a valid selector operator")
     elif len(trees.items(expression, "values")) != 1:

@@ -92,7 +92,8 @@ def validate_security(context: Any, field: str, *, host_users: bool) -> Causes:
 
 def validate_pod_security(spec: Json, field: str) -> Causes:
     """Validate the securityContext of the pod spec at `field`."""
-    context, field = trees.members(spec, "securityContext"), f"{field}.securityContext"
+    context = trees.members(spec, "securityContext")
+    field = f"{field}.securityContext"
     if context:
         yield from _validate_ids(context, field, "fsGroup", "runAsUser", "runAsGroup")
         for path, group in trees.indexed(context, "supplementalGroups", f"{field}."):
@@ -187,7 +188,8 @@ def _validate_choice(context: Json, field: str, key: str, supported: tuple[str, 
 def _validate_seccomp(profile: Any, field: str) -> Causes:
     if not isinstance(profile, dict):
         return
-    kind, path = profile.get("type") or "", profile.get("localhostProfile")
+    kind = profile.get("type") or ""
+    path = profile.get("localhostProfile")
     if not kind:
         yield checks.required(f"{field}.type", "type is required when seccompProfile is set")
     else:
@@ -208,7 +210,8 @@ def validate_app_armor(profile: Any, field: str) -> Causes:
     """Validate an AppArmor profile, if there is one."""
     if not isinstance(profile, dict):
         return
-    kind, name = profile.get("type") or "", profile.get("localhostProfile")
+    kind = profile.get("type") or ""
+    name = profile.get("localhostProfile")
     profile_field = f"{field}.localhostProfile"
     if not kind:
         yield checks.required(f"{field}.type", "type is required when appArmorProfile is set")
@@ -230,7 +233,8 @@ def validate_app_armor(profile: Any, field: str) -> Causes:
 def _validate_sysctls(spec: Json, context: Json, field: str) -> Causes:
     seen: set[str] = set()
     for index, sysctl in enumerate(trees.items(context, "sysctls")):
-        name, path = sysctl.get("name") or "", f"{field}[{index}].name"
+        name = sysctl.get("name") or ""
+        path = f"{field}[{index}].name"
         if not name:
             yield checks.required(path)
         elif len(name) > _SYSCTL_LENGTH_MAX or not _SYSCTL.match(name):

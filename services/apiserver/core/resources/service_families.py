@@ -21,7 +21,8 @@ def default(service: Json, old: Json, configured: Sequence[str]) -> Causes:
 
     An update that changes none of these fields passes, whatever the cluster's families are now.
     """
-    spec, before = trees.ensure(service, "spec"), trees.members(old, "spec")
+    spec = trees.ensure(service, "spec")
+    before = trees.members(old, "spec")
     if type_of(service) == "ExternalName" or (old and _request(service) == _request(old)):
         return
     has_any_family = is_headless(service) and not spec.get("selector")
@@ -55,7 +56,8 @@ def _apply_policy(spec: Json, before: Json) -> Causes:
     """SingleStack releases the secondary values, and nothing else does."""
     policy = spec["ipFamilyPolicy"]
     for key, (one, several) in _LISTS.items():
-        values, old_values = trees.items(spec, key), trees.items(before, key)
+        values = trees.items(spec, key)
+        old_values = trees.items(before, key)
         if policy != "SingleStack":
             if 0 < len(values) < len(old_values):
                 text = f"must be 'SingleStack' to release the secondary {one}"

@@ -43,7 +43,8 @@ def is_headless(service: Json) -> bool:
 
 def is_externally_accessible(service: Json) -> bool:
     """Return whether the service can be reached from outside the cluster."""
-    kind, has_addresses = type_of(service), bool(trees.items(service, "spec.externalIPs"))
+    kind = type_of(service)
+    has_addresses = bool(trees.items(service, "spec.externalIPs"))
     return kind in WITH_NODE_PORTS or (kind == "ClusterIP" and has_addresses)
 
 
@@ -56,7 +57,8 @@ def has_health_port(service: Json) -> bool:
 def validate_hints(service: Json) -> Causes:
     """Require the old and new topology annotations to agree if both are set."""
     annotations = trees.annotations_of(service)
-    old, new = annotations.get(well_known.TOPOLOGY_HINTS), annotations.get(well_known.TOPOLOGY_MODE)
+    old = annotations.get(well_known.TOPOLOGY_HINTS)
+    new = annotations.get(well_known.TOPOLOGY_MODE)
     if None not in (old, new) and old != new:
         text = f"must match annotations[{well_known.TOPOLOGY_HINTS}] when both are specified"
         yield checks.invalid(f"metadata.annotations[{well_known.TOPOLOGY_MODE}]", new, text)
@@ -64,7 +66,8 @@ def validate_hints(service: Json) -> Causes:
 
 def validate_service(service: Json) -> Causes:
     """Validate a Service's spec."""
-    spec, kind = trees.members(service, "spec"), type_of(service)
+    spec = trees.members(service, "spec")
+    kind = type_of(service)
     if not spec.get("ports") and not is_headless(service) and kind != "ExternalName":
         yield checks.required("spec.ports")
     if kind in WITH_NODE_PORTS and is_headless(service):
@@ -141,7 +144,8 @@ def _validate_ports(spec: Json) -> Causes:
     seen: set[str] = set()
     has_multiple_ports = len(trees.items(spec, "ports")) > 1
     for path, port in trees.indexed(spec, "ports", "spec."):
-        name, number = port.get("name") or "", port.get("port") or 0
+        name = port.get("name") or ""
+        number = port.get("port") or 0
         if name or has_multiple_ports:
             yield from checks.required_name(f"{path}.name", name, names.dns1123_label)
         if name in seen:
@@ -155,7 +159,8 @@ def _validate_ports(spec: Json) -> Causes:
 
 
 def _validate_affinity(spec: Json) -> Causes:
-    affinity, config = spec.get("sessionAffinity"), spec.get("sessionAffinityConfig")
+    affinity = spec.get("sessionAffinity")
+    config = spec.get("sessionAffinityConfig")
     field = "spec.sessionAffinityConfig"
     yield from checks.required_one_of("spec.sessionAffinity", affinity, _AFFINITIES)
     seconds = trees.at(config, "clientIP.timeoutSeconds")
@@ -166,8 +171,10 @@ def _validate_affinity(spec: Json) -> Causes:
 
 def validate_addresses(spec: Json) -> Causes:
     """Validate the cluster IPs and IP families against each other."""
-    field, single = "spec.clusterIPs", spec.get("clusterIP") or ""
-    cluster_ips, families = trees.items(spec, "clusterIPs"), trees.items(spec, "ipFamilies")
+    field = "spec.clusterIPs"
+    single = spec.get("clusterIP") or ""
+    cluster_ips = trees.items(spec, "clusterIPs")
+    families = trees.items(spec, "ipFamilies")
     if single and not cluster_ips:
         yield checks.required(field)
     elif single and cluster_ips[0] != single:
@@ -245,7 +252,8 @@ def _validate_ranges(service: Json, kind: str) -> Causes:
 
 
 def _validate_balancer(spec: Json, kind: str) -> Causes:
-    class_, allocates = spec.get("loadBalancerClass"), "allocateLoadBalancerNodePorts"
+    class_ = spec.get("loadBalancerClass")
+    allocates = "allocateLoadBalancerNodePorts"
     if kind != "LoadBalancer":
         for key in (allocates, "loadBalancerClass"):
             if spec.get(key) is not None:
@@ -256,7 +264,8 @@ def _validate_balancer(spec: Json, kind: str) -> Causes:
 
 def _validate_traffic(service: Json) -> Causes:
     spec = trees.members(service, "spec")
-    policy, port = spec.get("externalTrafficPolicy"), spec.get("healthCheckNodePort")
+    policy = spec.get("externalTrafficPolicy")
+    port = spec.get("healthCheckNodePort")
     if is_externally_accessible(service):
         yield from checks.required_one_of("spec.externalTrafficPolicy", policy, POLICIES)
     elif policy:
@@ -283,7 +292,8 @@ def _validate_dual_stack_update(
 ) -> Causes:
     """Values are immutable, but a secondary one may be added or released."""
     field = f"spec.{key}"
-    after, before = trees.items(new, field), trees.items(old, field)
+    after = trees.items(new, field)
+    before = trees.items(old, field)
     if len(after) == len(before):
         for index, value in enumerate(before):
             if value != after[index]:

@@ -154,7 +154,8 @@ class Services(Strategy):
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource:
             return
-        spec, old_spec = trees.ensure(new, "spec"), trees.members(old, "spec")
+        spec = trees.ensure(new, "spec")
+        old_spec = trees.members(old, "spec")
         if type_of(new) != "ExternalName" and type_of(old) != "ExternalName":
             for key in ("clusterIP", "clusterIPs"):
                 if not spec.get(key):
@@ -189,8 +190,10 @@ class Services(Strategy):
 
 def _drop_disabled_fields(new: Json, old: Json) -> None:
     """Drop the fields that only the old type used, unless the update changes them."""
-    spec, old_spec = trees.ensure(new, "spec"), trees.members(old, "spec")
-    after, before = type_of(new), type_of(old)
+    spec = trees.ensure(new, "spec")
+    old_spec = trees.members(old, "spec")
+    after = type_of(new)
+    before = type_of(old)
     obsolete: list[str] = []
     if after == "ExternalName" != before:
         if all(spec.get(key) == old_spec.get(key) for key in ("clusterIP", "clusterIPs")):

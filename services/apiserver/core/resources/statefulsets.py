@@ -104,7 +104,8 @@ class StatefulSets(Workloads):
         """Forbid changes outside of the mutable spec fields; validate a status update's counts."""
         if subresource == "status":
             numbers = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
-            status, ready_field = trees.members(new, "status"), "status.readyReplicas"
+            status = trees.members(new, "status")
+            ready_field = "status.readyReplicas"
             yield from workloads.validate_status_counts(status, *numbers, ready_at_most=ready_field)
             yield from workloads.validate_collision_count(new, old)
             return
@@ -120,7 +121,9 @@ class StatefulSets(Workloads):
 
 
 def _validate_stateful_strategy(strategy: Json) -> Causes:
-    kind, rolling, field = strategy.get("type"), strategy.get("rollingUpdate"), _STRATEGY
+    kind = strategy.get("type")
+    rolling = strategy.get("rollingUpdate")
+    field = _STRATEGY
     if kind == "OnDelete":
         if rolling is not None:
             text = "only allowed for updateStrategy 'RollingUpdate'"
@@ -129,10 +132,8 @@ def _validate_stateful_strategy(strategy: Json) -> Causes:
         value = {"Type": kind or "", "RollingUpdate": rolling}
         yield checks.invalid(field, value, "must be 'RollingUpdate' or 'OnDelete'")
     elif rolling is not None:
-        path, max_unavailable = (
-            f"{field}.rollingUpdate.maxUnavailable",
-            rolling.get("maxUnavailable"),
-        )
+        path = f"{field}.rollingUpdate.maxUnavailable"
+        max_unavailable = rolling.get("maxUnavailable")
         yield from checks.at_least(f"{field}.rollingUpdate.partition", rolling.get("partition"), 0)
         yield from workloads.validate_int_or_percent(path, max_unavailable)
         if workloads.is_zero(max_unavailable):
@@ -145,7 +146,8 @@ def _with_effective_template(obj: Json) -> Json:
 
     The volumeClaimTemplates become volumes; hostname and subdomain are dropped.
     """
-    spec, template = trees.members(obj, "spec"), trees.members(obj, "spec.template")
+    spec = trees.members(obj, "spec")
+    template = trees.members(obj, "spec.template")
     pod_spec = trees.without(trees.members(template, "spec"), "hostname", "subdomain")
     pvc_names = [
         trees.name_of(pvc_template) for pvc_template in trees.items(spec, "volumeClaimTemplates")
@@ -238,7 +240,8 @@ class DaemonSets(Workloads):
 
 
 def _validate_daemon_strategy(strategy: Json) -> Causes:
-    kind, rolling = strategy.get("type"), strategy.get("rollingUpdate")
+    kind = strategy.get("type")
+    rolling = strategy.get("rollingUpdate")
     if kind not in _DAEMON_STRATEGIES:
         value = {"Type": kind or "", "RollingUpdate": rolling}
         yield checks.not_supported(_STRATEGY, value, _DAEMON_STRATEGIES)

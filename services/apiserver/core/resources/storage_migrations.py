@@ -16,8 +16,10 @@ from ..resource import OBJECT_METADATA, Strategy
 from ..rules import checks, condition_rules
 from ..rules.checks import Causes
 
-_GROUP, _RESOURCE = "spec.resource.group", "spec.resource.resource"
-_VERSION, _CONDITIONS = "status.resourceVersion", "status.conditions"
+_GROUP = "spec.resource.group"
+_RESOURCE = "spec.resource.resource"
+_VERSION = "status.resourceVersion"
+_CONDITIONS = "status.conditions"
 _OUTCOMES: Final = {"Succeeded": "Success", "Failed": "Failed"}
 """The final conditions, and what error messages call them."""
 
@@ -54,7 +56,8 @@ class StorageVersionMigrations(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The spec is immutable. So are the resourceVersion and the outcome, once they are set."""
         yield from checks.immutable("spec", new.get("spec"), old.get("spec"))
-        version, conditions = trees.text(new, _VERSION), trees.items(new, _CONDITIONS)
+        version = trees.text(new, _VERSION)
+        conditions = trees.items(new, _CONDITIONS)
         if version and not re.fullmatch("[1-9][0-9]*", version):
             detail = f"resource version is not well formed: {version}"
             yield checks.invalid(_VERSION, version, detail)

@@ -130,7 +130,8 @@ def _parameters(parameters: Mapping[str, str]) -> Causes:
 def _topology(field: str, term: Json) -> Causes:
     seen: set[str] = set()
     for path, expression in trees.indexed(term, "matchLabelExpressions", f"{field}."):
-        key, values = expression.get("key") or "", expression.get("values") or []
+        key = expression.get("key") or ""
+        values = expression.get("values") or []
         if not values:
             yield checks.required(f"{path}.values")
         yield from checks.unique(f"{path}.values", values)

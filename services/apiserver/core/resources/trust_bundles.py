@@ -17,7 +17,8 @@ from ..rules import certificate_rules, checks
 from ..rules.checks import Causes
 
 BUNDLE_BYTES_MAX: Final = 1024 * 1024
-_SIGNER, _BUNDLE = "spec.signerName", "spec.trustBundle"
+_SIGNER = "spec.signerName"
+_BUNDLE = "spec.trustBundle"
 
 
 class ClusterTrustBundles(Strategy):

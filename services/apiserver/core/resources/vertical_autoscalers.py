@@ -73,10 +73,8 @@ def _validate_bounds(bounds: Json, field: str) -> Causes:
     if not bounds.get("containerName"):
         text = "containerPolicies.ContainerName is required"
         yield checks.required(f"{field}.containerName", text)
-    min_allowed, max_allowed = (
-        trees.members(bounds, "minAllowed"),
-        trees.members(bounds, "maxAllowed"),
-    )
+    min_allowed = trees.members(bounds, "minAllowed")
+    max_allowed = trees.members(bounds, "maxAllowed")
     for name, amount in min_allowed.items():
         if name in max_allowed and quantity.parse(max_allowed[name]) < quantity.parse(amount):
             text = f"max resource for {name} is lower than min"

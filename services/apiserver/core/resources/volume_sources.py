@@ -87,7 +87,8 @@ def validate_secret(source: Json, field: str, *keys: str) -> Causes:
 
 
 def _host_path(source: Json, field: str) -> Causes:
-    path, kind = source.get("path") or "", source.get("type")
+    path = source.get("path") or ""
+    kind = source.get("type")
     if not path:
         yield checks.required(f"{field}.path")
         return
@@ -142,7 +143,9 @@ def _initiator(name: str, field: str) -> Causes:
 
 
 def _fibre_channel(source: Json, field: str) -> Causes:
-    path, targets, ids = f"{field}.targetWWNs", source.get("targetWWNs"), source.get("wwids")
+    path = f"{field}.targetWWNs"
+    targets = source.get("targetWWNs")
+    ids = source.get("wwids")
     if not targets and not ids:
         yield checks.required(path, "must specify either targetWWNs or wwids, but not both")
     if targets and ids:
@@ -155,7 +158,8 @@ def _fibre_channel(source: Json, field: str) -> Causes:
 
 
 def _flocker(source: Json, field: str) -> Causes:
-    name, uid = source.get("datasetName") or "", source.get("datasetUUID")
+    name = source.get("datasetName") or ""
+    uid = source.get("datasetUUID")
     if not name and not uid:
         yield checks.required(field, "one of datasetName and datasetUUID is required")
     if name and uid:
@@ -188,16 +192,19 @@ def _flex(source: Json, field: str) -> Causes:
 
 
 def _azure_disk(source: Json, field: str) -> Causes:
-    uri, kind = source.get("diskURI") or "", source.get("kind")
+    uri = source.get("diskURI") or ""
+    kind = source.get("kind")
     for key in ("diskName", "diskURI"):
         if not source.get(key):
             yield checks.required(f"{field}.{key}")
     for key, supported in (("cachingMode", _AZURE_CACHES), ("kind", _AZURE_KINDS)):
         if source.get(key) is not None and source[key] not in supported:
             yield checks.not_supported(f"{field}.{key}", source[key], supported)
-    prefix, form = "https://", _AZURE_BLOB
+    prefix = "https://"
+    form = _AZURE_BLOB
     if kind == "Managed":
-        prefix, form = "/subscriptions/", _AZURE_MANAGED
+        prefix = "/subscriptions/"
+        form = _AZURE_MANAGED
     if kind is not None and not uri.startswith(prefix):
         yield checks.not_supported(f"{field}.diskURI", uri, (form,))
 

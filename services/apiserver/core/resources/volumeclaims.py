@@ -62,8 +62,10 @@ class PersistentVolumeClaims(Strategy):
         if subresource:
             yield from checks.introduced(_validate_status, new, old)
             return
-        after, before = dict(trees.members(new, "spec")), dict(trees.members(old, "spec"))
-        mode, size = after.get("volumeMode"), trees.text(new, _SIZE) or "0"
+        after = dict(trees.members(new, "spec"))
+        before = dict(trees.members(old, "spec"))
+        mode = after.get("volumeMode")
+        size = trees.text(new, _SIZE) or "0"
         if not before.get("volumeName"):
             before["volumeName"] = after.get("volumeName", "")
             after.setdefault("volumeName", "")
@@ -93,7 +95,8 @@ def validate_claim_spec(spec: Json, field: str) -> Causes:
         yield checks.required(f"{field}.accessModes", "at least 1 access mode is required")
     yield from checks.label_selector(f"{field}.selector", spec.get("selector"))
     yield from validate_access_modes(spec, field)
-    size, path = trees.at(spec, "resources.requests.storage"), f"{field}.resources[storage]"
+    size = trees.at(spec, "resources.requests.storage")
+    path = f"{field}.resources[storage]"
     if size is None:
         yield checks.required(path)
     elif quantity.parse(size) <= 0:
@@ -107,7 +110,8 @@ def validate_claim_spec(spec: Json, field: str) -> Causes:
 
 def validate_access_modes(spec: Json, field: str) -> Causes:
     """Validate the accessModes of a PV or PVC."""
-    field, modes = f"{field}.accessModes", trees.items(spec, "accessModes")
+    field = f"{field}.accessModes"
+    modes = trees.items(spec, "accessModes")
     for mode in modes:
         if mode not in ACCESS_MODES:
             yield checks.not_supported(field, mode, ACCESS_MODES)
@@ -145,14 +149,16 @@ def _validate_status(pvc: Json) -> Causes:
 
 
 def _validate_sources(spec: Json, field: str) -> Causes:
-    old, new = spec.get("dataSource"), spec.get("dataSourceRef")
+    old = spec.get("dataSource")
+    new = spec.get("dataSourceRef")
     for source, path in ((old, f"{field}.dataSource"), (new, f"{field}.dataSourceRef")):
         if source is None:
             continue
         for key in ("name", "kind"):
             if not source.get(key):
                 yield checks.required(f"{path}.{key}")
-        group, kind = source.get("apiGroup") or "", source.get("kind") or ""
+        group = source.get("apiGroup") or ""
+        kind = source.get("kind") or ""
         if group:
             yield from checks.named(f"{path}.apiGroup", group, names.dns1123_subdomain)
         elif kind != _PVC:
@@ -178,7 +184,8 @@ def is_dropped_source(source: Any) -> bool:
 
 def _sync_data_sources(spec: Json, before: Any) -> None:
     """Sync dataSource and dataSourceRef. dataSource only supports PVCs and VolumeSnapshots."""
-    old, new = spec.get("dataSource"), spec.get("dataSourceRef")
+    old = spec.get("dataSource")
+    new = spec.get("dataSourceRef")
     if before is None and new is None and is_dropped_source(old):
         spec.pop("dataSource")
         old = None
@@ -193,10 +200,8 @@ def _validate_class(new: Json, old: Json, after: Json, before: Json) -> Causes:
 
     An allowed change is removed from `after`, so that it compares equal to `before`.
     """
-    new_annotation, old_annotation = (
-        trees.annotations_of(new).get(well_known.BETA_STORAGE_CLASS),
-        trees.annotations_of(old).get(well_known.BETA_STORAGE_CLASS),
-    )
+    new_annotation = trees.annotations_of(new).get(well_known.BETA_STORAGE_CLASS)
+    old_annotation = trees.annotations_of(old).get(well_known.BETA_STORAGE_CLASS)
     class_name = after.get("storageClassName")
     is_newly_set = class_name is not None and before.get("storageClassName") is None
     if not (

@@ -83,7 +83,8 @@ def _validate_references(volume: Json, field: str) -> Causes:
         if signer := trees.text(source, "clusterTrustBundle.signerName"):
             yield from signer_name(f"{path}.clusterTrustBundle.signerName", signer)
         if (part := source.get("podCertificate")) is not None:
-            at, signer = f"{path}.podCertificate", part.get("signerName") or ""
+            at = f"{path}.podCertificate"
+            signer = part.get("signerName") or ""
             yield from signer_name(f"{at}.signerName", signer)
             annotations = trees.members(part, "userAnnotations")
             yield from user_annotations(f"{at}.userAnnotations", annotations)
@@ -96,7 +97,8 @@ def _validate_references(volume: Json, field: str) -> Causes:
 
 def validate_ephemeral_pvc_names(pod: Json) -> Causes:
     """Validate the names of the PVCs that are generated for a pod's ephemeral volumes."""
-    name, pvc_names = trees.name_of(pod), set()
+    name = trees.name_of(pod)
+    pvc_names = set()
     for path, volume in trees.indexed(pod, "spec.volumes"):
         if volume.get("ephemeral") is not None:
             pvc_name = f"{name}-{volume.get('name') or ''}"
@@ -118,7 +120,8 @@ def _validate_source(volume: Json, path: str, *, is_pod: bool) -> Causes:
         yield checks.required(path, sources.NONE)
         return
     first = set_kinds[0]
-    field, source = f"{path}.{_SOURCE_FIELD_NAMES.get(first, first)}", volume[first]
+    field = f"{path}.{_SOURCE_FIELD_NAMES.get(first, first)}"
+    source = volume[first]
     rule = _RULES.get(first)
     yield from rule(source, field) if rule else sources.validate_source(first, source, field)
     if first == "image" and is_pod and not source.get("reference"):
@@ -169,7 +172,8 @@ def _downward(source: Json, field: str) -> Causes:
     """Validate a downwardAPI source. Item errors are reported at the source's path."""
     yield from _mode(source.get("defaultMode"), f"{field}.defaultMode")
     for item in trees.items(source, "items"):
-        field_ref, resource_ref = item.get("fieldRef"), item.get("resourceFieldRef")
+        field_ref = item.get("fieldRef")
+        resource_ref = item.get("resourceFieldRef")
         if not item.get("path"):
             yield checks.required(f"{field}.path")
         yield from checks.local_path(f"{field}.path", item.get("path") or "")
@@ -194,7 +198,8 @@ def _projected(source: Json, field: str) -> Causes:
     for path, each in trees.indexed(source, "sources", f"{field}."):
         set_kinds = [kind for kind in _PROJECTIONS if each.get(kind) is not None]
         for kind in set_kinds:
-            part, at = each[kind], f"{path}.{kind}"
+            part = each[kind]
+            at = f"{path}.{kind}"
             # Errors in a token's path are reported at the volume.
             yield from _PROJECTIONS[kind](part, field if kind == "serviceAccountToken" else at, at)
             for value, file_path in _paths(kind, part):
@@ -255,7 +260,8 @@ def _bundle(part: Json, _: str, field: str) -> Causes:
 
 
 def _certificate(part: Json, _: str, field: str) -> Causes:
-    key_type, seconds = part.get("keyType") or "", part.get("maxExpirationSeconds")
+    key_type = part.get("keyType") or ""
+    seconds = part.get("maxExpirationSeconds")
     if key_type not in _KEY_TYPES:
         yield checks.not_supported(f"{field}.keyType", key_type, _KEY_TYPES)
     if seconds is not None and seconds < _CERTIFICATE_S_MIN:
@@ -278,7 +284,8 @@ def _csi(source: Json, field: str) -> Causes:
 
 
 def _ephemeral(source: Json, field: str) -> Causes:
-    template, field = source.get("volumeClaimTemplate"), f"{field}.volumeClaimTemplate"
+    template = source.get("volumeClaimTemplate")
+    field = f"{field}.volumeClaimTemplate"
     if template is None:
         yield checks.required(field)
         return

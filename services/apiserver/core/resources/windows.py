@@ -31,7 +31,8 @@ def validate_windows_options(options: Any, field: str) -> Causes:
     if name is not None:
         path = f"{field}.gmsaCredentialSpecName"
         yield from checks.named(path, name, names.dns1123_subdomain)
-    spec, path = options.get("gmsaCredentialSpec"), f"{field}.gmsaCredentialSpec"
+    spec = options.get("gmsaCredentialSpec")
+    path = f"{field}.gmsaCredentialSpec"
     if spec == "":
         yield checks.invalid(path, spec, "gmsaCredentialSpec cannot be an empty string")
     elif spec is not None and len(spec.encode()) > _SPEC_KIB_MAX * 1024:

@@ -59,7 +59,8 @@ def validate_pods(obj: Json, kind: str, *, unreadable: str = "invalid label sele
 
 def validate_long_running(template: Json, kind: str) -> Causes:
     """Require restartPolicy Always, and forbid activeDeadlineSeconds."""
-    spec, field = trees.members(template, "spec"), "spec.template.spec"
+    spec = trees.members(template, "spec")
+    field = "spec.template.spec"
     if spec.get("restartPolicy") != "Always":
         policy = spec.get("restartPolicy") or ""
         yield checks.not_supported(f"{field}.restartPolicy", policy, ("Always",))
@@ -163,7 +164,8 @@ def matches(selector: Mapping[str, Any] | None, label_map: Mapping[str, str]) ->
 def validate_collision_count(new: Json, old: Json) -> Causes:
     """Forbid decreasing or removing status.collisionCount."""
     field = "status.collisionCount"
-    after, before = trees.at(new, field), trees.at(old, field)
+    after = trees.at(new, field)
+    before = trees.at(old, field)
     if before is not None and (after is None or after < before):
         yield checks.invalid(field, after or 0, "cannot be decremented")
 

@@ -25,7 +25,8 @@ _SCOPES: Final = ("*", "Cluster", "Namespaced")
 
 def rule(path: str, rule_spec: Json) -> Causes:
     """Validate a rule's operations, API groups, versions, resources and scope."""
-    field, operations = f"{path}.operations", trees.items(rule_spec, "operations")
+    field = f"{path}.operations"
+    operations = trees.items(rule_spec, "operations")
     yield from checks.all_or_some(field, operations, "operations")
     for index, operation in enumerate(operations):
         if operation not in _OPERATIONS:
@@ -71,7 +72,8 @@ def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Caus
         yield checks.too_many(path, len(items), CONDITIONS_MAX)
     seen: set[str] = set()
     for index, condition in enumerate(items):
-        item_path, name = f"{path}[{index}]", condition.get("name") or ""
+        item_path = f"{path}[{index}]"
+        name = condition.get("name") or ""
         if text := (condition.get("expression") or "").strip():
             yield from _condition(f"{item_path}.expression", text, params=params)
         else:

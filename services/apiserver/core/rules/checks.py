@@ -261,7 +261,8 @@ def label_operator(
 
     `is_lenient` allows unknown operators.
     """
-    operator, values = expression.get("operator"), expression.get("values") or []
+    operator = expression.get("operator")
+    values = expression.get("values") or []
     if operator in ("In", "NotIn"):
         if not values:
             yield required(

@@ -23,7 +23,8 @@ def conditions(field: str, items: list[Any] | None, *, is_declarative: bool = Fa
     missing = "" if is_declarative else "must be set"
     seen: set[str] = set()
     for index, condition in enumerate(items or ()):
-        path, type_ = f"{field}[{index}]", condition.get("type") or ""
+        path = f"{field}[{index}]"
+        type_ = condition.get("type") or ""
         if type_ in seen:
             yield checks.duplicate(path if is_declarative else f"{path}.type", type_)
         seen.add(type_)

@@ -59,7 +59,8 @@ def capacity(field: str, capacity_spec: Json, *, is_shared: bool) -> Causes:
         detail = "allowMultipleAllocations must be true"
         yield checks.forbidden(path, detail)
         return
-    values, allowed = trees.items(policy, "validValues"), policy.get("validRange")
+    values = trees.items(policy, "validValues")
+    allowed = policy.get("validRange")
     if values and allowed is not None:
         detail = (
             'exactly one policy can be specified, cannot specify "validValues" and "validRange" at '
@@ -101,7 +102,9 @@ def _values(field: str, values: list[Any], default: str, total: str) -> Causes:
 
 def _range(field: str, allowed: Json, default: str, total: str) -> Causes:
     bounds = {key: str(value) for key, value in allowed.items() if value is not None}
-    minimum, maximum, step = bounds.get("min"), bounds.get("max"), bounds.get("step")
+    minimum = bounds.get("min")
+    maximum = bounds.get("max")
+    step = bounds.get("step")
     if minimum is None:
         yield checks.required(f"{field}.min", "required when validRange is defined")
         return

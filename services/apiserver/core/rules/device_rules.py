@@ -89,7 +89,8 @@ def selectors(field: str, items: list[Any]) -> Causes:
         if selector.get("cel") is None:
             yield checks.required(f"{item_path}.cel")
             return
-        field, expression = f"{item_path}.cel.expression", trees.text(selector, "cel.expression")
+        field = f"{item_path}.cel.expression"
+        expression = trees.text(selector, "cel.expression")
         if len(expression.encode()) > EXPRESSION_BYTES_MAX:
             yield checks.too_long(field, EXPRESSION_BYTES_MAX)
             return
@@ -204,7 +205,8 @@ def identity(path: str, device: Json) -> Causes:
 
 def _request(path: str, request: Json) -> Causes:
     yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label)
-    exactly, alternatives = request.get("exactly"), trees.items(request, "firstAvailable")
+    exactly = request.get("exactly")
+    alternatives = trees.items(request, "firstAvailable")
     detail = "exactly one of `exactly` or `firstAvailable` is required"
     if exactly is None and not alternatives:
         yield checks.required(path, detail)
@@ -226,7 +228,8 @@ def _request_fields(path: str, request: Json) -> Causes:
     name = request.get("deviceClassName")
     yield from checks.required_name(f"{path}.deviceClassName", name, names.dns1123_subdomain)
     yield from selectors(f"{path}.selectors", trees.items(request, "selectors"))
-    mode, count = request.get("allocationMode"), request.get("count") or 0
+    mode = request.get("allocationMode")
+    count = request.get("count") or 0
     if mode == "All" and count:
         detail = f"must not be specified when allocationMode is '{mode}'"
         yield checks.invalid(f"{path}.count", count, detail)
@@ -239,7 +242,8 @@ def _request_fields(path: str, request: Json) -> Causes:
 
 
 def _toleration(path: str, toleration: Json) -> Causes:
-    operator, value = toleration.get("operator"), toleration.get("value") or ""
+    operator = toleration.get("operator")
+    value = toleration.get("value") or ""
     if toleration.get("key"):
         yield from checks.named(f"{path}.key", toleration["key"], names.qualified_name)
     yield from checks.required_one_of(f"{path}.operator", operator, ("Equal", "Exists"))

@@ -14,11 +14,14 @@ def unified(old: Json, new: Json) -> str:
 
     Differs: fields have their JSON names, not Go's. A minimal diff would take quadratic time.
     """
-    before, after = _lines(old), _lines(new)
+    before = _lines(old)
+    after = _lines(new)
     head = _common(before, after)
     tail = _common(before[head:][::-1], after[head:][::-1])
-    start, trailing = max(0, head - CONTEXT_LINES), after[len(after) - tail :][:CONTEXT_LINES]
-    removed, added = before[head : len(before) - tail], after[head : len(after) - tail]
+    start = max(0, head - CONTEXT_LINES)
+    trailing = after[len(after) - tail :][:CONTEXT_LINES]
+    removed = before[head : len(before) - tail]
+    added = after[head : len(after) - tail]
     context = head - start + len(trailing)
     lines = [
         f"@@ -{start + 1},{context + len(removed)} +{start + 1},{context + len(added)} @@",

@@ -27,8 +27,11 @@ LIFETIME_S_MIN: Final = 3600
 REFRESH_MARGIN: Final = timedelta(minutes=10)
 """The least time between `beginRefreshAt` and either end of the certificate's validity."""
 
-STUB, _CHAIN = "spec.stubPKCS10Request", "status.certificateChain"
-_START, _END, _REFRESH = "status.notBefore", "status.notAfter", "status.beginRefreshAt"
+STUB = "spec.stubPKCS10Request"
+_CHAIN = "status.certificateChain"
+_START = "status.notBefore"
+_END = "status.notAfter"
+_REFRESH = "status.beginRefreshAt"
 _ONLY_CERTIFICATES: Final = "issued certificate chain must consist entirely of {} PEM blocks"
 _ATOMS: Final = r"[\w!#$%&'*+/=?^`{|}~-]+(\.[\w!#$%&'*+/=?^`{|}~-]+)*"
 _EMAIL: Final = rf'({_ATOMS}|"[^"]+")@({_ATOMS}|\[[0-9A-Fa-f:.]+\])'
@@ -109,13 +112,15 @@ def _missing_times(request: Json) -> Causes:
 
 
 def _times(request: Json, leaf: "x509.Certificate") -> Causes:
-    start, end = leaf.not_valid_before_utc, leaf.not_valid_after_utc
+    start = leaf.not_valid_before_utc
+    end = leaf.not_valid_after_utc
     for field, name, time in ((_START, "NotBefore", start), (_END, "NotAfter", end)):
         if timestamps.parse(reported := trees.text(request, field)) != time:
             detail = f"must be set to the {name} time encoded in the leaf certificate"
             yield checks.invalid(field, reported, detail)
     lifetime_s = int((end - start).total_seconds())
-    limit_s, lifetime_ns = trees.count(request, "spec.maxExpirationSeconds"), lifetime_s * 10**9
+    limit_s = trees.count(request, "spec.maxExpirationSeconds")
+    lifetime_ns = lifetime_s * 10**9
     if lifetime_s < LIFETIME_S_MIN:
         yield checks.invalid(_CHAIN, lifetime_ns, "leaf certificate lifetime must be >= 1 hour")
     if lifetime_s > limit_s:

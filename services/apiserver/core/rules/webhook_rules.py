@@ -22,7 +22,8 @@ _FORM: Final = "; desired format: https://host[/path]"
 
 def client_config(field: str, config: Json) -> Causes:
     """Require exactly one of a valid `url` or `service`."""
-    url, service = config.get("url"), config.get("service")
+    url = config.get("url")
+    service = config.get("service")
     if (url is None) == (service is None):
         yield checks.required(field, "exactly one of url or service is required")
     elif url is not None:

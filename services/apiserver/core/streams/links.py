@@ -78,7 +78,8 @@ class Links:
 
     def feed(self, data: bytes) -> bytes:
         """Consume a chunk and return the output that is ready."""
-        page, at = self._rest + data, 0
+        page = self._rest + data
+        at = 0
         output: list[bytes] = []
         while at < len(page):
             step = self._state(page, at)
@@ -93,7 +94,8 @@ class Links:
 
     def finish(self) -> bytes:
         """Return the buffered bytes at the end of the page."""
-        rest, self._rest = self._rest, b""
+        rest = self._rest
+        self._rest = b""
         return rest
 
     # --- states: each takes one step, or returns None if it needs more input ---

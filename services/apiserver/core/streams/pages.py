@@ -13,7 +13,9 @@ from .links import Links
 PIECE_BYTES: Final = 256 << 10
 """Maximum output per decompression step, since a small input can expand hugely."""
 
-_GZIP, _ZLIB, _DEFLATE = 31, 15, -15
+_GZIP = 31
+_ZLIB = 15
+_DEFLATE = -15
 _GZIP_MAGIC: Final = b"\x1f\x8b"
 _HTML: Final = "text/html"
 _PARTIAL: Final = 206

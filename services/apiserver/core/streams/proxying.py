@@ -14,7 +14,8 @@ from pybernetes.primitives.dataclass import dataclass
 
 Fields = list[tuple[str, str]]
 
-HTTP, HTTPS = "http", "https"
+HTTP = "http"
+HTTPS = "https"
 DEFAULT_PORTS = {HTTP: 80, HTTPS: 443}
 
 HOP_BY_HOP = frozenset(

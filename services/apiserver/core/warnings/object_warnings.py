@@ -58,7 +58,8 @@ def of_request(resource: Resource, obj: Json) -> list[str]:
 def of_new(resource: Resource, obj: Json) -> list[str]:
     """Return the warnings for a create."""
     key = resource.group, resource.plural
-    name_usage, rule = _NAME_USAGES.get(key), _RULES.get(key)
+    name_usage = _NAME_USAGES.get(key)
+    rule = _RULES.get(key)
     messages = list(_name(trees.name_of(obj), name_usage)) if name_usage else []
     if resource.plural == "endpointslices" and obj.get("addressType") == "FQDN":
         messages.append("spec.addressType: FQDN endpoints are deprecated")
@@ -76,7 +77,8 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     rule = None if key in _ON_CREATION else _RULES.get(key)
     if rule is None:
         return []
-    after, before = trees.members(new, "spec"), trees.members(old, "spec")
+    after = trees.members(new, "spec")
+    before = trees.members(old, "spec")
     if rule is _crd:
         return sorted({*_crd(new)} - {*_crd(old)})
     if key == ("apps", "daemonsets") and after.get("template") == before.get("template"):
@@ -214,10 +216,12 @@ def _node(obj: Json) -> Warnings:
 
 def _service(obj: Json) -> Warnings:
     spec = trees.members(obj, "spec")
-    addresses, kind = trees.items(spec, "clusterIPs"), spec.get("type")
+    addresses = trees.items(spec, "clusterIPs")
+    kind = spec.get("type")
     is_headless = addresses == ["None"]
     if well_known.TOPOLOGY_HINTS in trees.annotations_of(obj):
-        old, new = well_known.TOPOLOGY_HINTS, well_known.TOPOLOGY_MODE
+        old = well_known.TOPOLOGY_HINTS
+        new = well_known.TOPOLOGY_MODE
         yield f"annotation {old} is deprecated, please use {new} instead"
     if is_headless:
         for key in ("loadBalancerIP", "externalIPs"):
@@ -325,9 +329,11 @@ def _storage_capacity(obj: Json) -> Warnings:
 def _quota(obj: Json) -> Warnings:
     hard = trees.members(obj, "spec.hard")
     for name in ("cpu", "memory", "storage", "ephemeral-storage"):
-        request, limit = f"requests.{name}", f"limits.{name}"
+        request = f"requests.{name}"
+        limit = f"limits.{name}"
         request = name if request not in hard and name in ("cpu", "memory") else request
-        low, high = hard.get(request), hard.get(limit)
+        low = hard.get(request)
+        high = hard.get(limit)
         if low and high and quantity.parse(low) > quantity.parse(high):
             yield f"ResourceQuota {request} ({low}) should be less than {limit} ({high})"
 

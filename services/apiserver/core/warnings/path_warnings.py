@@ -58,7 +58,8 @@ def _overlaps(volume: str, description: str, paths: Iterable[_Path]) -> Iterator
     seen: list[_Path] = []
     for file_path in paths:
         for other in seen:
-            long, short = f"{file_path[0]}/", f"{other[0]}/"
+            long = f"{file_path[0]}/"
+            short = f"{other[0]}/"
             if long.startswith(short) or short.startswith(long):
                 text = f"{_format_path(file_path)} with {_format_path(other)}"
                 yield f'volume "{volume}" ({description}): overlapping paths: {text}'

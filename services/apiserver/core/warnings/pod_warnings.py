@@ -66,7 +66,8 @@ _IN_BYTES: Final = ("memory", "ephemeral-storage")
 
 def of_template(template: Json, field: str) -> Warnings:
     """Yield the warnings for the pod template at `field`, or for a pod if `field` is ""."""
-    annotations, spec = trees.annotations_of(template), trees.members(template, "spec")
+    annotations = trees.annotations_of(template)
+    spec = trees.members(template, "spec")
     base = f"{field}." if field else ""
     path = f"{base}spec"
     if not _NODE_SELECTION.isdisjoint(spec):
@@ -171,7 +172,8 @@ def _duplicates(spec: Json, list_name: str, key: str, path: str) -> Warnings:
 
 def _profiles(annotations: Mapping[str, str], spec: Json, base: str) -> Warnings:
     """Warn about deprecated seccomp and AppArmor annotations whose fields are unset."""
-    path, seccomp = f"{base}metadata.annotations", "securityContext.seccompProfile"
+    path = f"{base}metadata.annotations"
+    seccomp = "securityContext.seccompProfile"
     non_functional = 'non-functional in v1.27+; use the "seccompProfile" field instead'
     if well_known.POD_SECCOMP in annotations and trees.at(spec, seccomp) is None:
         yield f"{path}[{well_known.POD_SECCOMP}]: {non_functional}"
@@ -202,7 +204,8 @@ def _container(container: Json, path: str) -> Warnings:
     for index, variable in enumerate(trees.items(container, "env")):
         name = variable.get("name") or ""
         if name in seen:
-            value, before = variable.get("value") or "", f"$({name})"
+            value = variable.get("value") or ""
+            before = f"$({name})"
             if variable.get("valueFrom") or value == before or before not in value:
                 yield (
                     f'{path}.env[{index}]: hides previous definition of "{name}", '
@@ -220,14 +223,16 @@ def _ports(containers: Iterable[tuple[str, Json]], *, has_host_network: bool) ->
     ]
     seen: dict[tuple[Any, Any], list[tuple[str, Json]]] = {}
     for path, port in ports:
-        host, address = port.get("hostPort") or 0, port.get("hostIP") or ""
+        host = port.get("hostPort") or 0
+        address = port.get("hostIP") or ""
         if address and not host:
             yield f"{path}: hostIP set without hostPort: {_format_port(port)}"
         if host and port.get("protocol") == "SCTP" and not has_host_network:
             yield f"{path}.hostPort: {NO_SCTP}"
         others = seen.setdefault((port.get("containerPort"), port.get("protocol")), [])
         for other_path, other in others:
-            other_host, other_address = other.get("hostPort") or 0, other.get("hostIP") or ""
+            other_host = other.get("hostPort") or 0
+            other_address = other.get("hostIP") or ""
             if (host, address) == (other_host, other_address):
                 yield f"{path}: duplicate port definition with {other_path}"
             elif not host or not other_host:
@@ -257,7 +262,8 @@ def _format_port(port: Json) -> str:
 
 def _pod_affinity(spec: Json, path: str) -> Warnings:
     for kind in ("podAffinity", "podAntiAffinity") if spec.get("affinity") else ():
-        pod_affinity, field = trees.members(spec, f"affinity.{kind}"), f"{path}.affinity.{kind}."
+        pod_affinity = trees.members(spec, f"affinity.{kind}")
+        field = f"{path}.affinity.{kind}."
         for item_path, term in trees.indexed(pod_affinity, REQUIRED, field):
             if term.get("labelSelector") is None:
                 yield f"{item_path}.labelSelector: {_MATCHES_NONE}"

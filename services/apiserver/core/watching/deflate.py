@@ -42,7 +42,9 @@ def piece(data: bytes | memoryview) -> Piece:
 
 def joined(pieces: Iterable[Piece]) -> list[bytes]:
     """Return the parts of a gzip file that concatenates the pieces."""
-    parts, crc, size = [_HEAD], 0, 0
+    parts = [_HEAD]
+    crc = 0
+    size = 0
     for each in pieces:
         parts.append(each.deflated)
         crc = isal_zlib.crc32_combine(crc, each.crc, each.size)

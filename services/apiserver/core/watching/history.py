@@ -46,7 +46,8 @@ class Event:
 
     def bare(self) -> "Event":
         """Return a copy whose objects share only their JSON, and no other encodings."""
-        entry, previous = self.entry, self.previous
+        entry = self.entry
+        previous = self.previous
         return Event(self.revision, entry and entry.bare(), previous and previous.bare())
 
 
@@ -83,7 +84,8 @@ class History:
 
     def add(self, event: Event) -> None:
         """Record an event, without the encodings that watchers and lists add to its objects."""
-        size, budget = event.size, self._budget
+        size = event.size
+        budget = self._budget
         self._events.append(event.bare())
         self.bytes += size
         budget.bytes += size

@@ -12,10 +12,12 @@ from pybernetes.machinery.resource import Resource
 
 from ..rules import checks
 
-EXACT, NOT_OLDER_THAN = "Exact", "NotOlderThan"
+EXACT = "Exact"
+NOT_OLDER_THAN = "NotOlderThan"
 
 _OPTIONS = Resource("meta.k8s.io", "v1", "ListOptions", "listoptions", namespaced=False)
-_MATCH, _INITIAL = "resourceVersionMatch", "sendInitialEvents"
+_MATCH = "resourceVersionMatch"
+_INITIAL = "sendInitialEvents"
 
 
 def check_list(

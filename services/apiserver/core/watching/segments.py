@@ -184,5 +184,6 @@ def cut(entries: list[Entry], length: int = LENGTH) -> Iterator[Segment]:
 
 
 def _within(keys: list[str], start: str, end: str) -> tuple[int, int] | None:
-    first, last = bisect_right(keys, start), bisect_left(keys, end)
+    first = bisect_right(keys, start)
+    last = bisect_left(keys, end)
     return (first, last) if first < last else None

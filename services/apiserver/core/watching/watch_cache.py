@@ -111,7 +111,8 @@ class Watcher:
 
     def take(self) -> list[Delivery]:
         """Return and clear the pending events."""
-        deliveries, self.pending = self.pending, []
+        deliveries = self.pending
+        self.pending = []
         self._bytes = 0
         if self._is_finished and not self.is_cut:
             self.cut()

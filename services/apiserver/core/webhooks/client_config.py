@@ -39,7 +39,8 @@ def endpoint_of(config: Json) -> WebhookEndpoint:
     service = config.get("service")
     if service is not None:
         port = service.get("port") or _PORTS[HTTPS]
-        namespace, name = service["namespace"], service["name"]
+        namespace = service["namespace"]
+        name = service["name"]
         host = f"{name}.{namespace}.svc"
         path = _path(service.get("path") or "")
         return WebhookEndpoint(HTTPS, f"{host}:{port}", path, host, port, namespace, name)

@@ -136,7 +136,8 @@ def _check_envelope(uid: str, body: Json, response: Json) -> None:
 
 
 def _check_patch(response: Json, *, is_mutating: bool) -> None:
-    patch, kind = response.get("patch"), response.get("patchType")
+    patch = response.get("patch")
+    kind = response.get("patchType")
     if not is_mutating:
         for key, is_set in (("patch", patch), ("patchType", kind is not None)):
             if is_set:

@@ -117,7 +117,8 @@ def _missing_resources(pod: Json, required: Iterable[str]) -> str:
     missing: dict[str, set[str]] = {}
     for container in (*trees.items(spec, "containers"), *trees.items(spec, "initContainers")):
         resources = trees.members(container, "resources")
-        limits, requests = trees.members(resources, "limits"), trees.members(resources, "requests")
+        limits = trees.members(resources, "limits")
+        requests = trees.members(resources, "requests")
         specified = quota.compute_usage(requests, limits)
         for name in required:
             if name not in specified:
@@ -143,10 +144,8 @@ def _increase(usage: Mapping[str, str], before: Mapping[str, str]) -> dict[str, 
 
 def _charged(resource_quota: Json, delta: Mapping[str, str], *, is_forced: bool) -> Json:
     """Add usage to a quota. Raises RefusedError if that exceeds a hard limit, unless forced."""
-    hard, used = (
-        trees.members(resource_quota, "status.hard"),
-        trees.members(resource_quota, "status.used"),
-    )
+    hard = trees.members(resource_quota, "status.hard")
+    used = trees.members(resource_quota, "status.used")
     new = {name: quota.total((used.get(name, "0"), amount)) for name, amount in delta.items()}
     exceeded = [name for name in delta if quantity.parse(new[name]) > quantity.parse(hard[name])]
     if exceeded and not is_forced:

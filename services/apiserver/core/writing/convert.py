@@ -82,7 +82,8 @@ def from_storage(obj: Json, resource: Resource) -> Json:
 def to_version(obj: Json, version: str) -> tuple[Type, Json] | None:
     """Convert an object to another version and return it with its type; None if there is none."""
     kind = obj["kind"]
-    source, target = _served(obj["apiVersion"], kind), _served(version, kind)
+    source = _served(obj["apiVersion"], kind)
+    target = _served(version, kind)
     if source is None or target is None:
         return None
     if storage_of(source.resource) != storage_of(target.resource):
@@ -114,7 +115,8 @@ def _event_from_storage(event: Json) -> Json:
 
 
 def _autoscaler_to_storage(autoscaler: Json) -> Json:
-    spec, status = dict(trees.members(autoscaler, "spec")), trees.members(autoscaler, "status")
+    spec = dict(trees.members(autoscaler, "spec"))
+    status = trees.members(autoscaler, "status")
     annotations = dict(trees.annotations_of(autoscaler))
     usages, behavior, current, conditions = (
         _pop_annotation(annotations, key)
@@ -143,7 +145,8 @@ def _checked(part: str, key: str, value: Any) -> Any:
     """Return an annotation's value as a normalised field of v2; None if it does not fit."""
     if not value:
         return None
-    tree, type_ = {key: value}, scheme.load().types[f"autoscaling.v2.HorizontalPodAutoscaler{part}"]
+    tree = {key: value}
+    type_ = scheme.load().types[f"autoscaling.v2.HorizontalPodAutoscaler{part}"]
     problems = normalise(type_, tree)
     return tree.get(key) if all(each.code == "unknown" for each in problems) else None
 

@@ -116,7 +116,8 @@ def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> 
         group = "" if resource.group == "events.k8s.io" else resource.group
         resource = replace(resource, group=group, plural=resource.kind)
     for key, (name, event) in _PRECONDITIONS.items():
-        wanted, actual = preconditions.get(key), trees.text(obj, f"metadata.{key}")
+        wanted = preconditions.get(key)
+        actual = trees.text(obj, f"metadata.{key}")
         if wanted is not None and wanted != actual:
             raise errors.conflict(
                 resource,
@@ -149,7 +150,8 @@ def _mark(metadata: Json, grace_s: int, now: datetime) -> None:
         )
         deadline = requested_at + timedelta(seconds=grace_s)
         if deadline < now:  # the shorter period is already over; only 0 skips the kubelet
-            deadline, grace_s = now, min(grace_s, 1)
+            deadline = now
+            grace_s = min(grace_s, 1)
         metadata["deletionTimestamp"] = timestamps.format(deadline)
     metadata["deletionGracePeriodSeconds"] = grace_s
 
@@ -171,7 +173,8 @@ def _finalizers(existing: list[str], options: Json, resource: Resource) -> list[
 
 
 def _checked(options: Json) -> Json:
-    policy, causes = options.get("propagationPolicy"), []
+    policy = options.get("propagationPolicy")
+    causes = []
     if policy is not None and options.get("orphanDependents") is not None:
         text = "orphanDependents and deletionPropagation cannot be both set"
         causes.append(checks.invalid("propagationPolicy", policy, text))

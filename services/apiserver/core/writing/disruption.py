@@ -87,7 +87,8 @@ def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
     Raises TooManyRequests if no disruption is allowed or the status is stale, and Forbidden if the
     status is invalid.
     """
-    name, status = trees.name_of(pdb), dict(trees.members(pdb, "status"))
+    name = trees.name_of(pdb)
+    status = dict(trees.members(pdb, "status"))
     if trees.count(status, "observedGeneration") < trees.count(pdb, "metadata.generation"):
         raise stale_status_error(name)
     allowed = trees.count(status, "disruptionsAllowed")
@@ -125,7 +126,8 @@ def stale_status_error(pdb: str) -> TooManyRequests:
 
 def _refusal(status: Json) -> str:
     """Explain why no disruption is allowed. The counts are unreliable after a failed sync."""
-    healthy, desired = trees.count(status, "currentHealthy"), trees.count(status, "desiredHealthy")
+    healthy = trees.count(status, "currentHealthy")
+    desired = trees.count(status, "desiredHealthy")
     condition = conditions.get(trees.items(status, "conditions"), _ALLOWED) or {}
     message = condition.get("message") if condition.get("status") == "False" else ""
     refuses = "does not allow evicting pods currently"

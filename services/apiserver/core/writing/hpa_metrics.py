@@ -94,7 +94,8 @@ def _source_to_v1(kind: str, source: Any, member: str) -> Any:
         return source  # earlier releases stored v1's form unconverted
     result: Json = {}
     for template, path in _PATHS[kind].items():
-        field, value = template.format(member), trees.at(source, path.format(member))
+        field = template.format(member)
+        value = trees.at(source, path.format(member))
         if field == "target" and isinstance(value, dict):
             value = {key: value[key] for key in ("kind", "name", "apiVersion") if key in value}
         if value is not None or field == _REQUIRED[member].get(kind):

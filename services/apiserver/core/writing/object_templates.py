@@ -24,7 +24,9 @@ BYTES_MAX: Final = 32 << 10
 """Larger request bodies are not cached."""
 
 _PLACEHOLDERS: Final = re.compile(rb"\\u0000(name|uid|time)")
-_NAME, _UID, _TIME = "\0name", "\0uid", "\0time"
+_NAME = "\0name"
+_UID = "\0uid"
+_TIME = "\0time"
 
 Key = tuple[Hashable, bytes]
 """The object's destination and admission inputs, and its JSON without the name."""

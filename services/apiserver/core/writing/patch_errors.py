@@ -26,7 +26,8 @@ def converted(detail: str) -> str:
     match = _MISMATCH.match(detail)
     if match is None:
         return detail
-    actual, expected = _KINDS.get(match[1], match[1]), match[2]
+    actual = _KINDS.get(match[1], match[1])
+    expected = match[2]
     if expected.startswith("[]"):
         return f"cannot restore slice from {actual}"
     if expected.startswith("map["):

@@ -25,7 +25,8 @@ _ORDER: Final = "$setElementOrder/"
 
 def hand_over(type_: Type, new: Json, old: Json, rollback: Manager) -> None:
     """Update the managedFields and the last applied configuration of `new`, in place."""
-    before, after = _managers(old), _managers(new)
+    before = _managers(old)
+    after = _managers(new)
     restored = after.pop(rollback, None)
     users = [key for key, owned in before.items() if trees.at(owned.fields, _TEMPLATE)]
     if restored is not None and users:
@@ -53,7 +54,8 @@ def without_unnamed(type_: Type, patched: Any, old: Json, patch: Json, manager: 
     strategic merge patch lists all wanted items of each list that it changes.
     """
     owned = _managers(old).get(Manager(manager, UPDATE, "apps/v1"))
-    shape, fields = of_type(type_), owned.fields if owned else {}
+    shape = of_type(type_)
+    fields = owned.fields if owned else {}
     with suppress(ValueError):  # items without keys, which validation reports
         patched = apply.remove(shape, patched, _unnamed(shape, patch, fields))
     return patched

@@ -61,7 +61,8 @@ def view(obj: Json, served: ResourceType) -> Json:
 
 def read(obj: Json, served: ResourceType) -> Json:
     """Return the Scale of an object. Raises Internal if its replicas field is unset."""
-    scale_view, paths = view(obj, served), _paths(served)
+    scale_view = view(obj, served)
+    paths = _paths(served)
     if paths is not None and scale_view["spec"].get("replicas") == UNSET_REPLICAS:
         raise paths.missing_replicas_error()
     return scale_view
@@ -112,7 +113,8 @@ def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> li
     As in Kubernetes, a new entry has no time. Differs: Kubernetes splits an Update entry that keeps
     the replicas in two of the same name, of which the next write drops one.
     """
-    replicas, version = _replicas_of(served), served.resource.api_version
+    replicas = _replicas_of(served)
+    version = served.resource.api_version
     scalers = {
         replace(key, api_version=version): fieldsets.intersection(owned.fields, _REPLICAS)
         for key, owned in entries.read(of_scale, is_stored=True).items()
@@ -134,7 +136,8 @@ def _managers(obj: Json) -> Managers:
 
 
 def _replicas_of(served: ResourceType) -> Fields:
-    paths, fields = _paths(served), LEAF
+    paths = _paths(served)
+    fields = LEAF
     for name in reversed((paths.replicas if paths else ".spec.replicas").split(".")[1:]):
         fields = {fieldsets.member_step(name): fields}
     return fields
@@ -142,7 +145,8 @@ def _replicas_of(served: ResourceType) -> Fields:
 
 def check_patched_uid(metadata: Json, obj: Json, served: ResourceType) -> None:
     """Take the UID out of a patched Scale. Raises Conflict if it is not the workload's."""
-    uid, resource = metadata.pop("uid", None), served.resource
+    uid = metadata.pop("uid", None)
+    resource = served.resource
     if _paths(served) is None:
         endpoint = replace(resource, plural=f"{resource.plural}/scale")
         meta.check_preconditions({"uid": uid}, obj, endpoint)

@@ -97,7 +97,8 @@ class LogFile:
                             return
             finally:
                 fcntl.flock(self._file, fcntl.LOCK_UN)
-            rotated, self._file = self._file, self._open()
+            rotated = self._file
+            self._file = self._open()
             rotated.close()
 
     def _lock(self) -> bool:

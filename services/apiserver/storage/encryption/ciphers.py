@@ -59,7 +59,8 @@ class AesGcm:
         from cryptography.exceptions import InvalidTag
 
         try:
-            nonce, text = data[:_GCM_NONCE_BYTES], data[_GCM_NONCE_BYTES:]
+            nonce = data[:_GCM_NONCE_BYTES]
+            text = data[_GCM_NONCE_BYTES:]
             return self._key.decrypt(nonce, text, path.encode())
         except InvalidTag:
             raise ValueError("cipher: message authentication failed") from None
@@ -82,7 +83,8 @@ class AesCbc:
         return iv + text
 
     def open(self, data: bytes, path: str) -> bytes:
-        iv, text = data[:_BLOCK_BYTES], data[_BLOCK_BYTES:]
+        iv = data[:_BLOCK_BYTES]
+        text = data[_BLOCK_BYTES:]
         if not text or len(text) % _BLOCK_BYTES:
             raise ValueError("the stored data is not a multiple of the block size")
         decryptor = self._cipher(iv).decryptor()

@@ -151,10 +151,12 @@ class Kms:
     def open(self, data: bytes, path: str) -> bytes:
         """Decrypt a value. Call `prepare_reading` first. Raises ValueError."""
         encrypted = _parsed(data)
-        seed, text = self._seeds[_source(encrypted)], encrypted.encrypted_data
+        seed = self._seeds[_source(encrypted)]
+        text = encrypted.encrypted_data
         if encrypted.encrypted_dek_source_type == pb.AES_GCM_KEY:
             return AesGcm(seed).open(text, path)
-        info, text = text[:INFO_BYTES], text[INFO_BYTES:]
+        info = text[:INFO_BYTES]
+        text = text[INFO_BYTES:]
         return AesGcm(_key(seed, info)).open(text, path)
 
     def key_of(self, data: bytes) -> str:

@@ -113,7 +113,8 @@ class _StatusBuilder:
         self._conditions = {condition.type: condition for condition in hpa.status.conditions}
 
     def set_condition(self, type_: str, is_true: bool, reason: str, message: str) -> None:
-        old, status = self._conditions.get(type_), str(is_true)
+        old = self._conditions.get(type_)
+        status = str(is_true)
         is_same = old is not None and old.status == status
         self._conditions[type_] = HorizontalPodAutoscalerCondition(
             type=type_,
@@ -171,7 +172,8 @@ def _scale(
     observed: Observed, scale: TargetScale, builder: _StatusBuilder
 ) -> Generator[Action, None, History]:
     """Compute the desired replicas and scale the target; return the new history."""
-    hpa, current = observed.hpa, scale.spec.replicas
+    hpa = observed.hpa
+    current = scale.spec.replicas
     bounds = bounds_of(hpa, observed.settings.down_window_s)
     history = (
         observed.history
@@ -189,21 +191,25 @@ def _scale(
         yield from builder.write_counts(current, current, ())
         return history
     if current > bounds.max_replicas:
-        desired, reason = bounds.max_replicas, "Current number of replicas above Spec.MaxReplicas"
+        desired = bounds.max_replicas
+        reason = "Current number of replicas above Spec.MaxReplicas"
     elif not is_active:
-        desired, reason = bounds.min_replicas, _BELOW_MIN
+        desired = bounds.min_replicas
+        reason = _BELOW_MIN
     else:
         proposal = yield from _compute_replicas(observed, scale, builder)
         if proposal.replicas < 0:
             yield from builder.write_counts(current, hpa.status.desired_replicas, proposal.metrics)
             return history
-        reason, metrics = proposal.reason, proposal.metrics
+        reason = proposal.reason
+        metrics = proposal.metrics
         desired = _normalize(current, proposal.replicas, history, bounds, builder, observed.now)
         history = history.with_recommendation(
             proposal.replicas, observed.now, max(bounds.windows_s)
         )
         if current == 0:  # minReplicas may have been raised since
-            desired, reason = max(desired, bounds.min_replicas), reason or _BELOW_MIN
+            desired = max(desired, bounds.min_replicas)
+            reason = reason or _BELOW_MIN
     if desired == current:
         yield from builder.write_counts(current, current, metrics)
         return history
@@ -252,9 +258,11 @@ def _compute_replicas(
     """Return the highest proposal of any metric; -1 replicas if it cannot be computed."""
     if (error := _selector_failure(observed, scale)) is not None:
         yield RecordEvent(observed.hpa, "Warning", error.reason, error.message)
-        reason, text = error.reason, error.message
+        reason = error.reason
+        text = error.message
         if reason == "SelectorRequired":
-            reason, text = "InvalidSelector", "the HPA target's scale is missing a selector"
+            reason = "InvalidSelector"
+            text = "the HPA target's scale is missing a selector"
         builder.set_condition("ScalingActive", False, reason, text)
         yield RecordEvent(observed.hpa, "Warning", "FailedComputeMetricsReplicas", error.message)
         return ReplicaProposal(-1, "", ())

@@ -85,7 +85,8 @@ def propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal | 
     """Return the replica count that one metric proposes, or the failure."""
     match metric:
         case MetricSpec(type="Resource", resource=ResourceMetricSource(name=name)):
-            reason, context = "FailedGetResourceMetric", f"failed to get {name} resource"
+            reason = "FailedGetResourceMetric"
+            context = f"failed to get {name} resource"
         case MetricSpec(
             type="ContainerResource",
             container_resource=ContainerResourceMetricSource(container=name),
@@ -93,9 +94,11 @@ def propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal | 
             reason = "FailedGetContainerResourceMetric"
             context = f"failed to get {name} container"
         case MetricSpec(type="Pods"):
-            reason, context = "FailedGetPodsMetric", "failed to get pods"
+            reason = "FailedGetPodsMetric"
+            context = "failed to get pods"
         case MetricSpec(type="Object"):
-            reason, context = "FailedGetObjectMetric", "failed to get object"
+            reason = "FailedGetObjectMetric"
+            context = "failed to get object"
         case MetricSpec(type="External", external=ExternalMetricSource() as source):
             reason = "FailedGetExternalMetric"
             context = f"failed to get {source.metric.name} external"
@@ -198,7 +201,8 @@ def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) ->
 
 
 def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target) -> Proposal:
-    name, object_ref = source.metric.name, source.described_object
+    name = source.metric.name
+    object_ref = source.described_object
     is_average = source.target.type == "AverageValue"
     values = {"Value": source.target.value, "AverageValue": source.target.average_value}
     if values.get(source.target.type) is None:
@@ -219,7 +223,8 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target
 
 
 def _propose_external(source: ExternalMetricSource, reading: Reading, target: Target) -> Proposal:
-    name, selector = source.metric.name, _format_selector(source.metric.selector)
+    name = source.metric.name
+    selector = _format_selector(source.metric.selector)
     if reading.error:
         metric_id = f"{target.namespace}/{name}/{selector}"
         raise MetricError(f"unable to get external metric {metric_id}: {reading.error}")

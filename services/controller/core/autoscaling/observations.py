@@ -87,7 +87,8 @@ class _HistoryBuilder:
         if key in self._killed and at <= self._killed[key]:
             return
         self._killed[key] = at
-        usage, peak = self._usage.get(key[1], Usage()), self._peaks.get(key)
+        usage = self._usage.get(key[1], Usage())
+        peak = self._peaks.get(key)
         needed = needed_after_oom(requested, peak)
         self._store(key, *with_memory(usage, peak, needed, at, is_oom=True))
 

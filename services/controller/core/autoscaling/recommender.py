@@ -48,7 +48,8 @@ class Usage:
 
     def with_cpu(self, cores: float, at: datetime) -> "Usage":
         """Return the usage with a CPU sample added."""
-        first, last = min(self.first or at, at), max(self.last or at, at)
+        first = min(self.first or at, at)
+        last = max(self.last or at, at)
         cpu = self.cpu.plus(cores, at)
         return replace(self, cpu=cpu, first=first, last=last, samples=self.samples + 1)
 

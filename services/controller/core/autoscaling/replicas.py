@@ -131,7 +131,9 @@ def group_pods(
     if not selected:
         raise MetricError("no pods returned by selector while calculating replica count")
     ready = 0
-    unready, missing, ignored = set[str](), set[str](), set[str]()
+    unready = set[str]()
+    missing = set[str]()
+    ignored = set[str]()
     for pod in selected:
         name = pod.metadata.name
         sample = samples.get(name)
@@ -154,7 +156,8 @@ def group_pods(
 
 def _is_starting(pod: Pod, sample: Sample, delays: ReadinessDelays, now: datetime) -> bool:
     """Whether the pod's CPU sample may still reflect its startup."""
-    ready, started = pods.condition(pod, "Ready"), pod.status.start_time
+    ready = pods.condition(pod, "Ready")
+    started = pod.status.start_time
     if ready is None or started is None:
         return True
     is_unready = ready.status == "False"

@@ -226,7 +226,8 @@ class _Evictions:
 def _meets_eviction_requirements(context: UpdateContext, pod: Pod) -> bool:
     """Whether the change meets the VPA's evictionRequirements."""
     policy = context.vpa.spec.update_policy
-    increased, decreased = set[str](), set[str]()
+    increased = set[str]()
+    decreased = set[str]()
     for container, resources in context.resources_of(pod):
         requests = (container.get("resources") or {}).get("requests") or {}
         for name, target in resources["requests"].items():

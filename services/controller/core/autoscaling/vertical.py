@@ -68,15 +68,18 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 def _status(observed: Observed, tree: Json) -> VerticalPodAutoscalerStatus:
     old = {condition.type: condition for condition in observed.vpa.status.conditions}
     recommendation = _recommendation(observed, tree) or observed.vpa.status.recommendation
-    reason, message = "", ""
+    reason = ""
+    message = ""
     conditions = []
     if observed.error:
         conditions.append(("ConfigUnsupported", True, "", observed.error))
     elif not observed.pods:
-        reason, message = "NoPodsMatched", "No pods match this VPA object"
+        reason = "NoPodsMatched"
+        message = "No pods match this VPA object"
         conditions.append(("NoPodsMatched", True, reason, message))
     if recommendation is not None:
-        reason, message = "", ""
+        reason = ""
+        message = ""
     conditions.append(("RecommendationProvided", recommendation is not None, reason, message))
     return VerticalPodAutoscalerStatus(
         recommendation=recommendation,

@@ -121,13 +121,17 @@ def due_name(owner: CronJob, now: datetime, set_at: datetime | None = None) -> s
 
 def _updated_status(observed: Observed) -> tuple[CronJobStatus, list[RecordEvent]]:
     """Return the status updated from the current Jobs, and the Events to record."""
-    owner, status = observed.cronjob, observed.cronjob.status
-    active_uids, existing_uids = {ref.uid for ref in status.active}, set[str]()
+    owner = observed.cronjob
+    status = observed.cronjob.status
+    active_uids = {ref.uid for ref in status.active}
+    existing_uids = set[str]()
     started: list[ObjectReference] = []
     finished_uids: set[str] = set()
     job_events: list[RecordEvent] = []
     for job in observed.jobs:
-        uid, name, finished = job.metadata.uid, job.metadata.name, job_conditions.finished(job)
+        uid = job.metadata.uid
+        name = job.metadata.name
+        finished = job_conditions.finished(job)
         existing_uids.add(uid)
         is_expected = uid in active_uids or _is_unrecorded(owner, job)
         if finished is not None:
@@ -288,7 +292,8 @@ def _write_status(owner: CronJob, status: CronJobStatus) -> Iterator[Action]:
 
 def _invalid_schedule_event(owner: CronJob, error: ValueError) -> RecordEvent:
     """Return the warning Event for an invalid schedule or time zone."""
-    schedule, zone = owner.spec.schedule, owner.spec.time_zone
+    schedule = owner.spec.schedule
+    zone = owner.spec.time_zone
     try:
         schedules.zone_of(zone)
     except ValueError as unknown:

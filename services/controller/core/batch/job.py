@@ -93,7 +93,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 def _scale(observed: Observed, owned: list[Pod], counts: Counts) -> Iterator[Action]:
     """Keep as many pods active as parallelism allows and the remaining completions need."""
-    job, spec = observed.job, observed.job.spec
+    job = observed.job
+    spec = observed.job.spec
     active = [pod for pod in owned if pods.is_active(pod)]
     desired = _desired_active(job, len(active), counts)
     removed = surplus(spec, active, len(active) - desired)[:BURST]

@@ -112,7 +112,8 @@ def _restart_count(job: Job, owned: list[Pod]) -> int:
 
 def deadline(job: Job) -> datetime | None:
     """Return when activeDeadlineSeconds expires; None if unset, not started or suspended."""
-    seconds, start = job.spec.active_deadline_seconds, job.status.start_time
+    seconds = job.spec.active_deadline_seconds
+    start = job.status.start_time
     if seconds is None or start is None or job.spec.suspend:
         return None
     return start + timestamps.span(seconds)

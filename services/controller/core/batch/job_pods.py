@@ -80,8 +80,10 @@ def all_failures_before(pod: Pod) -> int:
 
 def new_pod(job: Job, index: int | None = None, replaced: Pod | None = None) -> Json:
     """Build a pod from the template; `replaced` is the last failed pod of this index."""
-    template, name = job.spec.template, job.metadata.name
-    labels, annotations = dict(template.metadata.labels), dict(template.metadata.annotations)
+    template = job.spec.template
+    name = job.metadata.name
+    labels = dict(template.metadata.labels)
+    annotations = dict(template.metadata.annotations)
     spec = tree_of(template.spec)
     prefix = f"{name}-"
     if index is not None:

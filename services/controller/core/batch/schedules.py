@@ -28,7 +28,8 @@ class Due:
 
 def schedule_of(cronjob: CronJob) -> tuple[cron.Schedule, tzinfo]:
     """Return the schedule and its time zone. Raises ValueError if either is invalid."""
-    text, zone = cronjob.spec.schedule, cronjob.spec.time_zone
+    text = cronjob.spec.schedule
+    zone = cronjob.spec.time_zone
     if text.startswith(("TZ=", "CRON_TZ=")):  # legacy syntax that validation now rejects
         setting, _, text = text.partition(" ")
         zone = setting.partition("=")[2]
@@ -77,13 +78,16 @@ def next_start(cronjob: CronJob, now: datetime) -> datetime | None:
     schedule, zone = schedule_of(cronjob)
     if not schedule.every_ns:
         return next_time(schedule, now, zone)
-    step, since = _step(schedule), _since(cronjob, now)
+    step = _step(schedule)
+    since = _since(cronjob, now)
     return since + ((now - since) // step + 1) * step
 
 
 def _newest(schedule: cron.Schedule, zone: tzinfo, first: datetime, now: datetime) -> datetime:
     """Binary-search the last scheduled time up to now; `first` is a known one."""
-    newest, before, after = first, first, now
+    newest = first
+    before = first
+    after = now
     while after - before >= _MINUTE:
         middle = before + (after - before) / 2
         next_run = next_time(schedule, middle, zone)

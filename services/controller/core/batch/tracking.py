@@ -57,7 +57,8 @@ class Counts:
 
 def count(job: Job, owned: Iterable[Pod]) -> Counts:
     """Count the finished pods, whether or not the status records them."""
-    status, spec = job.status, job.spec
+    status = job.status
+    spec = job.spec
     owned = [pod for pod in owned if _is_countable(job, pod)]
     recorded = uncounted(job)
     recorded_uids = {*recorded.succeeded, *recorded.failed}
@@ -91,7 +92,8 @@ def next_step(job: Job, pod: Pod, counts: Counts, *, target: str) -> Step:
     `target` is the Job's interim condition, if any. With FailureTarget, all pods that have not
     succeeded count as failed; with SuccessCriteriaMet, running pods are not counted.
     """
-    recorded, uid = uncounted(job), pod.metadata.uid
+    recorded = uncounted(job)
+    uid = pod.metadata.uid
     if uid in recorded.succeeded or uid in recorded.failed:
         return Step.RELEASE
     if pod.status.phase == "Succeeded":

@@ -52,7 +52,8 @@ def reconcile(observed: Observation) -> Iterator[Action]:
         if len(remaining) < len(observed.account.secrets):
             yield Patch(observed.account, {"secrets": remaining or None})
         return
-    secret, account = observed.secret, observed.account
+    secret = observed.secret
+    account = observed.account
     if secret.metadata.deletion_timestamp is not None:
         return
     if account is None:

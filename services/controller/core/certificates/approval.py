@@ -58,7 +58,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 def is_pending(request: CertificateSigningRequest) -> bool:
     """Whether the CSR is pending and has a signer that this controller approves for."""
-    signer, annotations = request.spec.signer_name, request.metadata.annotations
+    signer = request.spec.signer_name
+    annotations = request.metadata.annotations
     is_renewal = (
         signer == well_known.KUBELET_SERVING_SIGNER and signers.PREVIOUS_CERTIFICATE in annotations
     )
@@ -75,7 +76,8 @@ def sufficient_permissions(request: CertificateSigningRequest, ca: bytes = b"") 
     Any one is sufficient. `ca` is the signer's certificate in PEM; during a rotation, the other CA
     follows it.
     """
-    signer, names = request.spec.signer_name, requests.names_of(requests.parse(request))
+    signer = request.spec.signer_name
+    names = requests.names_of(requests.parse(request))
     if requests.validation_error(signer, names, request.spec.usages):
         return ()
     is_own = request.spec.username == names.common_name

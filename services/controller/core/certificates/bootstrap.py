@@ -19,7 +19,8 @@ from pybernetes.primitives.dataclass import dataclass
 from ..actions import Action, Delete, Patch, RecheckAt
 
 NAMESPACE = "kube-system"
-INFO_NAMESPACE, INFO = "kube-public", "cluster-info"
+INFO_NAMESPACE = "kube-public"
+INFO = "cluster-info"
 KUBECONFIG = "kubeconfig"
 SIGNATURE = "jws-kubeconfig-"
 
@@ -75,8 +76,10 @@ def sign(observed: Signatures) -> Iterator[Action]:
 def _keys(observed: Signatures) -> Iterator[tuple[str, str]]:
     """Yield the id and secret of each valid token with usage-bootstrap-signing."""
     for secret in sorted(observed.tokens, key=lambda secret: secret.metadata.name):
-        name, expiration = _NAME.fullmatch(secret.metadata.name), _expiration(secret)
-        id_, key = _text(secret.data, "token-id"), _text(secret.data, "token-secret")
+        name = _NAME.fullmatch(secret.metadata.name)
+        expiration = _expiration(secret)
+        id_ = _text(secret.data, "token-id")
+        key = _text(secret.data, "token-secret")
         if name is None or not key or name[1] != id_:
             continue
         if expiration is not None and expiration <= observed.now:

@@ -33,7 +33,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     digest = hashlib.sha256(pem.encode()).hexdigest()[:_HASH_DIGITS]
     name = f"{SIGNER.replace('/', ':')}:{digest}"
     bundles = {each.metadata.name: each for each in observed.bundles}
-    current, spec = bundles.pop(name, None), {"signerName": SIGNER, "trustBundle": pem}
+    current = bundles.pop(name, None)
+    spec = {"signerName": SIGNER, "trustBundle": pem}
     if current is None:
         yield Create(ClusterTrustBundle, {"metadata": {"name": name}, "spec": spec})
     elif current.spec.trust_bundle != pem:

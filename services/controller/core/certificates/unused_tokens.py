@@ -43,7 +43,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         or meta.deletion_timestamp is not None
     ):
         return
-    today, cutoff = observed.now.date(), (observed.now - UNUSED).date()
+    today = observed.now.date()
+    cutoff = (observed.now - UNUSED).date()
     if observed.is_mounted or _last_use(observed) >= cutoff:
         yield RecheckAt(observed.now + CHECK_AFTER)
         return

@@ -36,7 +36,8 @@ def needs_claims(pod: Pod) -> bool:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Drop stale reservations, deallocate unused devices, then remove the finalizer."""
-    claim, status = observed.claim, observed.claim.status
+    claim = observed.claim
+    status = observed.claim.status
     is_deleted = claim.metadata.deletion_timestamp is not None
     has_finalizer = well_known.DRA_FINALIZER in claim.metadata.finalizers
     remaining = [

@@ -48,7 +48,8 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete the pod if its eviction deadline has passed; otherwise requeue for that time."""
-    pod, evict_at = observed.pod, deadline(observed)
+    pod = observed.pod
+    evict_at = deadline(observed)
     if evict_at is None:
         if observed.is_eviction_pending and not _is_finished_or_deleted(pod):
             yield RecordEvent(pod, "Normal", REASON, "Cancelling deletion")

@@ -77,7 +77,8 @@ def _generated_claim(observed: Observed, entry: PodResourceClaim) -> ResourceCla
 
 
 def _create(observed: Observed, entry: PodResourceClaim, name: str) -> Create | RecordEvent:
-    pod, template = observed.pod, observed.templates.get(name)
+    pod = observed.pod
+    template = observed.templates.get(name)
     text = f"PodResourceClaim {entry.name}"
     if template is None:
         error = f'resourceclaimtemplate.resource.k8s.io "{name}" not found'

@@ -58,7 +58,8 @@ def evicts(rule: DeviceTaintRule, pod: Pod, claim: ResourceClaim, now: datetime)
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Write the condition if it differs. Its lastTransitionTime is that of any change."""
-    rule, now = observed.rule, observed.now
+    rule = observed.rule
+    now = observed.now
     reason, message = _describe(observed)
     if observed.evicted:
         evicted = _count(observed.evicted, "pod", "pods")

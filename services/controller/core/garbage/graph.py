@@ -81,7 +81,8 @@ def _is_relevant(item: Object) -> bool:
 
 def _is_unchanged(old: Object, new: Object) -> bool:
     """Whether nothing changed that garbage collection depends on."""
-    a, b = old.metadata, new.metadata
+    a = old.metadata
+    b = new.metadata
     return (
         a.owner_references == b.owner_references
         and a.finalizers == b.finalizers

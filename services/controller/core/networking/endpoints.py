@@ -55,7 +55,8 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Sync the Endpoints object with the Service's pods."""
-    service, existing = observed.service, observed.endpoints
+    service = observed.service
+    existing = observed.endpoints
     if service is None:
         if existing is None or LEADER in existing.metadata.annotations:
             return
@@ -164,7 +165,8 @@ def _truncated(
 
 
 def _shares(lists: list[Addresses], capacity: int) -> Iterator[Addresses]:
-    total, left = sum(map(len, lists)) or 1, capacity
+    total = sum(map(len, lists)) or 1
+    left = capacity
     for addresses in lists:
         kept = addresses[: min(left, math.ceil(len(addresses) * capacity / total))]
         left -= len(kept)

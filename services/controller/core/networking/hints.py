@@ -56,7 +56,8 @@ def hinted(
     service: Service, endpoints: Mapping[str, Endpoint], shares: Mapping[str, float]
 ) -> dict[str, Endpoint]:
     """Return the endpoints that get hints, by pod UID, with the hints set."""
-    distribution, is_auto = service.spec.traffic_distribution, is_automatic(service)
+    distribution = service.spec.traffic_distribution
+    is_auto = is_automatic(service)
     if not distribution and not is_auto:
         return {}
     ready = {uid: each for uid, each in sorted(endpoints.items()) if each.conditions.ready}

@@ -45,7 +45,8 @@ class _NoAddress(Exception):
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Reserve an address, publish it in the status, and release all others, in this order."""
-    service, address = observed.service, ""
+    service = observed.service
+    address = ""
     if service is not None:
         reserved = {each.metadata.name for each in observed.reserved}
         published = [each.ip for each in service.status.load_balancer.ingress]

@@ -70,7 +70,8 @@ Observation = Observed | Removed
 
 def reconcile(observed: Observation) -> Iterator[Action]:
     """Update the node's conditions and taints from its heartbeats, and its beta labels."""
-    node, name = observed.node, observed.node.metadata.name
+    node = observed.node
+    name = observed.node.metadata.name
     if isinstance(observed, Removed):
         message = f"Node {name} event: Removing Node {name} from Controller"
         yield RecordEvent(node, "Normal", "RemovingNode", message)

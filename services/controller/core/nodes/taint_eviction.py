@@ -52,7 +52,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     patches: list[Patch] = []
     deletes: list[Delete] = []
     for pod in observed.pods:
-        uid, name = pod.metadata.uid, f"{pod.metadata.namespace}/{pod.metadata.name}"
+        uid = pod.metadata.uid
+        name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         is_due = uid in evict_at and evict_at[uid] <= observed.now
         is_terminating = pod.metadata.deletion_timestamp is not None
         if is_due and not (is_terminating and is_disruption_target(pod)):

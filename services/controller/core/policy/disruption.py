@@ -82,7 +82,8 @@ def reconcile(observed: Observation) -> Iterator[Action]:
         if pod.metadata.deletion_timestamp is None and pod.metadata.name not in disrupted
     )
     allowed = max(healthy - desired, 0) if expected else 0
-    old, generation = observed.pdb.status, observed.pdb.metadata.generation
+    old = observed.pdb.status
+    generation = observed.pdb.metadata.generation
     status = PodDisruptionBudgetStatus(
         observed_generation=generation,
         disrupted_pods=disrupted,

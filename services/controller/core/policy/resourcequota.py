@@ -32,7 +32,8 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Write status.hard and status.used."""
-    hard, status = observed.resource_quota.spec.hard, observed.resource_quota.status
+    hard = observed.resource_quota.spec.hard
+    status = observed.resource_quota.status
     used: dict[str, str] = {}
     for resource, usages in observed.usages.items():
         all_usages = [*usages]

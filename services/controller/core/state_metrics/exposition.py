@@ -56,7 +56,8 @@ def render(table: Table[T], objects: Sequence[T]) -> Iterator[bytes]:
             steps += 1 + len(samples)
             if steps >= CHUNK_STEPS:
                 yield "".join(lines).encode()
-                lines, steps = [], 0
+                lines = []
+                steps = 0
         yield "".join(lines).encode()
 
 

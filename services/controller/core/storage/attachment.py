@@ -37,7 +37,8 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Attach the PV to the nodes that use it, and detach it once the others have unmounted it."""
-    source, users = observed.volume.spec.csi, _users(observed)
+    source = observed.volume.spec.csi
+    users = _users(observed)
     assert source is not None
     existing = {
         each.metadata.name: each
@@ -49,7 +50,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     for each in existing.values():
         if each.spec.node_name not in users and each.metadata.deletion_timestamp is None:
             yield from _detach(each, mounting.get(each.spec.node_name), observed.now)
-    name, is_attached = observed.volume.metadata.name, bool(existing)
+    name = observed.volume.metadata.name
+    is_attached = bool(existing)
     for node, pod in sorted(users.items()):
         attachment = name_of(source.volume_handle, source.driver, node)
         if attachment in existing:

@@ -29,7 +29,8 @@ def bind(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Act
         if error := volume.metadata.annotations.get(local_volumes.COPY_ERROR):
             yield RecordEvent(claim, "Warning", "ProvisioningFailed", error)
         return
-    ref, meta = volume.spec.claim_ref, claim.metadata
+    ref = volume.spec.claim_ref
+    meta = claim.metadata
     if ref is None or ref.uid != meta.uid:
         change: Json = {"spec": {"claimRef": reference(claim)}}
         if not volumes.is_for(volume, claim):

@@ -50,7 +50,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 def _sync_bound(observed: Observed) -> Iterator[Action]:
     """Sync a bound PVC; mark it Lost if its PV is missing or bound to another PVC."""
-    pvc, volume = observed.claim, observed.volume
+    pvc = observed.claim
+    volume = observed.volume
     if not pvc.spec.volume_name:
         text = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"
         yield from _mark_lost(pvc, "ClaimLost", text)
@@ -66,7 +67,8 @@ def _sync_bound(observed: Observed) -> Iterator[Action]:
 
 def _bind_named(observed: Observed) -> Iterator[Action]:
     """Bind the PV in spec.volumeName, if it is available and compatible."""
-    pvc, volume = observed.claim, observed.volume
+    pvc = observed.claim
+    volume = observed.volume
     if volume is None:
         yield from _set_unbound(pvc, "Pending")  # the PV may be created later
         return
@@ -127,5 +129,6 @@ def _wait_for_consumer(observed: Observed) -> RecordEvent:
     if observed.waiting:
         names = ",".join(observed.waiting)
         plural = "s" if len(observed.waiting) > 1 else ""
-        reason, text = "WaitForPodScheduled", f"waiting for pod{plural} {names} to be scheduled"
+        reason = "WaitForPodScheduled"
+        text = f"waiting for pod{plural} {names} to be scheduled"
     return RecordEvent(observed.claim, "Normal", reason, text)

@@ -30,7 +30,8 @@ def needs_expansion(pvc: PersistentVolumeClaim) -> bool:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Set the new capacity on the PV and PVC; a local directory is limited only by its disk."""
-    pvc, volume = observed.claim, observed.volume
+    pvc = observed.claim
+    volume = observed.volume
     if not needs_expansion(pvc) or not volumes.is_for(volume, pvc):
         return
     if volume.metadata.annotations.get(volumes.PROVISIONED_BY) != local_volumes.PROVISIONER:

@@ -67,7 +67,8 @@ def is_rewriting(migration: StorageVersionMigration) -> bool:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Take the migration's next step."""
-    migration, rewritten = observed.migration, observed.rewritten
+    migration = observed.migration
+    rewritten = observed.rewritten
     if _has_ended(migration):  # by another writer of the status
         yield from _finish(observed, None)
     elif not _is(migration, "Running"):
@@ -83,7 +84,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 def _begin(observed: Observed) -> Iterator[Action]:
     """Record the CRD's generation, and the resourceVersion up to which objects are rewritten."""
-    migration, resource = observed.migration, observed.resource
+    migration = observed.migration
+    resource = observed.resource
     if resource is None:
         deadline = (migration.metadata.creation_timestamp or observed.now) + DISCOVERY_GRACE
         if deadline > observed.now:
@@ -102,7 +104,8 @@ def _begin(observed: Observed) -> Iterator[Action]:
 
 
 def _progress(rewritten: Rewritten) -> str:
-    text, total = _RUNNING, rewritten.total
+    text = _RUNNING
+    total = rewritten.total
     if total is not None and total > rewritten.done:
         text += f", {total - rewritten.done}/{total} objects not yet migrated"
     elif total is not None:
@@ -124,7 +127,8 @@ def _finish(observed: Observed, error: str | None) -> Iterator[Action]:
 
     The CRD comes first, so that whoever waits for the migration finds it updated.
     """
-    migration, now = observed.migration, observed.now
+    migration = observed.migration
+    now = observed.now
     if observed.crd is not None:
         has_succeeded = _is(migration, "Succeeded") if error is None else not error
         yield from _finish_crd(observed.crd, has_succeeded, now)
@@ -139,7 +143,8 @@ def _finish(observed: Observed, error: str | None) -> Iterator[Action]:
     )
     if error is not None:
         result = "Failed" if error else "Succeeded"
-        reason, message = f"StorageVersionMigration{result}", error or _COMPLETED
+        reason = f"StorageVersionMigration{result}"
+        message = error or _COMPLETED
         new = conditions.put(new, result, "True", now=now, reason=reason, message=message)
     yield _patch(migration, {"conditions": new})
 

@@ -79,7 +79,8 @@ def _provision_local(
         return
     node = min(usable, key=lambda each: _spread(claim, each))
     tree = _volume(claim, storage_class, node)
-    name, provisioner = tree["metadata"]["name"], storage_class.provisioner
+    name = tree["metadata"]["name"]
+    provisioner = storage_class.provisioner
     done = f"Successfully provisioned volume {name} using {provisioner}"
     yield _create(claim, tree, "ProvisioningSucceeded", done)
 
@@ -117,7 +118,8 @@ def _create(claim: PersistentVolumeClaim, tree: Json, reason: str, message: str)
 
 def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> Json:
     """Return a PV that is pre-bound to the PVC."""
-    meta, spec = claim.metadata, claim.spec
+    meta = claim.metadata
+    spec = claim.spec
     name = f"pvc-{meta.uid}"
     hostname = node.metadata.labels.get(well_known.HOSTNAME, node.metadata.name)
     on_node = {"key": well_known.HOSTNAME, "operator": "In", "values": [hostname]}
@@ -182,5 +184,6 @@ def may_offer_more(old: Node | None, new: Node) -> bool:
     """Whether a node's change may let it take a PVC that found no node before."""
     if old is None or not is_usable(old):
         return is_usable(new)
-    before, after = old.metadata, new.metadata
+    before = old.metadata
+    after = new.metadata
     return (before.labels, before.annotations) != (after.labels, after.annotations)

@@ -51,7 +51,8 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Update the PV's phase, and reclaim the PV once it is released."""
-    volume, pvc = observed.volume, observed.claim
+    volume = observed.volume
+    pvc = observed.claim
     ref = volume.spec.claim_ref
     if ref is None or not ref.uid:
         yield from set_phase(volume, "Available", is_versioned=True)
@@ -124,7 +125,8 @@ def _delete(observed: Observed) -> Iterator[Action]:
 
 def _scrub(observed: Observed) -> Iterator[Action]:
     """Scrub a PV with a recycler pod, then make it Available or delete it, per its policy."""
-    volume, pod = observed.volume, observed.recycler
+    volume = observed.volume
+    pod = observed.recycler
     should_delete = volume.spec.persistent_volume_reclaim_policy == "Delete"
     reason = _FAILED_DELETE if should_delete else "VolumeFailedRecycle"
     if observed.users and observed.claim is None:

@@ -11,7 +11,8 @@ def error(
     claim: PersistentVolumeClaim, source: PersistentVolumeClaim | PersistentVolume | None
 ) -> str:
     """Return why a PVC cannot be filled from its data source; empty if it can, or has none."""
-    ref, kind = claim.spec.data_source_ref, volumes.source_kind(claim)
+    ref = claim.spec.data_source_ref
+    kind = volumes.source_kind(claim)
     if ref is None:
         return ""
     subject = f'data source {ref.kind} "{ref.name}"'
@@ -25,7 +26,8 @@ def error(
         return f"{subject} {reason}"
     assert isinstance(source, PersistentVolume)
     if volumes.requested(claim) < volumes.capacity(source):
-        size, requested = source.spec.capacity["storage"], claim.spec.resources.requests["storage"]
+        size = source.spec.capacity["storage"]
+        requested = claim.spec.resources.requests["storage"]
         return f"{subject} has a size of {size}, more than the requested {requested}"
     return ""
 

@@ -119,7 +119,8 @@ def _by_node(observed: Observed, revision_hash: str, owned: Iterable[Pod]) -> Da
 
 def write_status(daemons: Daemons) -> Iterator[Action]:
     """Update the DaemonSet's status."""
-    owner, status = daemons.owner, daemons.owner.status
+    owner = daemons.owner
+    status = daemons.owner.status
     eligible = {name for name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE}
     oldest = [on_node[0] for name, on_node in daemons.pods.items() if name in eligible]
     available_times = [

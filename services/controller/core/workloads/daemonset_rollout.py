@@ -95,7 +95,8 @@ def next_step(daemons: Daemons) -> Step:
 def _delete_old(daemons: Daemons) -> Step:
     """Delete all unavailable old pods, and available ones up to maxUnavailable."""
     unavailable = 0
-    unavailable_old, available_old = [], []
+    unavailable_old = []
+    available_old = []
     for _, new, old in _by_node(daemons):
         if len(old) == 1 and not new:
             if daemons.is_available(old[0]):
@@ -112,8 +113,10 @@ def _delete_old(daemons: Daemons) -> Step:
 def _surge(daemons: Daemons, surge: int) -> Step:
     """Create new pods beside old ones, and delete old ones whose successor is available."""
     available = 0
-    deleted, misscheduled = [], []
-    created, candidates = [], []
+    deleted = []
+    misscheduled = []
+    created = []
+    candidates = []
     for name, new, old in _by_node(daemons):
         if len(new) > 1 or len(old) > 1:
             surge -= 1

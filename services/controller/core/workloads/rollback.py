@@ -117,7 +117,8 @@ def is_rewriting(observed: Observed, state: State) -> bool:
 
 def rewrite(observed: Observed, name: str) -> Patch:
     """Return the patch that gives the workload a revision's template and change cause."""
-    owner, revision = observed.owner, observed.revisions[name]
+    owner = observed.owner
+    revision = observed.revisions[name]
     change = patch.diff(tree_of(owner.spec.template), tree_of(revision.template))
     metadata = {"annotations": {well_known.CHANGE_CAUSE: revision.change_cause}}
     tree = {"metadata": metadata, "spec": {"template": change}}
@@ -126,7 +127,8 @@ def rewrite(observed: Observed, name: str) -> Patch:
 
 def _watch_release(observed: Observed, state: State) -> Step:
     """STABLE and TRIAL: record the good revision, and follow the spec with the candidate."""
-    now, current = observed.now.replace(microsecond=0), observed.current
+    now = observed.now.replace(microsecond=0)
+    current = observed.current
     available = _fully_available(observed)
     if state.good not in observed.revisions:
         state = _accept(observed, state, available) if available else replace(state, good="")
@@ -148,7 +150,8 @@ def _watch_release(observed: Observed, state: State) -> Step:
 
 def _judge(observed: Observed, state: State) -> Step:
     """TRIAL: roll the candidate back if it has failed; accept it once its window has passed."""
-    now, times = observed.now, []
+    now = observed.now
+    times = []
     if state.started is not None:
         due = _failure(observed, state.candidate, state.good, state.started, is_rollback=False)
         if due is not None and due.at <= now:
@@ -169,7 +172,8 @@ def _judge(observed: Observed, state: State) -> Step:
 
 
 def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
-    before, template = state.last, observed.owner.spec.template
+    before = state.last
+    template = observed.owner.spec.template
     earlier = state.rejected if state.rejects(template) else ()
     digests = _digests(observed, state.good)
     last = Rollback(
@@ -190,7 +194,8 @@ def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
 
 def _watch_rollback(observed: Observed, state: State) -> Step:
     """ROLLED BACK: return to the user's release if it is asked for, or the good one fails."""
-    last, now = state.last, observed.now
+    last = state.last
+    now = observed.now
     is_applied = observed.current != state.good
     if last is None or last.at is None or last.revision not in observed.revisions:
         return Step(replace(state, rejected=()) if is_applied else state)  # nothing to return to
@@ -211,7 +216,8 @@ def _may_return(observed: Observed, state: State, *, is_down: bool) -> bool:
     last = state.last
     assert last is not None
     assert last.at is not None
-    digests, backoff = _digests(observed, last.revision), state.backoff
+    digests = _digests(observed, last.revision)
+    backoff = state.backoff
     if (is_down and not last.recovered) or digests.keys() - last.digests.keys():
         backoff = timedelta()  # each of these happens only once
     elif is_down or digests != last.digests:
@@ -237,7 +243,8 @@ def _failure(
     observed: Observed, name: str, other: str, started: datetime, *, is_rollback: bool
 ) -> Due | None:
     """Return the first failure of a revision that the `other` one would not share."""
-    owner, revisions = observed.owner, observed.revisions
+    owner = observed.owner
+    revisions = observed.revisions
     deadline = auto_rollback.duration(observed.settings, auto_rollback.DEADLINE)
     if isinstance(owner, Deployment) and owner.spec.progress_deadline_seconds is not None:
         deadline = timedelta(seconds=owner.spec.progress_deadline_seconds)
@@ -260,7 +267,8 @@ def _failure(
 
 def _obstacles(observed: Observed, name: str) -> Iterator[str]:
     """Yield why a revision cannot run, lazily: missing objects, then refusals by admission."""
-    revision, inputs = observed.revisions[name], observed.inputs
+    revision = observed.revisions[name]
+    inputs = observed.inputs
     yield from (each.absence for each in inputs.missing(revision.template.spec))
     if refusal := inputs.refusal(revision.new_pod()):
         yield refusal

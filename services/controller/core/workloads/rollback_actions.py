@@ -25,7 +25,8 @@ def reconcile(
     observed: Observed, step: Step, roll: Callable[[Any], Iterator[Action]]
 ) -> Iterator[Action]:
     """Write the state, or else call `roll`, the kind's reconciler, with the owner to act on."""
-    owner, state = observed.owner, step.state
+    owner = observed.owner
+    state = step.state
     before = auto_rollback.state_of(owner.metadata.annotations)
     wanted = _conditions(observed, state)
     if state != before or wanted != _stored_conditions(owner):
@@ -38,7 +39,8 @@ def reconcile(
         return  # the write triggers another reconcile
     if step.recheck is not None:
         yield RecheckAt(step.recheck)
-    name, is_rewriting = rollback.wanted(observed, state), rollback.is_rewriting(observed, state)
+    name = rollback.wanted(observed, state)
+    is_rewriting = rollback.is_rewriting(observed, state)
     if name != observed.current:
         owner = _with_revision(owner, observed.revisions[name])
     if not is_rewriting or observed.is_refused:  # a refused rewrite must not block the pods
@@ -61,10 +63,14 @@ def _message(state: State) -> str:
 
 def _conditions(observed: Observed, state: State) -> list[Json]:
     """Return the owner's conditions, with RolledBack and Stalled as the state requires."""
-    owner, last, now = observed.owner, state.last, observed.now
+    owner = observed.owner
+    last = state.last
+    now = observed.now
     is_applied = observed.current != state.good
     if last and rollback.is_rolled_back(observed, state) and (is_applied or not last.acknowledged):
-        stored, text, reason = _stored_conditions(owner), _message(state), last.failure.reason
+        stored = _stored_conditions(owner)
+        text = _message(state)
+        reason = last.failure.reason
         stored = conditions.put(stored, ROLLED_BACK, "True", now=now, reason=reason, message=text)
         reason = auto_rollback.REJECTED if is_applied else ROLLED_BACK
         return conditions.put(stored, STALLED, "True", now=now, reason=reason, message=text)

@@ -103,7 +103,8 @@ def _failures(rollout: Rollout) -> Iterator[Due]:
         if text := rollout.inputs.refusal(new_pod, with_quota=rollout.needs_more_room):
             yield timed_out(progressed, text)
     for pod in rollout.new.pods:
-        name, created = pod.metadata.name, pod.metadata.creation_timestamp or rollout.started
+        name = pod.metadata.name
+        created = pod.metadata.creation_timestamp or rollout.started
         if pods.is_ready(pod):
             continue
         if not pod.spec.node_name:
@@ -140,7 +141,8 @@ def _has_lost_readiness(pod: Pod) -> bool:
 
 
 def _crash(pod: str, status: ContainerStatus, started: datetime) -> Failure | None:
-    waiting, end = status.state.waiting, status.last_state.terminated
+    waiting = status.state.waiting
+    end = status.last_state.terminated
     if waiting is None or waiting.reason != "CrashLoopBackOff" or end is None:
         return None
     if end.finished_at is not None and end.finished_at < started:
@@ -173,7 +175,8 @@ def _cannot_start(rollout: Rollout, pod: str, status: ContainerStatus) -> Failur
 
 def _is_shared(rollout: Rollout, status: ContainerStatus) -> bool:
     """Whether a container waits for an image or configuration that the old revision needs too."""
-    spec, waiting = rollout.old.template.spec, status.state.waiting
+    spec = rollout.old.template.spec
+    waiting = status.state.waiting
     if waiting is not None and waiting.reason in (*_PULL_REASONS, *_NO_IMAGE_REASONS):
         return any(each.image == status.image for each in (*spec.init_containers, *spec.containers))
     missing = _missing(rollout, rollout.new, status)
@@ -193,7 +196,8 @@ def _unschedulable(rollout: Rollout, pod: Pod) -> str:
     scheduled = pods.condition(pod, "PodScheduled")
     if scheduled is None or scheduled.reason != "Unschedulable":
         return ""
-    old, new = rollout.old.template.spec, rollout.new.template.spec
+    old = rollout.old.template.spec
+    new = rollout.new.template.spec
     is_own = (
         rollout.needs_more_room
         or _placement(old) != _placement(new)

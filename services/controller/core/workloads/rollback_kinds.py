@@ -89,7 +89,8 @@ def _controller_revisions(
     revisions = {}
     for each in reversed(history.in_order(observed.revisions)):
         if _controller_uid(each) == uid:
-            meta, template = each.metadata, history.template_of(each)
+            meta = each.metadata
+            template = history.template_of(each)
             label = meta.labels.get(history.POD_HASH, meta.name)
             revisions[meta.name] = Revision(
                 template,

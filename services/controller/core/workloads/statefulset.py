@@ -47,7 +47,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     owned = yield from _claim_pods(owner, observed.pods)
     if owner.metadata.deletion_timestamp is not None:
         # Differs: Kubernetes recreates the ControllerRevision that the garbage collector deletes
-        template, status = owner.spec.template, owner.status
+        template = owner.spec.template
+        status = owner.status
         current = Version(status.current_revision, template)
         update = Version(status.update_revision, template)
         yield from statefulset_status.write_status(_replicas(observed, owned, current, update))
@@ -145,7 +146,9 @@ def _replicas(
     observed: Observed, owned: dict[int, Pod], current: Version, update: Version
 ) -> Replicas:
     foreign_ordinals = frozenset(_by_ordinal(observed.owner, observed.pods).keys() - owned.keys())
-    owner, claims, now = observed.owner, observed.claims, observed.now
+    owner = observed.owner
+    claims = observed.claims
+    now = observed.now
     return Replicas(owner, owned, foreign_ordinals, claims, current, update, now, observed.release)
 
 

@@ -131,7 +131,8 @@ def _create_claim(owner: StatefulSet, ordinal: int, template: PersistentVolumeCl
         "labels": {**template.metadata.labels, **selector},
         "annotations": dict(template.metadata.annotations),
     }
-    pod, where = pod_name(owner, ordinal), f"in StatefulSet {owner.metadata.name}"
+    pod = pod_name(owner, ordinal)
+    where = f"in StatefulSet {owner.metadata.name}"
     events = WriteEvents(
         owner,
         "SuccessfulCreate",

@@ -55,7 +55,8 @@ def labels(owner: StatefulSet, ordinal: int) -> dict[str, str]:
 
 def new_pod(owner: StatefulSet, ordinal: int, version: Version) -> Json:
     """Build an ordinal's pod from the template, with its name, hostname and PVCs."""
-    template, name = version.template, pod_name(owner, ordinal)
+    template = version.template
+    name = pod_name(owner, ordinal)
     spec = tree_of(template.spec) | {"hostname": name}
     spec.pop("subdomain", None)
     if owner.spec.service_name:

@@ -108,7 +108,8 @@ def _broken(replicas: Replicas, state: State) -> Iterator[int]:
         return
     is_rolled_back = state.rejected and replicas.update.name == state.good
     for ordinal, pod in replicas.pods.items():
-        created, version = pod.metadata.creation_timestamp, version_of(pod)
+        created = pod.metadata.creation_timestamp
+        version = version_of(pod)
         is_recent = created and last.since and created >= last.since
         is_failed = state.good and version == last.revision
         if (
@@ -253,7 +254,8 @@ def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
 
 def _sync_identity(replicas: Replicas, ordinal: int) -> Iterator[Action]:
     """Sync a pod's identity labels and PVCs."""
-    owner, pod = replicas.owner, replicas.pods[ordinal]
+    owner = replicas.owner
+    pod = replicas.pods[ordinal]
     yield from _sync_claims(replicas, [ordinal])
     identity_labels = labels(owner, ordinal)
     if not identity_labels.items() <= pod.metadata.labels.items():

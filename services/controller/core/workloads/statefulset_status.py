@@ -38,7 +38,8 @@ def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
 
 
 def _compute_status(replicas: Replicas) -> StatefulSetStatus:
-    owner, all_pods = replicas.owner, replicas.pods.values()
+    owner = replicas.owner
+    all_pods = replicas.pods.values()
     ready = [when for pod in all_pods if (when := available_at(owner, pod)) is not None]
     versions = [version_of(pod) for pod in all_pods if not is_terminating(pod)]
     return msgspec.structs.replace(

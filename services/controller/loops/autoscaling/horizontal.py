@@ -94,7 +94,8 @@ class HpaObserver:
 def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Loop:
     """Build the HPA controller; it syncs periodically, and on changes to an HPA or its target."""
     observer = HpaObserver(context, config)
-    hpas, release = observer.hpas, config.release
+    hpas = observer.hpas
+    release = config.release
     needs: tuple[Informer[Any], ...] = (hpas, observer.pods)
     events = EventRecorder(context.client, component=NAME, clock=context.clock, ids=context.ids)
     context.tasks.create_task(events.run(), name=f"events-{NAME}")

@@ -25,7 +25,8 @@ from ...core.autoscaling.metrics import Reading, samples_of
 from ...core.autoscaling.replicas import Sample
 from .scales import Scales
 
-CUSTOM, CUSTOM_VERSIONS = "custom.metrics.k8s.io", ("v1beta2", "v1beta1")
+CUSTOM = "custom.metrics.k8s.io"
+CUSTOM_VERSIONS = ("v1beta2", "v1beta1")
 EXTERNAL = "external.metrics.k8s.io/v1beta1"
 WINDOW_S = 60.0
 """The default window for samples that have none. Source: metricServerDefaultMetricWindow."""
@@ -92,7 +93,8 @@ class MetricsClient:
         return await self._custom(path, source.metric, labelSelector=selector)
 
     async def _object_metric(self, source: ObjectMetricSource, namespace: str) -> list[Json]:
-        object_ref, metric = source.described_object, quote(source.metric.name)
+        object_ref = source.described_object
+        metric = quote(source.metric.name)
         if object_ref.kind == "Namespace":
             return await self._custom(f"namespaces/{namespace}/metrics/{metric}", source.metric)
         resource = await self._scales.resource(object_ref)

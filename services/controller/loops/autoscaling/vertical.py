@@ -61,7 +61,9 @@ class VpaObserver:
             self._histories.pop(key, None)
             return None
         target = vpa.spec.target_ref or CrossVersionObjectReference()
-        selector, replicas, error = "", None, ""
+        selector = ""
+        replicas = None
+        error = ""
         try:
             selector, replicas = await self._scales.pods(key[0], target)
         except (errors.Unavailable, errors.Timeout):

@@ -14,7 +14,9 @@ from ..parts import ControllerContext, Loop
 
 
 def cronjobs(context: ControllerContext, _: Config) -> Loop:
-    cronjobs, jobs, clock = context.caches.of(CronJob), context.caches.of(Job), context.clock
+    cronjobs = context.caches.of(CronJob)
+    jobs = context.caches.of(Job)
+    clock = context.clock
     jobs.add_index("controller", controller_keys)
     schedule_changed_at: dict[str, datetime] = {}
 
@@ -22,7 +24,8 @@ def cronjobs(context: ControllerContext, _: Config) -> Loop:
         owner = cronjobs.get(*key)
         if owner is None:
             return None
-        now, since = clock.now(), schedule_changed_at.get(owner.metadata.uid)
+        now = clock.now()
+        since = schedule_changed_at.get(owner.metadata.uid)
         owned = controlled(jobs, owner)
         existing_job = jobs.get(owner.metadata.namespace, cronjob.due_name(owner, now, since))
         return cronjob.Observed(owner, tuple(owned), existing_job, now, since)

@@ -10,7 +10,8 @@ from ..parts import ControllerContext, Loop
 
 def expired_jobs(context: ControllerContext, _: Config) -> Loop:
     """Build the controller that deletes each finished Job when its TTL expires."""
-    jobs, clock = context.caches.of(Job), context.clock
+    jobs = context.caches.of(Job)
+    clock = context.clock
 
     async def observe(key: Key) -> ttl.Observed | None:
         job = jobs.get(*key)

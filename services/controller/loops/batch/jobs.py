@@ -109,7 +109,8 @@ def _job_keys(pod: Pod) -> Iterable[str]:
 
 def orphan_pods(context: ControllerContext) -> Loop:
     """Remove the tracking finalizer from the pods of deleted or finished Jobs."""
-    pods, jobs = context.caches.pods, context.caches.of(Job)
+    pods = context.caches.pods
+    jobs = context.caches.of(Job)
 
     async def observe(key: Key) -> orphan.Observed | None:
         pod = pods.get(*key)

@@ -69,7 +69,8 @@ def csr_approver(context: ControllerContext, config: Config) -> Loop:
 def csr_signer(context: ControllerContext, config: Config) -> Loop:
     """Sign approved CSRs, if a signing CA is configured."""
     requests = context.caches.of(CertificateSigningRequest)
-    cert_file, key_file = config.cluster_signing_cert, config.cluster_signing_key
+    cert_file = config.cluster_signing_cert
+    key_file = config.cluster_signing_key
     validity = timedelta(seconds=config.cluster_signing_duration_s)
 
     async def observe(name: str) -> signing.Observed | None:

@@ -11,7 +11,8 @@ from .cluster_ca import ClusterCa
 
 def trust_bundle_publisher(context: ControllerContext, config: Config) -> Loop:
     """Keep one bundle for the API server's signer, with the content of --cluster-ca."""
-    bundles, ca = context.caches.of(ClusterTrustBundle), ClusterCa(config.cluster_ca)
+    bundles = context.caches.of(ClusterTrustBundle)
+    ca = ClusterCa(config.cluster_ca)
     bundles.add_index("signer", lambda bundle: (bundle.spec.signer_name,))
 
     async def observe(signer: str) -> trust_bundle.Observed:

@@ -16,8 +16,10 @@ from ..parts import ControllerContext, Loop, Together
 
 def device_taint_evictions(context: ControllerContext, config: Config) -> Loop:
     """Evict pods whose ResourceClaims do not, or no longer, tolerate their devices' taints."""
-    pods, clock = context.caches.pods, context.clock
-    claims, slices = context.caches.of(ResourceClaim), context.caches.of(ResourceSlice)
+    pods = context.caches.pods
+    clock = context.clock
+    claims = context.caches.of(ResourceClaim)
+    slices = context.caches.of(ResourceSlice)
     claims.add_index("consumer", lambda claim: (each.uid for each in claim.status.reserved_for))
     claims.add_index("device", lambda claim: map("/".join, devices_of(claim)))
     slices.add_index("pool", lambda resource_slice: (_pool(resource_slice),))
@@ -38,7 +40,8 @@ def device_taint_evictions(context: ControllerContext, config: Config) -> Loop:
         pod = pods.get(*key)
         if pod is None:
             return None
-        uid, now = pod.metadata.uid, clock.now()
+        uid = pod.metadata.uid
+        now = clock.now()
         used = tuple(claims.by_index("consumer", uid))
         taints = {device: taints_of(device) for claim in used for device in devices_of(claim)}
         observed = eviction.Observed(pod, used, taints, uid in pending_evictions, now)

@@ -71,7 +71,8 @@ def resource_claims(context: ControllerContext, _: Config) -> Loop:
         if new is not None:
             controller.queue.add(_key(new))
         if old is None or new is None or was_allocated != is_allocated:
-            meta, uid = claim.metadata, device_claims.owner_uid(claim)
+            meta = claim.metadata
+            uid = device_claims.owner_uid(claim)
             for pod in observer.pods.by_index("resource claim", f"{meta.namespace}/{meta.name}"):
                 controller.queue.add(_key(pod))
             for ref in meta.owner_references:

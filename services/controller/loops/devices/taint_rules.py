@@ -21,7 +21,8 @@ class TaintRules:
     def __init__(self, context: ControllerContext, enqueue_pod: Callable[[Key], None]) -> None:
         caches = context.caches
         self.rules = caches.of(DeviceTaintRule)
-        self._pods, self._claims = caches.pods, caches.of(ResourceClaim)
+        self._pods = caches.pods
+        self._claims = caches.of(ResourceClaim)
         self._slices = caches.of(ResourceSlice)
         self._clock = context.clock
         self._enqueue_pod = enqueue_pod
@@ -52,7 +53,8 @@ class TaintRules:
         return (rule for rule in rules if rule.spec.taint.effect == "NoExecute")
 
     async def _observe(self, name: str) -> taint_rules.Observed | None:
-        rule, now = self.rules.get("", name), self._clock.now()
+        rule = self.rules.get("", name)
+        now = self._clock.now()
         if rule is None or (due := taint_rules.update_at(rule, now)) is None:
             return None
         if due > now:

@@ -87,7 +87,8 @@ async def _contents(
     contents = {}
     failures: list[str] = []
     for each in discovered:
-        resource, verbs = each.resource, each.verbs
+        resource = each.resource
+        verbs = each.verbs
         if not resource.namespaced or "/" in resource.plural or not _REQUIRED_VERBS.issubset(verbs):
             continue
         try:

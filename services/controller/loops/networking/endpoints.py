@@ -27,7 +27,8 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     automatic: set[Key] = set()
 
     async def observe(key: Key) -> endpointslice.Observed | None:
-        service, was_automatic = caches.services.get(*key), key in automatic
+        service = caches.services.get(*key)
+        was_automatic = key in automatic
         automatic.discard(key)
         if service is None:
             return None

@@ -25,7 +25,8 @@ until the spec changes.
 
 def load_balancers(context: ControllerContext, config: Config) -> Loop:
     """Give Services of type LoadBalancer their addresses."""
-    services, addresses = context.caches.services, context.caches.addresses
+    services = context.caches.services
+    addresses = context.caches.addresses
     pool = IPv4Network(config.load_balancer_cidr) if config.load_balancer_cidr else None
     addresses.add_index(INDEX, owner_of)
     services.add_index(INDEX, lambda service: (PENDING,) if _is_pending(service) else ())

@@ -60,7 +60,8 @@ class _Monitor:
         caches.pods.add_handler(self._pod_changed)
 
     async def _observe(self, name: str) -> node_lifecycle.Observation | None:
-        caches, now = self._context.caches, self._context.clock.now()
+        caches = self._context.caches
+        now = self._context.clock.now()
         node = caches.nodes.get("", name)
         if node is None:
             self._heartbeats.pop(name, None)

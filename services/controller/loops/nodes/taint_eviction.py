@@ -13,7 +13,8 @@ from .reachability import ProbingLoop, Reachability
 
 def taint_evictions(context: ControllerContext, config: Config) -> Loop:
     """Evict pods that do not, or no longer, tolerate their node's NoExecute taints."""
-    caches, clock = context.caches, context.clock
+    caches = context.caches
+    clock = context.clock
     first_seen: dict[str, dict[TaintKey, datetime]] = {}
     pending_evictions: dict[str, frozenset[str]] = {}
     reachability = Reachability(context, config)
@@ -21,7 +22,8 @@ def taint_evictions(context: ControllerContext, config: Config) -> Loop:
     async def observe(name: str) -> taint_eviction.Observed | None:
         node = caches.nodes.get("", name)
         taints = no_execute_taints(node) if node is not None else []
-        before, pending = first_seen.pop(name, {}), pending_evictions.pop(name, frozenset())
+        before = first_seen.pop(name, {})
+        pending = pending_evictions.pop(name, frozenset())
         if node is None or not (taints or pending):
             return None
         now = clock.now()

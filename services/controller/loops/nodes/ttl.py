@@ -16,7 +16,8 @@ ALL = "*"
 
 def node_ttls(context: ControllerContext, _: Config) -> Loop:
     """Annotate every node with the TTL for the cluster's size."""
-    nodes, clock = context.caches.nodes, context.clock
+    nodes = context.caches.nodes
+    clock = context.clock
     count = step = 0
     last_join_s = clock.monotonic_s()
 
@@ -52,7 +53,8 @@ def node_ttls(context: ControllerContext, _: Config) -> Loop:
         count += (new is not None) - (old is not None)
         if old is None:
             last_join_s = clock.monotonic_s()
-        before, step = step, ttl.next_step(step, count)
+        before = step
+        step = ttl.next_step(step, count)
         is_outdated = new is not None and not ttl.has_ttl(new, ttl.ttl_s(step))
         if step != before or (is_outdated and is_growing()):
             controller.queue.add_after(ALL, GROWING_S if step else 0)

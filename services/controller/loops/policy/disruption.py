@@ -26,7 +26,8 @@ PDBS = PodDisruptionBudget.resource.plural
 
 def disruption_budgets(context: ControllerContext, _: Config) -> Loop:
     """Update each PDB's allowed disruptions, and reset stale DisruptionTarget conditions."""
-    caches, clock = context.caches, context.clock
+    caches = context.caches
+    clock = context.clock
     pdbs = caches.of(PodDisruptionBudget)
     pdbs.add_index("selector", _selector_keys)
     scales = Scales(context)

@@ -42,7 +42,8 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
         if obj is None:
             return None
         await check_caches_current(key, obj, synced)
-        now, namespace = clock.now(), obj.metadata.namespace
+        now = clock.now()
+        namespace = obj.metadata.namespace
         spec = msgspec.to_builtins(obj.spec)
         by_kind = {kind: [*usages.of(each, namespace, spec, now)] for kind, each in synced.items()}
         recheck_at = usages.next_expiry(namespace, now) if quota.PODS in synced else None

@@ -143,7 +143,8 @@ class Usages:
         cached = self._usage_cache.get(meta.uid)
         if cached is None or cached.version != meta.resource_version or meta.deletion_timestamp:
             tree: Json = msgspec.to_builtins(obj, builtin_types=(datetime,))
-            usage, scoped = quota.usage(resource, tree, now), quota.scope_part(tree)
+            usage = quota.usage(resource, tree, now)
+            scoped = quota.scope_part(tree)
             cached = self._usage_cache[meta.uid] = _CachedUsage(
                 meta.resource_version, usage, scoped
             )
@@ -151,7 +152,8 @@ class Usages:
 
     def _retry_absent(self) -> None:
         """Enqueue the quotas whose resources may exist by now."""
-        absent, self._absent = self._absent, {}
+        absent = self._absent
+        self._absent = {}
         for resource in absent:
             self._changed(resource, "")
 

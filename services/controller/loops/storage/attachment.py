@@ -15,7 +15,8 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
     volumes = caches.of(PersistentVolume)
     volumes.add_index("csi claim", _claim_keys)
     volumes.add_index("driver", lambda each: (each.spec.csi.driver,) if each.spec.csi else ())
-    attachments, drivers = caches.of(VolumeAttachment), caches.of(CSIDriver)
+    attachments = caches.of(VolumeAttachment)
+    drivers = caches.of(CSIDriver)
     attachments.add_index("volume", lambda each: (each.spec.source.persistent_volume_name or "",))
     attachments.add_index("node", lambda each: (each.spec.node_name,))
 

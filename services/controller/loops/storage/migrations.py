@@ -52,7 +52,8 @@ class Migrator:
     def left(self) -> Iterator[str]:
         """Yield the resources that are being rewritten."""
         for (group, plural), each in self._running.items():
-            name, error = errors.qualified(group, plural), each.rewriter.state.error
+            name = errors.qualified(group, plural)
+            error = each.rewriter.state.error
             yield Blocked(f"{name} ({error})") if error else name
 
     async def run(self, workers: int) -> None:
@@ -70,7 +71,8 @@ class Migrator:
             return None
         self._undiscovered.add(key)  # before the request: a CRD may appear meanwhile
         discovered = (await self._context.discovery.all()).get(key)
-        crd, version = await self._crd(key), ""
+        crd = await self._crd(key)
+        version = ""
         if discovered is not None:
             self._undiscovered.discard(key)
             if not current.status.resource_version:  # after the CRD, whose change it must follow
@@ -89,7 +91,8 @@ class Migrator:
         if current is None or not uid:
             return migration.Rewritten()
         if key not in self._running:
-            version, queue = int(current.status.resource_version), self._controller.queue
+            version = int(current.status.resource_version)
+            queue = self._controller.queue
             rewriter = Rewriter(self._context, key, version, lambda: queue.add(key))
             task = self._tasks.create_task(rewriter.run(), name=f"migration-{key[1]}")
             self._running[key] = _Running(uid, rewriter, task)

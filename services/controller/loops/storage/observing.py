@@ -56,7 +56,8 @@ class Observer:
             if volume is None and volumes.BIND_COMPLETED in pvc.metadata.annotations:
                 volume = await self._live(PersistentVolume, name)
             return claims.Observed(pvc, volume)
-        class_name, key = volumes.class_of(pvc), "/".join(key_of(pvc))
+        class_name = volumes.class_of(pvc)
+        key = "/".join(key_of(pvc))
         storage_class = self.classes.get("", class_name)
         reserved = self.volumes.by_index("claim", key)
         source = self._source(pvc) if volumes.is_local_copy(pvc, storage_class) else None
@@ -101,7 +102,8 @@ class Observer:
     def _source(
         self, pvc: PersistentVolumeClaim
     ) -> PersistentVolumeClaim | PersistentVolume | None:
-        ref, namespace = pvc.spec.data_source_ref, pvc.metadata.namespace
+        ref = pvc.spec.data_source_ref
+        namespace = pvc.metadata.namespace
         assert ref is not None
         if volumes.source_kind(pvc) == local_volumes.SNAPSHOT_SOURCE:
             return next(iter(self.volumes.by_index("snapshot", f"{namespace}/{ref.name}")), None)

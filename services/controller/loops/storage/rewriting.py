@@ -87,7 +87,8 @@ class Rewriter:
         return ""
 
     async def _pages(self, resource: Resource) -> AsyncGenerator[list[Metadata], None]:
-        after, kind = self._last, metadata_type(resource)
+        after = self._last
+        kind = metadata_type(resource)
         async with aclosing(self._context.client.pages(kind, limit=PAGE_OBJECTS)) as pages:
             async for page in pages:
                 old = (x for x in page.items if int(x.metadata.resource_version) <= self._version)

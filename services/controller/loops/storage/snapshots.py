@@ -25,7 +25,9 @@ from ...core.storage.snapshots.objects import (
 from ...shell import Controller
 from ..parts import ControllerContext
 
-SNAPSHOT, CONTENT, VOLUME = "snapshot", "content", "volume"
+SNAPSHOT = "snapshot"
+CONTENT = "content"
+VOLUME = "volume"
 UNSYNCED_RECHECK_S = 0.2
 """The requeue delay while the cache of a new CRD has not synced."""
 _KINDS: Final = (VolumeSnapshot, VolumeSnapshotContent, VolumeSnapshotClass)
@@ -174,7 +176,8 @@ class Snapshots:
 
     async def _restores(self, snapshot: VolumeSnapshot) -> tuple[str, ...]:
         """Return the PVCs that delay a snapshot's deletion; the cache may miss a new one."""
-        meta, key = snapshot.metadata, f"VolumeSnapshot/{snapshot.key}"
+        meta = snapshot.metadata
+        key = f"VolumeSnapshot/{snapshot.key}"
         if meta.deletion_timestamp is None or not self._volumes.by_index("listed", snapshot.key):
             return ()
         pvcs = self._claims.by_index("restore", key)

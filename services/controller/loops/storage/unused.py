@@ -9,7 +9,8 @@ from ..parts import ControllerContext, Loop, on_change
 
 def unused_claims(context: ControllerContext) -> Loop:
     """Report on each bound PVC whether a pod uses it."""
-    pvcs, pods = context.caches.of(PersistentVolumeClaim), context.caches.pods
+    pvcs = context.caches.of(PersistentVolumeClaim)
+    pods = context.caches.pods
 
     async def observe(key: Key) -> unused.Observed | None:
         pvc = pvcs.get(*key)

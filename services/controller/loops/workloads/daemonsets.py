@@ -18,7 +18,8 @@ from .rollbacks import Rollbacks
 
 def daemonsets(context: ControllerContext, _: Config) -> Loop:
     """Keep a pod of each DaemonSet on every eligible node."""
-    caches, clock = context.caches, context.clock
+    caches = context.caches
+    clock = context.clock
     owners = caches.of(DaemonSet)
     owners.add_index("selector", lambda ds: (selector_key(ds, ds.spec.selector),))
     revisions = caches.revisions

@@ -31,7 +31,8 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
             running = tuple(pod for rs in sets for pod in controlled(caches.pods, rs))
         namespace, _ = key
         colliding_set = caches.replicasets.get(namespace, deployment.new_name(owner))
-        now, error = context.clock.now(), controller.rejection_message(key)
+        now = context.clock.now()
+        error = controller.rejection_message(key)
         return deployment.Observed(owner, sets, colliding_set, running, now, error)
 
     controller = rollbacks.controller("deployment", observe=observe, needs=(caches.replicasets,))

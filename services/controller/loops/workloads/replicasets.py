@@ -43,7 +43,8 @@ def _replica_controller(
         candidate_pods = candidates(caches.pods, owner, replicaset.selector_of(owner))
         active = sum(pods.is_active(pod) for pod in candidate_pods)
         related = _related(owner) if active > replicaset.desired_replicas(owner) else ()
-        now, error = context.clock.now(), controller.rejection_message(key)
+        now = context.clock.now()
+        error = controller.rejection_message(key)
         return replicaset.Observed(owner, candidate_pods, related, now, error, reports_terminating)
 
     def _related(owner: ReplicaSet | ReplicationController) -> tuple[Pod, ...]:

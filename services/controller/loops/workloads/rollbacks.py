@@ -109,7 +109,8 @@ class Rollbacks:
 
     async def _dry_run(self, owner: Object, write: Create | Patch) -> errors.ApiError | None:
         """Return the error of a write, made by the controller that would make the real one."""
-        meta, client = owner.metadata, self._context.client.with_options(dry_run=True)
+        meta = owner.metadata
+        client = self._context.client.with_options(dry_run=True)
         try:
             if isinstance(write, Patch):
                 await client.patch(type(owner), meta.name, write.tree, meta.namespace)
@@ -129,7 +130,8 @@ class Rollbacks:
     def _namespace_changed(self, old: Namespace | None, new: Namespace | None) -> None:
         if new is None:
             return
-        before, after = old.metadata.annotations if old else {}, new.metadata.annotations
+        before = old.metadata.annotations if old else {}
+        after = new.metadata.annotations
         if any(before.get(key) != after.get(key) for key in _SETTINGS):
             for owner in self._owners.list(new.metadata.name):
                 self._controller.queue.add(key_of(owner))

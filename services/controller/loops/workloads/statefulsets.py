@@ -21,7 +21,8 @@ def statefulsets(context: ControllerContext, config: Config) -> Loop:
     caches = context.caches
     sets = caches.of(StatefulSet)
     sets.add_index("selector", lambda owner: (selector_key(owner, owner.spec.selector),))
-    revisions, release = caches.revisions, config.release
+    revisions = caches.revisions
+    release = config.release
     pvcs = caches.of(PersistentVolumeClaim)
     rollbacks = Rollbacks(context, sets, statefulset.reconcile)
 
@@ -29,7 +30,8 @@ def statefulsets(context: ControllerContext, config: Config) -> Loop:
         owner = sets.get(*key)
         if owner is None:
             return None
-        namespace, pods = key[0], _pods_of(owner, caches)
+        namespace = key[0]
+        pods = _pods_of(owner, caches)
         return statefulset.Observed(
             owner=owner,
             pods=tuple(pods.values()),

@@ -12,7 +12,8 @@ from pybernetes.machinery import quantity
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules.pod_resources import is_sidecar
 
-HEALTHY, UNHEALTHY = "Healthy", "Unhealthy"
+HEALTHY = "Healthy"
+UNHEALTHY = "Unhealthy"
 CDI_ANNOTATION: Final = "cdi.k8s.io/"
 _DOMAIN: Final = re.compile(r"[a-z0-9]([-a-z0-9.]{0,242}[a-z0-9])?")
 _NAME: Final = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?")

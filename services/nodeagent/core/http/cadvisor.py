@@ -101,7 +101,9 @@ def groups_of(
     now: datetime,
 ) -> Iterator[Group]:
     """Yield the running containers of a pod, whose `usage` is by name, then the pod as a whole."""
-    meta, status, path = pod.metadata, pod.status, f"/{pod_path(pod)}"
+    meta = pod.metadata
+    status = pod.status
+    path = f"/{pod_path(pod)}"
     specs = {each.name: each for each in (*pod.spec.init_containers, *pod.spec.containers)}
     for each in (*status.init_container_statuses, *status.container_statuses):
         if each.name in usage and each.name in specs:

@@ -4,7 +4,9 @@ from collections.abc import Sequence
 
 from pybernetes.engine.core.mirrors import parse, without_login
 
-AUTO, ALWAYS, NEVER = "auto", "always", "never"
+AUTO = "auto"
+ALWAYS = "always"
+NEVER = "never"
 MODES = (AUTO, ALWAYS, NEVER)
 
 

@@ -103,7 +103,8 @@ def find_condition(node: Node, type_: str) -> NodeCondition | None:
 
 
 def _condition(node: Node, now: datetime, type_: str, is_true: bool, text: _ConditionText) -> Json:
-    before, value = find_condition(node, type_), "True" if is_true else "False"
+    before = find_condition(node, type_)
+    value = "True" if is_true else "False"
     since = before.last_transition_time if before and before.status == value else None
     return {
         "type": type_,

@@ -120,7 +120,8 @@ def labels(values: Iterable[str]) -> dict[str, str]:
     for pair in values:
         key, _, value = pair.partition("=")
         if not node_labels.is_settable_by_node(key):
-            domains, allowed = ", ".join(node_labels.OWN_DOMAINS), ", ".join(node_labels.OWN)
+            domains = ", ".join(node_labels.OWN_DOMAINS)
+            allowed = ", ".join(node_labels.OWN)
             raise ValueError(
                 f"--node-labels: Invalid value: {key!r}: labels in the domain of kubernetes.io must"
                 f" begin with one of {domains}, or be one of {allowed}"

@@ -173,7 +173,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         )
 
     def _check_shutdown(self) -> None:
-        total, critical = self.shutdown_grace_period, self.shutdown_grace_period_critical_pods
+        total = self.shutdown_grace_period
+        critical = self.shutdown_grace_period_critical_pods
         if critical > total:
             text = "must be <= shutdownGracePeriod"
             raise ValueError(f"shutdownGracePeriodCriticalPods: {text}")

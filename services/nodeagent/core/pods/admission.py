@@ -91,7 +91,8 @@ def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Reject
     for name, amount in requests.items():
         if "/" in name:
             continue
-        used, capacity = used_total.get(name, 0), host.allocatable.get(name, 0)
+        used = used_total.get(name, 0)
+        capacity = host.allocatable.get(name, 0)
         if 0 < amount > capacity - used:
             text = f"{name}, requested: {amount}, used: {used}, capacity: {capacity}"
             return Rejection(f"OutOf{name}", f"Node didn't have enough resource: {text}")

@@ -28,7 +28,8 @@ def capabilities(security: Security) -> frozenset[str]:
     """Return a container's capability set. Raises ValueError for an unknown capability."""
     if security.privileged:
         return frozenset(NAMES)
-    added, dropped = _normalize("add", security.add), _normalize("drop", security.drop)
+    added = _normalize("add", security.add)
+    dropped = _normalize("drop", security.drop)
     base = frozenset(NAMES) if "ALL" in added else DEFAULT
     base = frozenset() if "ALL" in dropped else base
     return (base | added) - dropped - {"ALL"}

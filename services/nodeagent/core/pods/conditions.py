@@ -37,7 +37,8 @@ def conditions(
     mains: Sequence[ContainerStatus],
 ) -> tuple[PodCondition, ...]:
     """Return the conditions that the agent owns, followed by the pod's other conditions."""
-    pod, now = report.inputs.pod, report.inputs.now
+    pod = report.inputs.pod
+    now = report.inputs.now
     # A kubelet keeps the reasons of a pod that is deleted before all its containers have started.
     has_ended = is_terminal(pod) or all(each.container_id for each in mains)
     is_aborted = pod.metadata.deletion_timestamp is not None and not has_ended
@@ -152,7 +153,8 @@ def _disruption(report: Report) -> Iterator[tuple[str, bool, str, str]]:
 def _resizes(report: Report) -> Iterator[PodCondition]:
     """Yield the conditions of a pending or in-progress resize; they are true or absent."""
     resize = report.resize
-    pod, now = report.inputs.pod, report.inputs.now
+    pod = report.inputs.pod
+    now = report.inputs.now
     if resize.pending:
         yield _condition(pod, now, resizing.PENDING, True, *resize.pending)
     elif resize.changes:

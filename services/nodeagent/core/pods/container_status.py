@@ -99,7 +99,8 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
 def _final_status(report: Report, name: str) -> ContainerStatus | None:
     """Return what a finished pod's container last showed: the runtime may have lost it since."""
     pod = report.inputs.pod
-    status, is_deleted = pod.status, pod.metadata.deletion_timestamp is not None
+    status = pod.status
+    is_deleted = pod.metadata.deletion_timestamp is not None
     reported = (
         *status.init_container_statuses,
         *status.container_statuses,

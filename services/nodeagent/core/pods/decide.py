@@ -62,7 +62,8 @@ def _deadline(inputs: Inputs) -> datetime | None:
 
 def _sync(inputs: Inputs) -> Plan:
     """Plan the next steps for a pod that is not terminating."""
-    observed, reset = inputs.observed, reset_of(inputs.pod, inputs.observed)
+    observed = inputs.observed
+    reset = reset_of(inputs.pod, inputs.observed)
     if outcome := _outcome(inputs, reset):
         return _finish(inputs, outcome)
     if observed.sandbox is None:
@@ -97,7 +98,8 @@ def _may_start_over(inputs: Inputs, reset: Reset | None) -> bool:
 def _current(observed: Observed, reset: Reset | None) -> Observed:
     """Return the runs since the last sandbox creation or RestartAllContainers."""
     current = observed.since(observed.sandbox.created_at if observed.sandbox else None)
-    current, late = current.since(reset.at if reset else None), reset.late if reset else ()
+    current = current.since(reset.at if reset else None)
+    late = reset.late if reset else ()
     return Observed(
         current.sandbox, {name: runs for name, runs in current.runs.items() if name not in late}
     )
@@ -105,7 +107,8 @@ def _current(observed: Observed, reset: Reset | None) -> Observed:
 
 def _outcome(inputs: Inputs, reset: Reset | None) -> str:
     """Return the terminal phase if no container will run again, otherwise ""."""
-    spec, codes = inputs.pod.spec, []
+    spec = inputs.pod.spec
+    codes = []
     for container in spec.containers:
         run = inputs.observed.newest(container.name)
         if run is None or run.phase is not Phase.EXITED or _is_earlier(run, reset):

@@ -149,7 +149,8 @@ def expand(text: str, variables: Mapping[str, str], subject: str = "a value") ->
 
 
 def _expand_words(words: Sequence[str], variables: Mapping[str, str], field: str) -> list[str]:
-    expanded, total = [], 0
+    expanded = []
+    total = 0
     for index, word in enumerate(words):
         expanded.append(expand(word, variables, f"{field}[{index}]"))
         total = _within_total(total + len(expanded[-1]), f"elements of {field}")

@@ -27,7 +27,8 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
 
     `pod` has the last reported status; reasons already in it produce no event.
     """
-    meta, status = pod.metadata, pod.status
+    meta = pod.metadata
+    status = pod.status
     statuses = (*status.init_container_statuses, *status.container_statuses)
     reported = {each.name: each.state.waiting.reason for each in statuses if each.state.waiting}
     images = {each.name: each.image for each in all_containers(pod)}

@@ -21,7 +21,8 @@ class Identity:
 
 def identity_of(pod: Pod, container: Container) -> Identity:
     """Return a container's identity; its securityContext overrides the pod's."""
-    container_context, pod_context = container.security_context, pod.spec.security_context
+    container_context = container.security_context
+    pod_context = pod.spec.security_context
     contexts = [each for each in (container_context, pod_context) if each is not None]
     groups = () if pod_context is None else pod_context.supplemental_groups
     return Identity(

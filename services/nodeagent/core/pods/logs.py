@@ -30,7 +30,8 @@ class Selection:
 
     def take(self, piece: Piece) -> bytes:
         """Return the bytes to send for a piece; empty if it is filtered out."""
-        at_line_start, self._begins_line = self._begins_line, piece.text.endswith(b"\n")
+        at_line_start = self._begins_line
+        self._begins_line = piece.text.endswith(b"\n")
         if self.since is not None and timestamps.parse(piece.time) < self.since:
             return b""
         head = f"{piece.time} ".encode() if self.with_times and at_line_start else b""

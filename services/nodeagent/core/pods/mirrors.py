@@ -9,7 +9,8 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
-SOURCE, HASH = "kubernetes.io/config.source", "kubernetes.io/config.hash"
+SOURCE = "kubernetes.io/config.source"
+HASH = "kubernetes.io/config.hash"
 
 
 def mirror_of(pod: Pod, node: Node) -> Json:

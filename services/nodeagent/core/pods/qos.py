@@ -16,9 +16,11 @@ def qos_class(pod: Pod) -> str:
     requirements = [each.resources for each in (*pod.spec.init_containers, *pod.spec.containers)]
     if (pod_level := pod.spec.resources) and (pod_level.requests or pod_level.limits):
         requirements = [pod_level]
-    guaranteed, any_set = True, False
+    guaranteed = True
+    any_set = False
     for resources in requirements:
-        requests, limits = resources.requests, resources.limits
+        requests = resources.requests
+        limits = resources.limits
         for name in QOS_RESOURCES:
             request = quantity.parse(requests[name]) if name in requests else None
             limit = quantity.parse(limits[name]) if name in limits else None

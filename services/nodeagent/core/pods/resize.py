@@ -29,9 +29,11 @@ from pybernetes.rules.pod_resources import CPU, MEMORY, requested
 from ..resources.groups import container_values
 from .observed import ContainerRun, Limits, Observed, Phase
 
-PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
+PENDING = "PodResizePending"
+IN_PROGRESS = "PodResizeInProgress"
 CONDITIONS = (PENDING, IN_PROGRESS)
-DEFERRED, INFEASIBLE = "Deferred", "Infeasible"
+DEFERRED = "Deferred"
+INFEASIBLE = "Infeasible"
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +87,8 @@ def with_allocated_resources(pod: Pod) -> Pod:
         resources = msgspec.structs.replace(status.resources, requests=status.allocated_resources)
         return msgspec.structs.replace(container, resources=resources)
 
-    pod_level, status = pod.spec.resources, pod.status
+    pod_level = pod.spec.resources
+    status = pod.status
     if (
         pod_level
         and pod_level.requests
@@ -122,7 +125,8 @@ def requests_increase(pod: Pod) -> bool:
     before = with_allocated_resources(pod)
     if before is pod:
         return False
-    current, previous = requested(pod.spec), requested(before.spec)
+    current = requested(pod.spec)
+    previous = requested(before.spec)
     return any(current.get(name, 0) > previous.get(name, 0) for name in (CPU, MEMORY))
 
 
@@ -152,7 +156,8 @@ def resize(
     resources: dict[str, ResourceRequirements] = {}
     infeasible: list[str] = []
     for container, run in running:
-        name, desired = container.name, limits_of(pod, container)
+        name = container.name
+        desired = limits_of(pod, container)
         resources[name] = container.resources
         restarts = _restarts(pod, container, run, before[name])
         if run.limits is None and before[name].limits != container.resources.limits:
@@ -173,7 +178,8 @@ def memory_decrease_error(
     name: str, current: Limits | None, desired: Limits, used_bytes: int
 ) -> str:
     """Return an error if a decreased memory limit is below current usage, otherwise ""."""
-    before, limit = current.memory_bytes if current else 0, desired.memory_bytes
+    before = current.memory_bytes if current else 0
+    limit = desired.memory_bytes
     if not limit or (before and limit >= before) or used_bytes < limit:
         return ""
     prefix = f'attempting to set container "{name}" memory limit ({limit})'
@@ -193,7 +199,8 @@ def resize_events(pod: Pod, desired: PodStatus) -> Iterator[tuple[str, str, str]
     """Yield (type, reason, message) of the resize events for a status change."""
     before = {each.type: each for each in pod.status.conditions}
     current = {each.type: each for each in desired.conditions}
-    pending, was_pending = current.get(PENDING), before.get(PENDING)
+    pending = current.get(PENDING)
+    was_pending = before.get(PENDING)
     if pending is not None and (was_pending is None or was_pending.reason != pending.reason):
         text = _summary(pod, f"Pod resize {pending.reason}", pending.message)
         yield "Warning", f"Resize{pending.reason}", text

@@ -20,10 +20,12 @@ RESET_AFTER_S = 600
 
 Source: kubelet's HasExpiredFunc.
 """
-RETRY_INITIAL_S, RETRY_MAX_S = 1, 60
+RETRY_INITIAL_S = 1
+RETRY_MAX_S = 60
 NOT_MOUNTED = "ContainerCreating"
 """The reason of a container that waits for a volume. Differs: it has the cause as its message."""
-PULL_FAILED, PULL_BACKOFF = "ErrImagePull", "ImagePullBackOff"
+PULL_FAILED = "ErrImagePull"
+PULL_BACKOFF = "ImagePullBackOff"
 
 
 @dataclass(frozen=True, slots=True)

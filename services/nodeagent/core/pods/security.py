@@ -8,7 +8,8 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .environment import ConfigError
 
-UNCONFINED, RUNTIME_DEFAULT = "Unconfined", "RuntimeDefault"
+UNCONFINED = "Unconfined"
+RUNTIME_DEFAULT = "RuntimeDefault"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,7 +38,8 @@ def security_of(pod: Pod, container: Container, *, seccomp_default: bool = False
 
     Raises ConfigError for a Localhost profile without a name, which must not mean Unconfined.
     """
-    container_context, pod_context = container.security_context, pod.spec.security_context
+    container_context = container.security_context
+    pod_context = pod.spec.security_context
     contexts = [each for each in (container_context, pod_context) if each is not None]
     seccomp = next((each.seccomp_profile for each in contexts if each.seccomp_profile), None)
     apparmor = next((each.app_armor_profile for each in contexts if each.app_armor_profile), None)

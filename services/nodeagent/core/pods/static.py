@@ -27,7 +27,8 @@ def static_pod(tree: Json, file: str, node_name: str, release: Release = DEFAULT
         raise ValueError("couldn't parse as pod: apiVersion must be v1, and kind Pod")
     if problems := normalise(scheme.load().types["core.v1.Pod"], tree):
         raise ValueError("; ".join(each.message for each in problems))
-    meta, spec = tree.setdefault("metadata", {}), tree.setdefault("spec", {})
+    meta = tree.setdefault("metadata", {})
+    spec = tree.setdefault("spec", {})
     if not meta.get("name"):
         raise ValueError("invalid pod: name is needed for the pod")
     if not spec.get("containers"):

@@ -49,7 +49,8 @@ _EMPTY: Json = {"reason": None, "message": None}
 
 def status(report: Report) -> PodStatus:
     """Compute the pod's complete status."""
-    inputs, plan = report.inputs, report.plan
+    inputs = report.inputs
+    plan = report.plan
     pod = inputs.pod
     inits = tuple(container_status(report, each, init=True) for each in pod.spec.init_containers)
     mains = tuple(
@@ -112,7 +113,8 @@ def _allocated(pod: Pod) -> dict[str, str]:
 
 def _phase(inputs: Inputs, inits: Statuses, mains: Statuses) -> str:
     """Return the phase of a non-terminal pod; a terminating pod keeps its phase."""
-    pod, sandbox = inputs.pod, inputs.observed.sandbox
+    pod = inputs.pod
+    sandbox = inputs.observed.sandbox
     if pod.metadata.deletion_timestamp is not None:
         return pod.status.phase or "Pending"
     current = inputs.observed.since(sandbox.created_at if sandbox else None)

@@ -58,7 +58,8 @@ def stop_steps(
 
     They share one grace period, and their preStop hooks start together.
     """
-    running, grace = [run.name for run in observed.running()], grace_s(pod)
+    running = [run.name for run in observed.running()]
+    grace = grace_s(pod)
     grace = grace if grace_max_s is None else min(grace, grace_max_s)
     sidecars = [
         each.name

@@ -25,7 +25,10 @@ from .thresholds import Threshold
 REASON: Final = "Evicted"
 IMMEDIATE_GRACE_S: Final = 1
 """The grace period of an immediate eviction. Source: immediateEvictionGracePeriodSeconds."""
-MEMORY, STORAGE, INODES, PIDS = "memory", "ephemeral-storage", "inodes", "pids"
+MEMORY = "memory"
+STORAGE = "ephemeral-storage"
+INODES = "inodes"
+PIDS = "pids"
 RESOURCES: Final[Mapping[str, str]] = {
     signals.MEMORY: MEMORY,
     signals.PODS_MEMORY: MEMORY,
@@ -80,7 +83,8 @@ def for_pressure(
 
     def rank(pod: Pod) -> tuple[bool, bool, int, int]:
         """Order by missing stats, usage above requests, priority, then size of the excess."""
-        usage, priority = stats.get(pod.metadata.uid), pod.spec.priority or 0
+        usage = stats.get(pod.metadata.uid)
+        priority = pod.spec.priority or 0
         if usage is None:
             return False, False, priority, 0
         used = _used(usage, first.signal, has_image_fs=has_image_fs)

@@ -13,8 +13,10 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .groups import SHARES_MAX, SHARES_MIN, Values
 
-WEIGHT_MIN, WEIGHT_MAX = 1, 10_000
-NONE_V1, NONE_V2 = "-1", "max"
+WEIGHT_MIN = 1
+WEIGHT_MAX = 10_000
+NONE_V1 = "-1"
+NONE_V2 = "max"
 UNLIMITED: Final = 1 << 60
 """Larger limits mean unlimited: cgroup v1 reports that as the largest page-aligned value."""
 _MICRO: Final = 1000
@@ -138,10 +140,8 @@ TOTALS: Final = frozenset(
 
 def usage_v1(contents: Mapping[str, str], ticks_per_s: int) -> Usage:
     """Parse the contents of the `READ_V1` files; missing ones count as zero."""
-    times, throttled = (
-        numbers(contents.get("cpuacct.stat", "")),
-        numbers(contents.get("cpu.stat", "")),
-    )
+    times = numbers(contents.get("cpuacct.stat", ""))
+    throttled = numbers(contents.get("cpu.stat", ""))
     memory = numbers(contents.get("memory.stat", ""))
     used = _number(contents.get("memory.usage_in_bytes"))
     tick_ns = 1_000_000_000 // ticks_per_s
@@ -171,11 +171,10 @@ def usage_v1(contents: Mapping[str, str], ticks_per_s: int) -> Usage:
 
 def usage_v2(contents: Mapping[str, str]) -> Usage:
     """Parse the contents of the `READ_V2` files; missing ones count as zero."""
-    cpu, memory = numbers(contents.get("cpu.stat", "")), numbers(contents.get("memory.stat", ""))
-    used, events = (
-        _number(contents.get("memory.current")),
-        numbers(contents.get("memory.events", "")),
-    )
+    cpu = numbers(contents.get("cpu.stat", ""))
+    memory = numbers(contents.get("memory.stat", ""))
+    used = _number(contents.get("memory.current"))
+    events = numbers(contents.get("memory.events", ""))
     return Usage(
         cpu_ns=cpu.get("usage_usec", 0) * _MICRO,
         user_ns=cpu.get("user_usec", 0) * _MICRO,

@@ -19,9 +19,11 @@ from ..pods.observed import Limits
 from ..pods.qos import qos_class
 
 PODS: Final = "kubepods"
-BURSTABLE, BEST_EFFORT = "burstable", "besteffort"
+BURSTABLE = "burstable"
+BEST_EFFORT = "besteffort"
 
-SHARES_MIN, SHARES_MAX = 2, 1 << 18
+SHARES_MIN = 2
+SHARES_MAX = 1 << 18
 SHARES_PER_CPU: Final = 1024
 QUOTA_MIN_US: Final = 1000
 """The minimum CFS quota that the kernel accepts."""
@@ -73,7 +75,8 @@ def pod_path(pod: Pod) -> str:
 
 def pod_values(pod: Pod, pids: int = 0, period_us: int = PERIOD_US) -> Values:
     """Return a pod's cgroup settings, from pod-level resources or its containers' sums."""
-    requests, limits = requested(pod.spec), limited(pod.spec)
+    requests = requested(pod.spec)
+    limits = limited(pod.spec)
     return Values(
         shares=shares_of(requests.get(CPU, 0)),
         quota_us=quota_of(limits.get(CPU, 0), period_us),

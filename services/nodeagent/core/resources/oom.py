@@ -10,7 +10,8 @@ from pybernetes.rules.pod_resources import MEMORY, amounts, is_sidecar, requeste
 
 from ..pods.qos import qos_class
 
-LAST, FIRST = -997, 1000
+LAST = -997
+FIRST = 1000
 SCALE: Final = 1000
 NODE_CRITICAL: Final = 2_000_001_000
 """Priority of system-node-critical."""

@@ -15,7 +15,9 @@ from ..node.stats import FsStats, NodeStats
 from . import thresholds as signals
 from .thresholds import Threshold
 
-MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
+MEMORY = "MemoryPressure"
+DISK = "DiskPressure"
+PIDS = "PIDPressure"
 CONDITIONS: Final[Mapping[str, str]] = {
     signals.MEMORY: MEMORY,
     signals.PODS_MEMORY: MEMORY,
@@ -50,7 +52,8 @@ def observe(node: NodeStats) -> Mapping[str, Availability]:
     """Return the availability of each signal that has statistics."""
     availability: dict[str, Availability] = {}
     if node.memory is not None and node.memory.available_bytes is not None:
-        available, used = node.memory.available_bytes, node.memory.working_set_bytes or 0
+        available = node.memory.available_bytes
+        used = node.memory.working_set_bytes or 0
         availability[signals.MEMORY] = Availability(available, available + used)
     for each in node.system_containers:
         memory = each.memory

@@ -99,7 +99,8 @@ def node_stats(
     stalls: Stalls | None = None,
 ) -> NodeStats:
     """Build the node's part of the Summary."""
-    kib, psi = node.meminfo, stalls or {}
+    kib = node.meminfo
+    psi = stalls or {}
     swap = kib.get("SwapTotal", 0), kib.get("SwapFree", 0)
     images = _fs(node.image_disk or node.disk, at, image_bytes)
     return NodeStats(
@@ -127,7 +128,8 @@ def node_stats(
 def _node_memory(node: Node, at: datetime) -> MemoryStats:
     """Return the machine's memory, or for a node with a size, that of its pods."""
     kib = node.meminfo
-    size, free = kib["MemTotal"], kib.get("MemFree", 0)
+    size = kib["MemTotal"]
+    free = kib.get("MemFree", 0)
     available = kib.get("MemAvailable", free)
     if node.size_bytes and node.pods is not None:
         # The sizes of a machine's nodes may add up to more than it has.
@@ -195,7 +197,8 @@ def _all_pods(node: Node, at: datetime) -> tuple[ContainerStats, ...]:
         return ()
     memory = _memory(node.pods, at, node.pods_memory_bytes)
     cpu = CpuStats(time=at, usage_core_nano_seconds=node.pods.cpu_ns)
-    name, started_at = ALL_PODS, node.booted_at
+    name = ALL_PODS
+    started_at = node.booted_at
     return (ContainerStats(name=name, start_time=started_at, cpu=cpu, memory=memory),)
 
 

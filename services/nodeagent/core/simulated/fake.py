@@ -58,7 +58,9 @@ def default_lasts_s(pod: Pod) -> float | None:
 
 def steered(inputs: Inputs, behaviour: Behaviour) -> tuple[Inputs, Outlook]:
     """Return the inputs with the delays and failures of a behaviour, and the pod's outlook."""
-    pod, observed, now = inputs.pod, inputs.observed, inputs.now
+    pod = inputs.pod
+    observed = inputs.observed
+    now = inputs.now
     configured_failures = failures_of(pod, behaviour)
     failures = {**inputs.failures, **configured_failures}
     if configured_failures:  # they prevent the start that would mount the volumes

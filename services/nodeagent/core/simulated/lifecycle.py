@@ -69,7 +69,9 @@ def is_terminal(status: PodStatus) -> bool:
 
 def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
     """Return whether a pod is terminal, or ready with no change ahead: the common case."""
-    meta, spec, pod_status = pod.metadata, pod.spec, pod.status
+    meta = pod.metadata
+    spec = pod.spec
+    pod_status = pod.status
     if meta.deletion_timestamp is not None:
         return False
     return is_terminal(pod_status) or (

@@ -69,7 +69,8 @@ def new(
     group: Group, index: int, addresses: NodeAddresses, now: datetime, release: Release = DEFAULT
 ) -> Json:
     """Return the Node to create, including its status, so that one write suffices."""
-    name, tree = name_of(group, index), requested(group, index)
+    name = name_of(group, index)
+    tree = requested(group, index)
     tree["metadata"]["annotations"] = _annotations(addresses)
     tree["spec"] |= {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
     node_status, node_conditions = _status(
@@ -91,7 +92,8 @@ def requested(group: Group, index: int, release: Release = DEFAULT) -> Json:
         taints=taints(group.taints),
         annotations={},
     )
-    tree, capacity = registration.tree(), group.full_capacity
+    tree = registration.tree()
+    capacity = group.full_capacity
     del tree["spec"]["podCIDR"], tree["spec"]["podCIDRs"]
     status: Json = {"capacity": capacity, "allocatable": capacity}
     if features := declared(release, streams=False):

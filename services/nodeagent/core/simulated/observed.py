@@ -29,9 +29,11 @@ def observed_of(pod: Pod) -> Observed:
 
 def _runs(status: ContainerStatus, limits: Limits | None) -> tuple[ContainerRun, ...]:
     """Return the last two runs that a container's status shows."""
-    newest, before = status.state, status.last_state
+    newest = status.state
+    before = status.last_state
     if newest.waiting is not None:  # waiting to restart, so lastState is the newest run
-        newest, before = before, ContainerState()
+        newest = before
+        before = ContainerState()
     runs = [_run(status, newest, status.restart_count, limits)]
     runs.insert(0, _run(status, before, status.restart_count - 1, limits))
     return tuple(run for run in runs if run is not None)

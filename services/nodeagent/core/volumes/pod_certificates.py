@@ -75,7 +75,8 @@ def answered(
     if request is None:
         is_deleted = revision >= state.pending.revision
         return replace(state, pending=None) if is_deleted else state, []
-    meta, status = request.metadata, request.status
+    meta = request.metadata
+    status = request.status
     for each in status.conditions:
         if each.type == "Issued" and status.begin_refresh_at and status.not_after:
             chain = b"".join(normalized(status.certificate_chain))

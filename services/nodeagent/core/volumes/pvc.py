@@ -77,7 +77,8 @@ def _volume_mode_errors(pod: Pod, volume: Volume, pv: PersistentVolume) -> Itera
 def _volume(
     pod: Pod, volume: Volume, pv: PersistentVolume, *, read_only: bool
 ) -> Host | Local | Remote | Csi:
-    name, spec = pv.metadata.name, pv.spec
+    name = pv.metadata.name
+    spec = pv.spec
     node = pv.metadata.labels.get(local_volumes.NODE, pod.spec.node_name)
     if node != pod.spec.node_name:
         text = f'MountVolume.NodeAffinity check failed for volume "{name}"'
@@ -101,9 +102,11 @@ def _volume(
 
 
 def _csi(volume: Volume, pv: PersistentVolume, *, read_only: bool) -> Csi:
-    source, spec = pv.spec.csi, pv.spec
+    source = pv.spec.csi
+    spec = pv.spec
     assert source is not None
-    stage, publish = source.node_stage_secret_ref, source.node_publish_secret_ref
+    stage = source.node_stage_secret_ref
+    publish = source.node_publish_secret_ref
     expand = source.node_expand_secret_ref
     return Csi(
         name=volume.name,

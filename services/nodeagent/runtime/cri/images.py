@@ -60,7 +60,8 @@ class CriImages:
 
     async def pull_image(self, config: ContainerConfig, logins: Sequence[Login] = ()) -> Image:
         """Pull a container's image. Raises StartError with the runtime's error."""
-        reference, failure = reference_of(config.image), ""
+        reference = reference_of(config.image)
+        failure = ""
         for login in logins or (None,):
             request = pb.PullImageRequest(image=pb.ImageSpec(image=str(reference)))
             if login is not None:

@@ -16,7 +16,9 @@ from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security, user_of
 from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig
 
-CLUSTER, NODE, POD = "pybernetes.cluster", "pybernetes.node", "pybernetes.pod-uid"
+CLUSTER = "pybernetes.cluster"
+NODE = "pybernetes.node"
+POD = "pybernetes.pod-uid"
 STOP_SIGNAL = "pybernetes.stop-signal"
 IMAGE = "pybernetes.image"
 """Label keys. CRI's own stop signal field is too new for most runtimes."""
@@ -121,7 +123,8 @@ def resources_of(limits: Limits, oom_score: int = 0) -> pb.LinuxContainerResourc
 
 def limits_of(resources: pb.LinuxContainerResources) -> Limits:
     """Convert CRI resources to limits."""
-    period_us, shares = resources.cpu_period or PERIOD_US, resources.cpu_shares
+    period_us = resources.cpu_period or PERIOD_US
+    shares = resources.cpu_shares
     return Limits(
         cpu_milli=max(0, resources.cpu_quota) * MILLI // period_us,
         memory_bytes=resources.memory_limit_in_bytes,

@@ -16,8 +16,10 @@ from pybernetes.primitives.dataclass import dataclass
 RESULTS_DIR = Path("/run/pybernetes/cni")
 """The CNI result of each pod, by UID; shared by all agents of the host, like the plugin."""
 CONFIGURATION = "10-pybernetes.conflist"
-PLUGIN, LOOPBACK = "pybernetes", "loopback"
-DEFAULT_PLUGIN_DIR, DEFAULT_CONFIG_DIR = "/opt/cni/bin", "/etc/cni/net.d"
+PLUGIN = "pybernetes"
+LOOPBACK = "loopback"
+DEFAULT_PLUGIN_DIR = "/opt/cni/bin"
+DEFAULT_CONFIG_DIR = "/etc/cni/net.d"
 VERSION = "0.3.1"
 SCRIPT = f"""#!/bin/sh
 # Made by Pybernetes' node agent, which joins pods to its bridge itself. A CNI plugin.

@@ -256,7 +256,8 @@ class CriRuntime(ContainerRuntime):
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> ExecSession:
-        id, since = await self._client.running(uid, name), now_ticks()
+        id = await self._client.running(uid, name)
+        since = now_ticks()
         request = pb.ExecRequest(
             container_id=id, cmd=command, tty=tty, stdin=stdin, stdout=True, stderr=not tty
         )

@@ -127,7 +127,8 @@ class CriSandboxes:
         if pod.host_network:
             return
         if self.uses_bridge:
-            gateway, bridge = self._config.node_ip, self._config.bridge
+            gateway = self._config.node_ip
+            bridge = self._config.bridge
             interface = bridges.interface_of(pod.uid)
             with network_namespace(await self._pid(id), id) as namespace:
                 await in_thread(

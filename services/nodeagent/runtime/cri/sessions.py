@@ -33,7 +33,8 @@ class Session:
     def __init__(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, tty: bool, stdin: bool
     ) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
         self._spdy = Connection(is_server=False)
         kinds = ["error", "stdout"]
         kinds += ["stdin"] if stdin else []

@@ -21,7 +21,9 @@ from ...config import Config
 from ..choice import NO_ENGINE, OR_PROCESS
 from .trees import CLUSTER, pairs
 
-BAD_REQUEST, NOT_FOUND, CONFLICT = 400, 404, 409
+BAD_REQUEST = 400
+NOT_FOUND = 404
+CONFLICT = 409
 API_VERSION = (1, 45)
 """The API of Docker 26.1, the newest tested version. Later ones drop fields."""
 NETWORK_POLLS, NETWORK_POLL_S = 50, 0.1

@@ -109,7 +109,8 @@ class DockerImages:
 
     async def pull_image(self, config: ContainerConfig, logins: Sequence[Login] = ()) -> Image:
         """Pull a container's image. Raises StartError with the engine's error."""
-        reference, failure = reference_of(config.image), ""
+        reference = reference_of(config.image)
+        failure = ""
         for login in logins or (None,):
             failure = await self._pull(str(reference), reference.registry, login)
             if not failure and (image := await self.find_image(config.image)):

@@ -20,7 +20,9 @@ from ..oom import attainable
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig
 from . import pause
 
-CLUSTER, NODE, POD = "pybernetes.cluster", "pybernetes.node", "pybernetes.pod-uid"
+CLUSTER = "pybernetes.cluster"
+NODE = "pybernetes.node"
+POD = "pybernetes.pod-uid"
 NAME, ATTEMPT = "pybernetes.container", "pybernetes.attempt"
 """Label keys; a sandbox has no container name.
 
@@ -166,7 +168,8 @@ def _mount(bound: BoundMount) -> dict[str, Any]:
 
 def log_config(settings: Settings) -> dict[str, Any]:
     """Return the LogConfig, with the size and number of rotated files."""
-    size, files = settings.container_log_max_size, settings.container_log_max_files
+    size = settings.container_log_max_size
+    files = settings.container_log_max_files
     return {"Type": "json-file", "Config": {"max-size": f"{size:d}", "max-file": f"{files}"}}
 
 
@@ -198,7 +201,8 @@ def limits_of(limits: Limits) -> dict[str, int]:
 
 
 def _limits(host: Mapping[str, Any]) -> Limits:
-    period_us, shares = host["CpuPeriod"] or PERIOD_US, host["CpuShares"]
+    period_us = host["CpuPeriod"] or PERIOD_US
+    shares = host["CpuShares"]
     quota_milli = host["CpuQuota"] * MILLI // period_us
     return Limits(
         cpu_milli=quota_milli or host["NanoCpus"] // NANOS_PER_MILLI,
@@ -209,13 +213,16 @@ def _limits(host: Mapping[str, Any]) -> Limits:
 
 def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
     """Convert a container's inspect output to a ContainerRun."""
-    labels, state = details["Config"]["Labels"], details["State"]
+    labels = details["Config"]["Labels"]
+    state = details["State"]
     is_running = state["Status"] in ("running", "paused", "restarting")
     code = 0 if is_running else int(state["ExitCode"])
     reason = "OOMKilled" if state.get("OOMKilled") else "Error" if code else "Completed"
-    started, finished = state["StartedAt"], state["FinishedAt"]
+    started = state["StartedAt"]
+    finished = state["FinishedAt"]
     if state["Status"] == "created":  # it failed to start, so it has no timestamps
-        code, reason = START_ERROR_CODE, START_ERROR
+        code = START_ERROR_CODE
+        reason = START_ERROR
         started = finished = details["Created"]
     return ContainerRun(
         name=labels[NAME],

@@ -29,7 +29,8 @@ from ..protocol import ContainerConfig
 
 TEMPORARY: Final = (Path("/tmp"), Path("/var/tmp"))
 RUN: Final = Path("/run")
-HOMES, ROOT_HOME = Path("/home"), Path("/root")
+HOMES = Path("/home")
+ROOT_HOME = Path("/root")
 CREDENTIALS: Final = (
     *(".aws", ".azure", ".config/gcloud", ".docker", ".gnupg", ".kube", ".pybernetes", ".ssh"),
     ".local/share/pybernetes",

@@ -24,7 +24,8 @@ from ...core.pods.sysctls import network_defaults
 
 BRIDGE_MAC, POD_MAC = b"\x02", b"\x0a\x58"
 """MAC address prefixes; both are locally administered."""
-LOOPBACK, NARROW_LOOPBACK = IPv4Interface("127.0.0.1/8"), IPv4Interface("127.0.0.1/16")
+LOOPBACK = IPv4Interface("127.0.0.1/8")
+NARROW_LOOPBACK = IPv4Interface("127.0.0.1/16")
 
 
 GID_MAP = Path("/proc/self/gid_map")

@@ -88,7 +88,8 @@ def _handle(client: socket.socket, bridge: str) -> None:
                 stack.enter_context(each) for each in _perform(orjson.loads(request), bridge)
             ]
         except OSError as error:
-            sockets, response = [], {"errno": error.errno, "strerror": error.strerror}
+            sockets = []
+            response = {"errno": error.errno, "strerror": error.strerror}
         socket.send_fds(client, [orjson.dumps(response)], [each.fileno() for each in sockets])
 
 

@@ -334,7 +334,8 @@ class ProcessRuntime(ContainerRuntime):
         return all(map(ignores_stop_signal, PodFiles(self._root / uid).runs(name)[-1:]))
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        running, sandbox = self._running(uid, name), PodFiles(self._root / uid).sandbox()
+        running = self._running(uid, name)
+        sandbox = PodFiles(self._root / uid).sandbox()
         group = str(sandbox.get("cgroup", "")) if sandbox else ""
         if not group:
             raise StartError("ResizeError", "this node does not enforce cpu or memory limits")
@@ -395,7 +396,8 @@ class ProcessRuntime(ContainerRuntime):
             layers = await self._images.layers_of(config, locks, emit)
             PodFiles(self._root / uid).add_volume_layers(layers)
             volumes = self._mounted.setdefault(uid, {})
-            previous, volumes[config.name] = volumes.get(config.name), locks.pop_all()
+            previous = volumes.get(config.name)
+            volumes[config.name] = locks.pop_all()
         if previous is not None:
             previous.close()
         return layers

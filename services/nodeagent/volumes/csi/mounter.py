@@ -94,7 +94,8 @@ class CsiMounter:
         driver = self._driver(volume.driver)
         if message := csi.lifecycle_mode_error(volume, csi_driver):
             raise ConfigError(f"kubernetes.io/csi: {message}")
-        features, group = await driver.features(), fs_group(pod)
+        features = await driver.features()
+        group = fs_group(pod)
         secrets = await self._secret(volume.publish_secret)
         context = csi.context(pod, volume, csi_driver)
         (secrets if csi.has_secret_tokens(csi_driver) else context).update(

@@ -8,8 +8,12 @@ HELLO_BYTES_MAX: Final = 32 << 10
 KiB.
 """
 
-_HANDSHAKE, _CLIENT_HELLO, _SERVER_NAME = 22, 1, 0
-_RECORD_HEADER_BYTES, _MESSAGE_HEADER_BYTES, _VERSION_AND_RANDOM_BYTES = 5, 4, 34
+_HANDSHAKE = 22
+_CLIENT_HELLO = 1
+_SERVER_NAME = 0
+_RECORD_HEADER_BYTES = 5
+_MESSAGE_HEADER_BYTES = 4
+_VERSION_AND_RANDOM_BYTES = 34
 _HOST_NAME: Final = re.compile(rb"[\w.-]{1,254}")
 
 
@@ -22,7 +26,8 @@ def server_name(data: bytes) -> str | int:
 
     Raises MalformedHello.
     """
-    message, start = bytearray(), 0
+    message = bytearray()
+    start = 0
     while len(message) < _MESSAGE_HEADER_BYTES + int.from_bytes(message[1:4]):
         body = end = start + _RECORD_HEADER_BYTES
         if len(data) > start and data[start] != _HANDSHAKE:

@@ -55,10 +55,8 @@ def _allowed_origin(cors: Cors, request: Request) -> bytes | None:
         return b"*"  # echoing the origin would let any site send credentials
     if not (origin := value_of(request.headers, b"origin")):
         return None
-    text, wildcard = (
-        canonical_origin(origin.decode("latin-1")),
-        _LABEL if cors.is_nginx else _LABELS,
-    )
+    text = canonical_origin(origin.decode("latin-1"))
+    wildcard = _LABEL if cors.is_nginx else _LABELS
     for pattern in cors.origins:
         start, star, end = pattern.partition("*")
         is_framed = star and text.startswith(start) and text.endswith(end)

@@ -68,7 +68,8 @@ def backend_request(
     request: Request, origin: Origin, port: int, rule: Rule, target: Target, path_and_query: str
 ) -> Request:
     """Build the request to forward to `target`. Raises HttpError."""
-    authority, client_ip = request.authority, origin.client_ip.encode()
+    authority = request.authority
+    client_ip = origin.client_ip.encode()
     headers = [
         *request.headers,
         (b"X-Forwarded-For", client_ip),
@@ -101,7 +102,8 @@ def changed_headers(headers: Fields, changes: HeaderChanges) -> Fields:
 def _encoded(changes: HeaderChanges) -> tuple[frozenset[bytes], Fields, bytes]:
     """Return the names to remove, the headers to append, and the new Host if there is one."""
     names = (*changes.remove, *(name for name, _ in changes.set))
-    added, host = [], b""
+    added = []
+    host = b""
     for text, value in (*changes.set, *changes.add):
         name = text.encode()
         if name.lower() == b"host":

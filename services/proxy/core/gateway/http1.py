@@ -49,7 +49,8 @@ def format_request(request: Request, body: bytes, *, is_end: bool) -> bytes:
     if request.length is not None:
         hop = b"Content-Length: %d\r\n" % request.length
     elif not is_end:
-        hop, body = CHUNKED, format_chunk(body)
+        hop = CHUNKED
+        body = format_chunk(body)
     elif body or request.method in _METHODS_WITH_BODY:
         hop = b"Content-Length: %d\r\n" % len(body)
     else:

@@ -33,7 +33,8 @@ REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
 
 _GRPC_STATUSES: Final = {401: 16, 403: 7, 404: 12, 408: 4, 413: 8, 431: 8, 504: 4}
 _GRPC_UNAVAILABLE_FOR: Final = (421, 429, 502, 503)
-_GRPC_INTERNAL, _GRPC_UNAVAILABLE = 13, 14
+_GRPC_INTERNAL = 13
+_GRPC_UNAVAILABLE = 14
 
 
 class Origin(NamedTuple):

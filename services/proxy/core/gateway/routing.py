@@ -89,7 +89,8 @@ class _Listener:
         """
         path = paths.normalize(sent)
         paths.check_length(path)
-        lenient, rule = paths.lenient_reading(path), self.rule_for(host, path, query, request)
+        lenient = paths.lenient_reading(path)
+        rule = self.rule_for(host, path, query, request)
         if "%2f" in sent.lower() and paths.has_dot_segment(sent):  # nginx decodes, then resolves
             other = self.rule_for(host, sent, query, request)
             if other is not None and other is not rule and other.is_protected:
@@ -165,8 +166,10 @@ class Router:
 
         `is_own_host` says that its host is that of the protected request, which may be a wildcard.
         """
-        found, host = self.route(request, None), parse_authority(request.authority)[0]
-        listener, name = self._listeners.best(host), "" if _IPV4.fullmatch(host) else host
+        found = self.route(request, None)
+        host = parse_authority(request.authority)[0]
+        listener = self._listeners.best(host)
+        name = "" if _IPV4.fullmatch(host) else host
         for virtual in listener.hosts.matches(host) if listener else ():
             is_intended = bool(virtual.locations) if is_own_host else virtual.hostname == name
             rules = virtual.rules + virtual.locations if is_intended else ()
@@ -242,7 +245,8 @@ def _matches_decoded_path(match: Match, path: str) -> bool:
     if match.path_type == "regex":
         escaped = quote(unquote_to_bytes(path)) if "%" in match.path else path
         return escaped != path and path_groups(match, escaped) is not None
-    rule_path, path = unquote(paths.rule_path(match.path), "latin-1"), unquote(path, "latin-1")
+    rule_path = unquote(paths.rule_path(match.path), "latin-1")
+    path = unquote(path, "latin-1")
     if match.path_type == "exact":
         return path == rule_path
     if match.path_type == "string":

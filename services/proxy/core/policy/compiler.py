@@ -224,7 +224,8 @@ class Compiler:
 
     def _regroup(self, direction: str, address: str) -> None:
         """Put a pod into its groups. It joins before it leaves, so unchanged groups survive."""
-        old, pod = self._memberships.pop((direction, address), None), self.pod(address)
+        old = self._memberships.pop((direction, address), None)
+        pod = self.pod(address)
         if pod is not None and pod.uid:
             new = self._memberships[direction, address] = self._join_all(direction, pod)
             add(self._steps, new.steps, 1)
@@ -240,7 +241,8 @@ class Compiler:
 
     def _join_all(self, direction: str, pod: Endpoint) -> _Membership:
         """Groups without rules share one step, so refused policies do not lengthen the chains."""
-        groups, named_ports = list[_Group](), list[Element]()
+        groups = list[_Group]()
+        named_ports = list[Element]()
         for selector in [*self._index.matching[pod.address]]:  # joining can add selectors
             if (selection := self._selections[direction].get(selector)) and selection.policies:
                 groups.append(self._join(direction, selection, UNNAMED))

@@ -9,9 +9,13 @@ from pybernetes.contracts import policy_table
 from ..table import Backend, Front
 from .model import ADDRESS_BITS, PORT_BITS, Endpoint, NamedPort, Ports, Prefix, packed, prefixes
 
-NODES, SELF, FRONTS = "nodes", "self", "fronts"
-NEXT_ADDRESS, NEXT_PORT = "next_backend_address", "next_backend_port"
-LARGE_FRONTS, NAMED_PORTS = "large_fronts", "named_ports"
+NODES = "nodes"
+SELF = "self"
+FRONTS = "fronts"
+NEXT_ADDRESS = "next_backend_address"
+NEXT_PORT = "next_backend_port"
+LARGE_FRONTS = "large_fronts"
+NAMED_PORTS = "named_ports"
 ALLOWED, START, EMPTY_GROUP, FIRST_GROUP = 0, 1, 2, 3
 """Values of the cursor that walks a pod's groups."""
 BACKENDS_MAX: Final = 128
@@ -72,7 +76,8 @@ class Elements:
 
     def take_changes(self) -> Changes:
         """Return and reset the changes since the last call."""
-        toggled, self._toggled = self._toggled, set()
+        toggled = self._toggled
+        self._toggled = set()
         added = [each for each in toggled if each in self.counts]
         return Changes([each for each in toggled if each not in self.counts], added)
 
@@ -129,7 +134,8 @@ def backends_of(front: Front, backends: tuple[Backend, ...]) -> Iterator[Element
         yield FRONTS, key, b""
     previous = bytes(8)
     for backend in backends:
-        address, port = packed(backend.address), _port(backend.port)
+        address = packed(backend.address)
+        port = _port(backend.port)
         yield NEXT_ADDRESS, key + previous, address
         yield NEXT_PORT, key + previous, port
         previous = address + port

@@ -9,7 +9,9 @@ from . import verdicts
 from .model import EGRESS, INGRESS, NAMESPACE, Endpoint, NamedPort, Policy
 from .verdicts import Connection, Verdict
 
-ALLOWED, DENIED, UNKNOWN = "allowed", "denied", "unknown"
+ALLOWED = "allowed"
+DENIED = "denied"
+UNKNOWN = "unknown"
 NAMES_SHOWN: Final = 3
 
 

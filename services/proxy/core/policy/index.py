@@ -31,13 +31,15 @@ class Index:
 
     def add_pod(self, pod: Endpoint) -> None:
         """Add a pod whose IP is not in the index yet."""
-        labels, matching = pod.labels or {}, set[Selector]()
+        labels = pod.labels or {}
+        matching = set[Selector]()
         for term in _terms(labels):
             self._pods_with.setdefault(term, set()).add(pod.address)
             matching.update(
                 each for each in self._selectors_at.get(term, ()) if each.matches(labels)
             )
-        self.pods[pod.address], self.matching[pod.address] = pod, matching
+        self.pods[pod.address] = pod
+        self.matching[pod.address] = matching
         for selector in matching:
             self.members[selector].add(pod.address)
 

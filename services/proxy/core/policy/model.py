@@ -26,8 +26,10 @@ from pybernetes.primitives.dataclass import dataclass
 from ..machines import external_ip, node_ip
 from ..table import TCP, UDP, Front
 
-INGRESS, EGRESS = "ingress", "egress"
-ADDRESS_BITS, PORT_BITS = 32, 16
+INGRESS = "ingress"
+EGRESS = "egress"
+ADDRESS_BITS = 32
+PORT_BITS = 16
 PREFIX_STEP_BITS: Final = 4
 """Prefix lengths are multiples of this, since the kernel needs one lookup for each length."""
 ENTRIES_MAX: Final = 250_000
@@ -106,7 +108,9 @@ def cluster_dns(address: str) -> Member:
 
 def member(pod: Pod) -> Member | None:
     """Convert a Pod; return None if it has no IPv4 address of its own."""
-    meta, spec, status = pod.metadata, pod.spec, pod.status
+    meta = pod.metadata
+    spec = pod.spec
+    status = pod.status
     is_ipv4 = status.pod_ip and ":" not in status.pod_ip
     if not is_ipv4 or spec.host_network or status.phase in ("Succeeded", "Failed"):
         return None
@@ -182,7 +186,9 @@ def parse(key: Key, spec: NetworkPolicySpec, error: str = "") -> Policy:
 
     An oversized policy, or one with an error, isolates its pods but allows nothing.
     """
-    namespace, name, entries = key[0], "/".join(key), 0
+    namespace = key[0]
+    name = "/".join(key)
+    entries = 0
     pods = _selector(namespace, NetworkPolicyPeer(pod_selector=spec.pod_selector))
     by_direction = {
         INGRESS: ((each.from_, each.ports) for each in spec.ingress),

@@ -45,9 +45,11 @@ class Quota:
 
     def decide(self) -> set[Key]:
         """Admit the smallest policies first; return the policies whose rejection status changed."""
-        before, self.refused = self.refused, {}
+        before = self.refused
+        self.refused = {}
         if self._entries > NAMESPACE_ENTRIES_MAX or len(self._groups) > NAMESPACE_GROUPS_MAX:
-            entries, groups = 0, set[tuple[Selector, PortName]]()
+            entries = 0
+            groups = set[tuple[Selector, PortName]]()
             for key, size in sorted(
                 self.sizes.items(), key=lambda item: (item[1].entries, item[0])
             ):

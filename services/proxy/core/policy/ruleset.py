@@ -41,8 +41,11 @@ from .elements import (
 from .model import ADDRESS_BITS, EGRESS, INGRESS, PORT_BITS
 
 DELETE_ELEMENTS = 14
-JUMP, GOTO, RETURN = -3, -4, -5
-META_MARK, CT_MARK = 3, 3
+JUMP = -3
+GOTO = -4
+RETURN = -5
+META_MARK = 3
+CT_MARK = 3
 SET_IS_MAP = 0x8
 FIRST_FIELD: Final = 8
 """NFT_REG32_00, which overlaps `nft.REGISTER`. The fields of a key are in consecutive registers."""
@@ -106,8 +109,10 @@ class _Field(NamedTuple):
 
 _PAYLOADS: Final = (nft.source, nft.destination, nft.destination_port)
 _SOURCE, _DESTINATION, _DESTINATION_PORT = (_Field("payload", each) for each in range(3))
-_L4PROTO, _POSITION = _Field("meta", nft.META_L4PROTO), _Field("meta", nft.META_PRIORITY)
-_BACKEND, _BACKEND_PORT = _Field("meta", META_MARK), _Field("ct", CT_MARK)
+_L4PROTO = _Field("meta", nft.META_L4PROTO)
+_POSITION = _Field("meta", nft.META_PRIORITY)
+_BACKEND = _Field("meta", META_MARK)
+_BACKEND_PORT = _Field("ct", CT_MARK)
 _IS_ALLOWED: Final = _POSITION.load() + nft.compare(cursor(ALLOWED))
 _IS_DENIED: Final = _POSITION.load() + nft.compare(cursor(ALLOWED), nft.NOT_EQUAL)
 
@@ -180,7 +185,8 @@ def _definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.
 
 
 def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
-    accept, drop = nft.verdict(nft.ACCEPT), nft.verdict(nft.DROP)
+    accept = nft.verdict(nft.ACCEPT)
+    drop = nft.verdict(nft.DROP)
     front = (_DESTINATION, _L4PROTO, _DESTINATION_PORT)
     no_backend = _BACKEND.set(0) + _BACKEND_PORT.set(0)
     next_backend = (
@@ -296,5 +302,6 @@ def _encode(pairs: Sequence[tuple[bytes, bytes]]) -> bytes:
     key, value = pairs[0]
     sample = nft.encode({1: {1: {1: key}, 2: {1: value}} if value else {1: {1: key}}})
     key_at = len(nft.encode({1: {1: {1: b""}}}))
-    head, middle = sample[:key_at], sample[key_at + len(key) : len(sample) - len(value)]
+    head = sample[:key_at]
+    middle = sample[key_at + len(key) : len(sample) - len(value)]
     return b"".join([head + key + middle + value for key, value in pairs])

@@ -104,7 +104,8 @@ class State:
 
     def compile_fronts(self) -> None:
         """Pass the changed routes and gateways to the compiler."""
-        fronts, self._stale_fronts = self._stale_fronts, set()
+        fronts = self._stale_fronts
+        self._stale_fronts = set()
         for front in fronts:
             self.compiler.put_front(front, self._backends(front))
 
@@ -222,7 +223,9 @@ class State:
         The proxy would be its own client there, so the real client must be allowed to reach all of
         them.
         """
-        destinations, seen, pending = set[Backend](), {backend}, [backend]
+        destinations = set[Backend]()
+        seen = {backend}
+        pending = [backend]
         while pending:
             last = pending.pop()
             next_hops = self._backends(Front(*last, protocol))

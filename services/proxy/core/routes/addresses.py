@@ -147,7 +147,8 @@ def is_managed(service: Service) -> bool:
 
 def is_up_to_date(service: Service, desired: Json) -> bool:
     """Return whether a Service matches the desired one from `service_for`."""
-    meta, spec = service.metadata, desired["spec"]
+    meta = service.metadata
+    spec = desired["spec"]
     return (
         desired["metadata"]["labels"].items() <= meta.labels.items()
         and desired["metadata"]["annotations"].items() <= meta.annotations.items()

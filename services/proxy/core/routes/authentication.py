@@ -58,7 +58,8 @@ def parse(
 
 
 def _basic(read: Reader, namespace: str, secrets: Secrets) -> BasicAuth | None:
-    kind, reference = read("auth-type", str, ""), read("auth-secret", str, None)
+    kind = read("auth-type", str, "")
+    reference = read("auth-secret", str, None)
     if not kind and reference is None:
         return None
     if not kind or not reference:
@@ -68,7 +69,8 @@ def _basic(read: Reader, namespace: str, secrets: Secrets) -> BasicAuth | None:
         raise values.invalid("auth-secret", f"{reference!r} must name a Secret in this namespace")
     realm = read("auth-realm", str, "")
     layout = read("auth-secret-type", str, "auth-file")
-    data, subject = secrets(namespace, name), f"Secret {namespace}/{name}"
+    data = secrets(namespace, name)
+    subject = f"Secret {namespace}/{name}"
     if data is None:
         raise Invalid(f"{subject} of auth-secret not found", "InvalidSecret")
     if layout == "auth-map":
@@ -144,7 +146,8 @@ def _header_name(text: str) -> str:
 
 
 def _snippet(text: str) -> dict[str, str]:
-    headers, at = {}, 0
+    headers = {}
+    at = 0
     while at < len(text):
         if (match := _SET_HEADER.match(text, at)) is None:
             raise Invalid("only the directive proxy_set_header is supported")

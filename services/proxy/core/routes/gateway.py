@@ -194,7 +194,8 @@ def gateway_status(compiled: Compiled, published: Published) -> Json:
 def _listener_status(
     listener: ListenerState, generation: int, gateway_problem: Problem | None, published: Published
 ) -> Json:
-    refused, problem = listener.refused or listener.conflict, None
+    refused = listener.refused or listener.conflict
+    problem = None
     if unbound := published.unbound.get(listener.spec.port):
         refused = refused or Problem("PortUnavailable", unbound)
     if cause := refused or (None if listener.is_served else listener.unresolved):

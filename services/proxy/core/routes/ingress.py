@@ -42,7 +42,8 @@ from .references import (
 )
 
 OWNER: Final = "Ingress"
-HTTP_PORT, HTTPS_PORT = 80, 443
+HTTP_PORT = 80
+HTTPS_PORT = 443
 _ACME_PATH: Final = "/.well-known/acme-challenge"
 _COOKIE_PATH: Final = re.compile(r"[\w/.~%-]+", re.ASCII)
 
@@ -115,7 +116,8 @@ def compile_ingress(
             certificates = tuple(_certificates(ingress, cluster, problems))
     except Invalid as error:
         problems = [Problem("InternalError", f"{error}; its paths get 503")]
-        compiled, certificates = _compile(ingress, _closed_settings(ingress), None, problems), ()
+        compiled = _compile(ingress, _closed_settings(ingress), None, problems)
+        certificates = ()
     return replace(compiled, certificates=certificates, problems=tuple(dict.fromkeys(problems)))
 
 
@@ -123,8 +125,11 @@ def _compile(
     ingress: Ingress, settings: Settings, destinations: Destinations | None, problems: list[Problem]
 ) -> Compiled:
     """Without `destinations`, the rules have no backends."""
-    meta, spec, template = ingress.metadata, ingress.spec, settings.template
-    entries, tls_hosts = [*_www_redirects(ingress, settings)], _tls_hosts(ingress)
+    meta = ingress.metadata
+    spec = ingress.spec
+    template = settings.template
+    entries = [*_www_redirects(ingress, settings)]
+    tls_hosts = _tls_hosts(ingress)
 
     def entry(host: str, rank: tuple[int, int], rule: Rule, path: HTTPIngressPath | None) -> Entry:
         http_rule = _over_http(rule, settings, _has_tls(host, tls_hosts))
@@ -151,7 +156,8 @@ def _compile(
         else:
             rule = forwarding(path.backend, path.path)
             rule = replace(rule, match=matching[0], rewrite_path=matching[1])
-        own, text = entry(host, ingress_paths.rank(path), rule, path), path.path or "/"
+        own = entry(host, ingress_paths.rank(path), rule, path)
+        text = path.path or "/"
         entries += [own] if matching or rule.status else ()
         backend, enables = _backend(ingress, path.backend), settings.enables_regex(text)
         is_exact = path.path_type == "Exact"
@@ -191,7 +197,8 @@ def _paths(
     regexes = 0
     for rule in ingress.spec.rules:
         for path in rule.http.paths if rule.http else ():
-            is_regex, is_valid = ingress_paths.is_regex(path, settings), True
+            is_regex = ingress_paths.is_regex(path, settings)
+            is_valid = True
             try:
                 if is_regex or not ingress_paths.is_plain(path.path):
                     if (regexes := regexes + 1) > REGEXES_MAX:
@@ -225,7 +232,8 @@ def _claims(ingress: Ingress, locations: list[Location], roots: list[Location]) 
 
 def _with_host_annotations(compiled: Compiled, ingress: Ingress) -> Compiled:
     """Add the annotations that apply to whole hosts. They hold even if others are invalid."""
-    notes, is_canary = ingress.metadata.annotations, compiled.claims.is_canary
+    notes = ingress.metadata.annotations
+    is_canary = compiled.claims.is_canary
     keys = [
         x for x in ingress_annotations.restricting(notes) if not is_canary or "snippet" not in x
     ]
@@ -414,7 +422,8 @@ def merge(
 def _tunnels(by_age: list[Compiled], https: Listener, report: Report) -> Iterator[Listener]:
     """Yield the listeners for ssl-passthrough. A wildcard does not take a protected host."""
     closed = {host for each in by_age if each.closes_hosts for host in each.hosts}
-    taken, tunnels = set[str](), dict[str, str]()
+    taken = set[str]()
+    tunnels = dict[str, str]()
     for ingress in by_age:
         hosts = dict.fromkeys(each.host for each in ingress.entries)
         for host in (each for each in hosts if each in tunnels):

@@ -160,7 +160,8 @@ class Host:
         """The host over HTTP and over HTTPS; None if it has nothing to serve."""
         self.aliases: dict[str, str] = {}
         """The host's further names, and the Ingress that gives each."""
-        self._name, self._title = name, name or "*"
+        self._name = name
+        self._title = name or "*"
         self._locations = locations
         own = [each for each in members if name in each.hosts]
         mains = [each for each in own if not each.claims.is_canary]
@@ -198,7 +199,8 @@ class Host:
 
     def _add_canary(self, canary: Canary, entry: Entry) -> None:
         """Attach a canary to the entry with the same path and pathType, or report why not."""
-        owner, path = entry.over_https.owner, _key(entry)[1:]
+        owner = entry.over_https.owner
+        path = _key(entry)[1:]
         mains = (x for x in self._entries.values() if x.over_https.targets and _key(x)[1:] == path)
         subject = f"the canary for {self._title}{path[0]} gets no requests"
         if (main := next(mains, None)) is None:
@@ -206,7 +208,8 @@ class Host:
                 cause = "no other Ingress serves this host, path and pathType"
                 self._report(owner, "InvalidCanary", f"{subject}: {cause}")
             return
-        rule, own = main.over_https, entry.over_https.policy or Policy()
+        rule = main.over_https
+        own = entry.over_https.policy or Policy()
         if _key(main) in self._canaries:
             self._report(owner, "Conflict", f"{subject}: {rule.owner} has an older canary")
         elif own.access not in (None, (rule.policy or Policy()).access):
@@ -265,7 +268,8 @@ class Host:
         canaries = {each.owner for each in self.members if each.is_canary}
         earlier: list[tuple[Location, Match]] = []
         for location, match in ingress_locations.in_match_order(self._locations):
-            entry, owner = _matching(location.entry, match), location.entry.over_https.owner
+            entry = _matching(location.entry, match)
+            owner = location.entry.over_https.owner
             if location.is_protected and owner in canaries:
                 entry = _closed(entry, 403)
             elif match.path_type == "regex" and not location.is_valid_regex:
@@ -313,7 +317,8 @@ class Host:
 
 
 def _key(entry: Entry) -> tuple[str, str, str | None]:
-    owner, path = entry.over_https.owner, entry.path
+    owner = entry.over_https.owner
+    path = entry.path
     return (owner, path.path or "/", path.path_type) if path else (owner, "", None)
 
 

@@ -71,7 +71,8 @@ def in_nginx_order(ages: Iterable[Age]) -> list[Age]:
 
 def by_host(ingresses: Iterable[Claims]) -> dict[str, list[Location]]:
     """Return the locations of each host, for Ingresses in the order of `in_nginx_order`."""
-    ingresses, hosts = [*ingresses], dict[str, list[Location]]()
+    ingresses = [*ingresses]
+    hosts = dict[str, list[Location]]()
     for ingress in (each for each in ingresses if not each.is_canary):
         for root in ingress.roots:
             if root.entry.host or not ingress.has_rules:

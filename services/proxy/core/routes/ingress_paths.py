@@ -38,7 +38,8 @@ def _literal_match(path: HTTPIngressPath) -> Match:
 
 def stem(regex: str) -> Match:
     """Return a match that includes all requests for a regular expression, even an invalid one."""
-    found, depth = _STEM.match(regex), 0
+    found = _STEM.match(regex)
+    depth = 0
     start = found[0] if found else ""
     for token in re.findall(r"\\.|\[[^\]]{0,200}\]|[()|]", regex):
         depth += (token == "(") - (token == ")")
@@ -49,7 +50,8 @@ def stem(regex: str) -> Match:
 
 def match_and_rewrite(path: HTTPIngressPath, settings: Settings) -> tuple[Match, PathChange | None]:
     """As in ingress-nginx, regular expressions ignore case."""
-    text, target = path.path or "/", settings.rewrite_target
+    text = path.path or "/"
+    target = settings.rewrite_target
     if is_regex(path, settings):
         match = Match(path=f"(?i){text}", path_type="regex")
     else:

@@ -142,7 +142,8 @@ def attach(
 
 
 def _allows(listener: ListenerState, route: Route, gateway: Object, cluster: Cluster) -> bool:
-    allowed, namespace = listener.spec.allowed_routes.namespaces, route.key[1]
+    allowed = listener.spec.allowed_routes.namespaces
+    namespace = route.key[1]
     if route.kind not in listener.kinds:
         return False
     if allowed.source != "Selector":

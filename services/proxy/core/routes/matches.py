@@ -26,14 +26,18 @@ def checked_header_name(name: str) -> str:
 def http_match(tree: object) -> tuple[Rank, Match]:
     """Compile a match of an HTTPRoute. Raises Invalid."""
     spec = parse(tree, HttpMatch)
-    headers, query = _headers(spec.headers), _values((x.name, x) for x in spec.query_params)
+    headers = _headers(spec.headers)
+    query = _values((x.name, x) for x in spec.query_params)
     path = spec.path.value
     if spec.path.type == "RegularExpression":
-        kind, path = _REGEX, checked_regex(f"(?:{checked_regex(path)})$")
+        kind = _REGEX
+        path = checked_regex(f"(?:{checked_regex(path)})$")
     elif spec.path.type == "Exact":
-        kind, path = _EXACT, checked_path(path)
+        kind = _EXACT
+        path = checked_path(path)
     else:
-        kind, path = _PREFIX, checked_path(path).rstrip("/") or "/"
+        kind = _PREFIX
+        path = checked_path(path).rstrip("/") or "/"
     match = Match(
         path=path,
         path_type="regex" if kind == _REGEX else "exact" if kind == _EXACT else "prefix",
@@ -47,7 +51,9 @@ def http_match(tree: object) -> tuple[Rank, Match]:
 def grpc_match(tree: object) -> tuple[Rank, Match]:
     """Compile a match of a GRPCRoute. Raises Invalid."""
     spec = parse(tree, GrpcMatch)
-    service, method, headers = spec.method.service, spec.method.method, _headers(spec.headers)
+    service = spec.method.service
+    method = spec.method.method
+    headers = _headers(spec.headers)
     is_regex = spec.method.type == "RegularExpression"
     if is_regex or (method and not service):
         parts = (checked_regex(x) if is_regex else re.escape(x) for x in (service, method))

@@ -96,7 +96,8 @@ def age(metadata: ObjectMeta) -> Age:
 
 def service_port(cluster: Cluster, namespace: str, name: str, port: int | str) -> ServicePort:
     """Return a Service's TCP port, by number or by name. Raises Invalid."""
-    service, subject = cluster.service(namespace, name), f"Service {namespace}/{name}"
+    service = cluster.service(namespace, name)
+    subject = f"Service {namespace}/{name}"
     if service is None:
         raise Invalid(f"{subject} not found", "BackendNotFound")
     if service.spec.type == "ExternalName":

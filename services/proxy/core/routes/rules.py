@@ -192,7 +192,8 @@ class _RuleCompiler:
         if spec.cors is not None:
             return replace(rule, policy=Policy(cors=_cors(spec.cors)))
         if (rewrite := spec.url_rewrite) is not None:
-            host, path = checked_host(rewrite.hostname), _path(rewrite.path, matches)
+            host = checked_host(rewrite.hostname)
+            path = _path(rewrite.path, matches)
             return replace(rule, rewrite_host=host, rewrite_path=path)
         if (redirect_spec := spec.request_redirect) is not None:
             redirect = Redirect(
@@ -205,7 +206,8 @@ class _RuleCompiler:
             return replace(rule, redirect=redirect)
         if (mirror := spec.request_mirror) is None:
             raise Invalid(f"filter {spec.type} has no settings")
-        share, target = mirror.fraction, self._target(mirror.backend_ref)
+        share = mirror.fraction
+        target = self._target(mirror.backend_ref)
         fraction = share.numerator / max(share.denominator, 1) if share else mirror.percent / 100
         return (
             replace(rule, mirrors=(*rule.mirrors, (target, fraction))) if target.service else rule

@@ -44,7 +44,8 @@ def status_patch(current: Json, desired: Json, now: datetime) -> Json:
 
 def parents_patch(current: Json, desired: Iterable[Json], now: datetime) -> Json:
     """Return the change to a route's status. Other controllers' entries keep their place."""
-    missing, parents = list(desired), []
+    missing = list(desired)
+    parents = []
     for old in _entries(current, "parents"):
         if old.get("controllerName") != CONTROLLER:
             parents.append(old)

@@ -58,7 +58,8 @@ def predict(simulation: Simulation, node: NodeInfo, targets: Sequence[str]) -> D
     simulation.remove_node(node)
     kinds = by_kind(map(_unbound, drain.last))
     for kind in kinds:
-        mark, names = simulation.mark(), list(targets)
+        mark = simulation.mark()
+        names = list(targets)
         rivals = [pod for other in kinds if other is not kind for pod in other]
         for pod in kind:
             # With pod affinity, the room depends on where the scheduler puts the first of them.
@@ -73,7 +74,8 @@ def predict(simulation: Simulation, node: NodeInfo, targets: Sequence[str]) -> D
 
 def _move(simulation: Simulation, drain: Drain, targets: Sequence[str]) -> bool:
     """Move the pods of `drain.last` that fit elsewhere now; return whether there were any."""
-    kinds, count = by_kind(drain.last), len(drain.last)
+    kinds = by_kind(drain.last)
+    count = len(drain.last)
     drain.last = []
     for kind in kinds:
         names = list(targets)

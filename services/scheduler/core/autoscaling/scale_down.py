@@ -90,7 +90,8 @@ def plan(
     `up` was planned in the same simulation. `since` comes from the previous result, and the caller
     renews a node's entry when it has evicted a pod. Raises PluginError.
     """
-    cluster, result = simulation.cluster, ScaleDown()
+    cluster = simulation.cluster
+    result = ScaleDown()
     volumes = dict(_local_volumes(cluster.volumes.volumes.values()))
     workloads = cache(partial(_checksum, cluster, up, pdbs))
     nodes: dict[str, Node] = {}
@@ -100,7 +101,8 @@ def plan(
             info = cluster.node(group.node_name(number))
             if info is None or info.node is None:
                 continue
-            name, nodes[info.name] = info.name, info.node
+            name = info.name
+            nodes[info.name] = info.node
             if number <= group.minimum:
                 result.statuses[name] = f"it is part of its group's minimum of {group.minimum}"
             elif name in up.awaited:
@@ -114,7 +116,8 @@ def plan(
     rival_of = partial(rival, simulation, up, groups, daemon_pods) if up.stuck else None
     is_draining = False
     for name, pods, drain in _unneeded(simulation, order, pdbs, rival_of, result.statuses):
-        node, start = nodes[name], since.get(name, now)
+        node = nodes[name]
+        start = since.get(name, now)
         if taint := drain_taint(node):
             if any(_is_ending(each, now) and _is_replaced_later(each) for each in pods):
                 start = now
@@ -126,12 +129,15 @@ def plan(
                 result.evict += _next_evictions(drain, taint, up, pdbs)
             else:
                 _finish(node, taint, pods, now, result)
-            result.statuses[name], is_draining = DRAINING, True
+            result.statuses[name] = DRAINING
+            is_draining = True
         elif (now - start).total_seconds() >= policy.delay_s and not (
             is_draining and drain.receivers
         ):
             result.taint.append(node)
-            result.statuses[name], is_draining, start = DRAINING, True, now
+            result.statuses[name] = DRAINING
+            is_draining = True
+            start = now
         else:
             delay = durations.format(round(policy.delay_s * 1e9))
             result.statuses[name] = f"it is unneeded, and is removed once that has lasted {delay}"
@@ -155,11 +161,13 @@ def _blocker(
         return f"it has the annotation {SCALE_DOWN_DISABLED}"
     if info.name in volumes:
         return f"it holds the local PersistentVolume {volumes[info.name]}"
-    pods, taint = workload(info), drain_taint(node)
+    pods = workload(info)
+    taint = drain_taint(node)
     if pods and _utilization(info) >= policy.threshold:
         return f"its pods request {policy.threshold:.0%} or more of its CPU, memory or devices"
     for pod in sorted(pods, key=lambda each: _title(each.pod)):
-        title, is_safe = _title(pod.pod), pod.pod.metadata.annotations.get(SAFE_TO_EVICT)
+        title = _title(pod.pod)
+        is_safe = pod.pod.metadata.annotations.get(SAFE_TO_EVICT)
         if is_safe == "false":
             return f"pod {title} has the annotation {SAFE_TO_EVICT}=false"
         if is_safe != "true" and controller_of(pod.pod) is None:
@@ -190,7 +198,8 @@ def _unneeded(
     statuses: dict[str, str],
 ) -> Iterator[tuple[str, list[Pod], Drain]]:
     """Yield the nodes that can go in this order, with their pods; set the others' `statuses`."""
-    cluster, candidates = simulation.cluster, set(order)
+    cluster = simulation.cluster
+    candidates = set(order)
     # `place` starts from the end: with the nodes that stay, then those that would go last.
     targets = [*order, *(each.name for each in cluster.snapshot() if each.name not in candidates)]
     receivers: set[str] = set()
@@ -201,7 +210,8 @@ def _unneeded(
         if name in receivers:
             statuses[name] = "it is needed for the pods of other underused nodes"
             continue
-        mark, pods = simulation.mark(), [each.pod for each in info.pods.values()]
+        mark = simulation.mark()
+        pods = [each.pod for each in info.pods.values()]
         is_started = drain_taint(info.node) is not None
         first = None
         if rival_of:
@@ -245,7 +255,8 @@ def _finish(
     node: Node, taint: Taint, pods: Sequence[Pod], now: datetime, result: ScaleDown
 ) -> None:
     """Once the workload has ended, evict the DaemonSet pods that it may rely on; then remove."""
-    ending, daemons = [each for each in pods if _is_ending(each, now)], _evictable(pods)
+    ending = [each for each in pods if _is_ending(each, now)]
+    daemons = _evictable(pods)
     if all(map(is_daemon, ending)):
         result.evict += daemons
     if not ending and not daemons and _age_s(taint, now) >= TAINT_MIN_S:
@@ -296,7 +307,8 @@ def _utilization(node: NodeInfo) -> float:
 def _local_volumes(volumes: Iterable[PersistentVolume]) -> Iterator[tuple[str, str]]:
     """Yield (node, PV) for each PV that is tied to a node by name."""
     for volume in volumes:
-        name, affinity = volume.metadata.name, volume.spec.node_affinity
+        name = volume.metadata.name
+        affinity = volume.spec.node_affinity
         if node := volume.metadata.labels.get(local_volumes.NODE):
             yield node, name
         for term in affinity.required.node_selector_terms if affinity and affinity.required else ():

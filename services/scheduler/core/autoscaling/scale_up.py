@@ -65,7 +65,8 @@ def plan(
 
     `terminating` has the end of each terminating pod's grace period, by uid. Raises PluginError.
     """
-    cluster, kinds = simulation.cluster, by_kind(pending)
+    cluster = simulation.cluster
+    kinds = by_kind(pending)
     if not kinds:
         return ScaleUp()
     ending = [
@@ -105,7 +106,8 @@ def rival(
     """
     groups = [replace(each, maximum=each.maximum + each.has(removed)) for each in groups]
     result = ScaleUp({group: set(numbers) for group, numbers in up.added.items()})
-    mark, packing = simulation.mark(), _Packing(simulation, groups, daemon_pods, {}, result)
+    mark = simulation.mark()
+    packing = _Packing(simulation, groups, daemon_pods, {}, result)
     for each in up.stuck:
         packing.place([each])
     simulation.undo(mark)
@@ -126,9 +128,11 @@ class _Packing:
         One unschedulable pod speaks for its kind, so a large workload need not wait until the
         scheduler has tried every replica.
         """
-        simulation, result = self.simulation, self.result
+        simulation = self.simulation
+        result = self.result
         may_add = any(is_unschedulable(each.pod) for each in kind)
-        names, reason = [each.name for each in simulation.cluster.snapshot()], ""
+        names = [each.name for each in simulation.cluster.snapshot()]
+        reason = ""
         for pod in kind:
             if nominated := pod.pod.status.nominated_node_name:
                 simulation.put(pod, nominated)
@@ -164,9 +168,12 @@ class _Packing:
 
     def _add_node(self, pod: PodInfo, names: list[str]) -> str:
         """Put a pod on a new node of the first group that fits it; or return why there is none."""
-        simulation, result, reasons = self.simulation, self.result, []
+        simulation = self.simulation
+        result = self.result
+        reasons = []
         for group in self.groups:
-            added, problems = result.added.get(group.name, set()), set[str]()
+            added = result.added.get(group.name, set())
+            problems = set[str]()
             for number in group.next_numbers(added):
                 mark = simulation.mark()
                 node = simulation.add_node(new_node(group, number), self.daemon_pods)

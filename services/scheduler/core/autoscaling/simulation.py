@@ -75,7 +75,8 @@ class Simulation:
 
     def set_node(self, node: Node) -> NodeInfo:
         """Add or replace a node."""
-        name, cluster = node.metadata.name, self.cluster
+        name = node.metadata.name
+        cluster = self.cluster
         old = cluster.node(name)
         if old is not None and old.node is not None:
             self._undo.append(partial(cluster.set_node, old.node))

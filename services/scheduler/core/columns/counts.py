@@ -22,7 +22,8 @@ cached.
 
 def by_domain(tally: Tally, codes: Codes) -> Ints:
     """Return the pod count by domain code; code 0, for nodes without the label, counts none."""
-    copy, touched = tally.copy_of, tally.touched
+    copy = tally.copy_of
+    touched = tally.touched
     if SPARSE_RATIO * len(tally) < len(codes):
         tally.copy_of = tally.touched = None
         counts = np.zeros(len(codes), np.int64)

@@ -113,7 +113,8 @@ class Columns:
         """Run the vectorised filters; return the filters that must still run per node."""
         per_node = []
         for plugin in filters:
-            form, before = self._form(plugin), len(filtered.reasons)
+            form = self._form(plugin)
+            before = len(filtered.reasons)
             is_done = form is not None and form.reject(pod, self.table, filtered)
             if not is_done and concerns(plugin, pod):
                 # unbound PVCs add reasons to the nodes that bound ones rejected

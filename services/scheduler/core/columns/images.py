@@ -13,7 +13,8 @@ class ImageLocalityForm:
     """The vectorised form of ImageLocality."""
 
     def __init__(self, plugin: ImageLocality) -> None:
-        self._plugin, self._images = plugin, plugin.images
+        self._plugin = plugin
+        self._images = plugin.images
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes by the size of the pod's images that they already have."""

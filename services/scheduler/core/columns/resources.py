@@ -54,7 +54,8 @@ class FitForm:
         them.
         """
         # a bit per resource; bit 0 if the request exceeds allocatable
-        insufficient, is_any_short = np.zeros(len(table), np.int64), False
+        insufficient = np.zeros(len(table), np.int64)
+        is_any_short = False
         for bit, (name, amount) in enumerate({PODS: 1, **pod.requests}.items(), 1):
             if amount > 0 and not self._plugin.ignores(name):
                 allocatable = table.allocatable(name)
@@ -77,13 +78,15 @@ class FitForm:
         """Return the weighted average of the resources' scores."""
         scored = scored_requests(pod)
         requested = tuple(scored.get(each.name, 0) for each in self._strategy.resources)
-        vectorised, one = partial(self._scores, requested, table), partial(self._plugin.score, pod)
+        vectorised = partial(self._scores, requested, table)
+        one = partial(self._plugin.score, pod)
         if any(scored.get(name) and table.is_backed_by_dra(name) for name in self._extended):
             return table.each(one, rows)
         return table.computed((self, requested), vectorised, one)[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
-        total, weights = np.zeros(len(rows), np.int64), np.zeros(len(rows), np.int64)
+        total = np.zeros(len(rows), np.int64)
+        weights = np.zeros(len(rows), np.int64)
         for each, requested in zip(self._strategy.resources, amounts, strict=True):
             if not requested and each.name not in ALWAYS_SCORED:
                 continue
@@ -98,7 +101,8 @@ class FitForm:
             total += score * weight
             weights += weight
         if self._rates is not None:
-            total, weights = 2 * total + weights, 2 * weights
+            total = 2 * total + weights
+            weights = 2 * weights
         scores: Ints = total // np.maximum(weights, 1)
         return scores
 
@@ -124,18 +128,22 @@ class BalancedForm:
         requested = tuple(pod.requests.get(name, 0) for name in self._resources)
         if not any(requested):
             return 0
-        vectorised, one = partial(self._scores, requested, table), partial(self._plugin.score, pod)
+        vectorised = partial(self._scores, requested, table)
+        one = partial(self._plugin.score, pod)
         if any(pod.requests.get(name) and table.is_backed_by_dra(name) for name in self._extended):
             return table.each(one, rows)
         return table.computed((self, requested), vectorised, one)[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
-        before, after = [], []
+        before = []
+        after = []
         for name, requested in zip(self._resources, amounts, strict=True):
             if not requested and name not in ALWAYS_SCORED:
                 continue
-            allocatable, used = table.allocatable(name)[rows], table.requested(name)[rows]
-            has_resource, total = allocatable > 0, np.maximum(allocatable, 1)
+            allocatable = table.allocatable(name)[rows]
+            used = table.requested(name)[rows]
+            has_resource = allocatable > 0
+            total = np.maximum(allocatable, 1)
             before.append((has_resource, np.minimum(1.0, used / total)))
             after.append((has_resource, np.minimum(1.0, (used + requested) / total)))
         if not self._plugin.scores_gain:
@@ -150,11 +158,15 @@ def _balance(shares: Sequence[tuple[Flags, Floats]]) -> Ints:
 def _deviation(shares: Sequence[tuple[Flags, Floats]]) -> Floats:
     """Return each node's standard deviation of utilization, over the resources that it has."""
     if len(shares) <= 2:
-        (has_first, first), (has_last, last) = shares[0], shares[-1]
+        has_first, first = shares[0]
+        has_last, last = shares[-1]
         return np.where(has_first & has_last, np.abs(first - last) / 2, 0.0)
     size = len(shares[0][0])
-    count, total, squares = np.zeros(size, np.int64), np.zeros(size), np.zeros(size)
-    lowest, highest = np.ones(size), np.zeros(size)
+    count = np.zeros(size, np.int64)
+    total = np.zeros(size)
+    squares = np.zeros(size)
+    lowest = np.ones(size)
+    highest = np.zeros(size)
     for has_resource, share in shares:
         count += has_resource
         total += np.where(has_resource, share, 0.0)

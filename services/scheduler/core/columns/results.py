@@ -60,7 +60,8 @@ class Rejections(ByNode[Rejection]):
 
     def __init__(self, names: Sequence[str], filtered: FilterResults) -> None:
         super().__init__(names)
-        self._codes, self._reasons = filtered.codes, filtered.reasons
+        self._codes = filtered.codes
+        self._reasons = filtered.reasons
 
     def at(self, index: int) -> Rejection:
         rejection = self._reasons[int(self._codes[index])]
@@ -92,7 +93,8 @@ class Totals(ByNode[int]):
 
     def __init__(self, names: Sequence[str], rows: Ints, totals: Ints) -> None:
         super().__init__(names)
-        self._rows, self._totals = rows, totals
+        self._rows = rows
+        self._totals = totals
         self._chosen: list[str] | None = None
 
     @property

@@ -69,7 +69,8 @@ class PodTopologySpreadForm:
             contribution = pods * math.log(size + 2) + each.spec.max_skew - 1
             total += np.where(node_domains > 0, contribution, 0.0)
         raw_scores = np.floor(total + 0.5).astype(np.int64)
-        minimum, maximum = int(raw_scores[scored].min()), int(raw_scores[scored].max())
+        minimum = int(raw_scores[scored].min())
+        maximum = int(raw_scores[scored].max())
         if maximum:
             scores[scored] = SCORE_MAX * (maximum + minimum - raw_scores[scored]) // maximum
         else:

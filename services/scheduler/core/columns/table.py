@@ -95,7 +95,8 @@ class Table:
         self._sources: list[object] = []  # the Node object from which each row was read
         self._resources: dict[str, int] = {}
         self._amounts: Ints = np.zeros((3, 8, 128), np.int64)  # kind, resource, row
-        self._node_changes, self._pod_changes = _Changes([]), _Changes([])
+        self._node_changes = _Changes([])
+        self._pod_changes = _Changes([])
         self._columns: OrderedDict[Hashable, _Column] = OrderedDict()
         self._codes: dict[Hashable, Codes] = {}
 
@@ -163,7 +164,8 @@ class Table:
         elif column.position < changes.end:
             if len(column.rows) < len(self):
                 column.rows = _grow(column.rows, len(self))
-            size, changed = len(self), set(changes.rows[column.position - changes.start :])
+            size = len(self)
+            changed = set(changes.rows[column.position - changes.start :])
             rows = [row for row in changed if row < size]
             if compute_one is not None and len(rows) <= FEW_ROWS:
                 for row in rows:
@@ -193,10 +195,12 @@ class Table:
         """Apply the node and pod changes since the last refresh."""
         is_copied = False
         for name in self._touched:
-            node, row = self._cluster.node(name), self._rows.get(name)
+            node = self._cluster.node(name)
+            row = self._rows.get(name)
             exists = node is not None and node.node is not None
             if exists != (row is not None) and not is_copied:
-                self.names, is_copied = self.names.copy(), True
+                self.names = self.names.copy()
+                is_copied = True
             if node is not None and exists:
                 self._read(node)
             elif row is not None:
@@ -206,12 +210,14 @@ class Table:
     def _remove(self, name: str, row: int) -> None:
         """Remove a row by moving the last row into its position."""
         del self._rows[name]
-        last, self._sources[row] = self.nodes.pop(), None
+        last = self.nodes.pop()
+        self._sources[row] = None
         self.names.pop()
         self._sources.pop()
         if last.name != name:
             self._rows[last.name] = row
-            self.names[row], self.nodes[row] = last.name, last
+            self.names[row] = last.name
+            self.nodes[row] = last
             self._read(last)
 
     def _read(self, node: NodeInfo) -> None:
@@ -224,7 +230,8 @@ class Table:
                 self._amounts = np.concatenate((self._amounts, 0 * self._amounts), axis=2)
         keep = max(len(self), CHANGES_MIN)
         if self._sources[row] is not node.node or self.nodes[row] is not node:
-            self._sources[row], self.nodes[row] = node.node, node
+            self._sources[row] = node.node
+            self.nodes[row] = node
             self._node_changes.add(row, keep)
         self._pod_changes.add(row, keep)
         self._amounts[:, :, row] = 0

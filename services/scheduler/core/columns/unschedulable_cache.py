@@ -26,7 +26,8 @@ class UnschedulableCache:
 
     def check(self, nominations: Nominations) -> None:
         """Clear the cache if nodes, pod counts, owners or nominations have changed."""
-        counts, owners = self._cluster.counts, self._cluster.owners
+        counts = self._cluster.counts
+        owners = self._cluster.owners
         revisions = counts.revision, owners.revision, nominations.revision
         if revisions != self._revisions:
             self._results.clear()

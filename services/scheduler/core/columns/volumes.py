@@ -17,7 +17,8 @@ class VolumeBindingForm:
     """The vectorised form of VolumeBinding."""
 
     def __init__(self, plugin: VolumeBinding) -> None:
-        self._plugin, self._volumes = plugin, plugin.volumes
+        self._plugin = plugin
+        self._volumes = plugin.volumes
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes outside a bound PV's node affinity; unbound PVCs are checked per node."""

@@ -50,7 +50,8 @@ class Chosen:
         self, claim: int, request: ClassRequest, candidate: Candidate
     ) -> AllocatedDevice | None:
         """Return the allocation of a device to a request; None if it is not possible."""
-        device, holders = candidate.device, self._holders.get(candidate.id, ())
+        device = candidate.device
+        holders = self._holders.get(candidate.id, ())
         if request.is_admin:
             if claim in holders:
                 return None
@@ -117,7 +118,8 @@ class Chosen:
 
     def _used(self, device: DeviceId) -> dict[str, Decimal] | None:
         """Return the consumed capacity of a shared device; None if it is unallocated."""
-        shares, before = self._shares.get(device), self._usage.consumed(device)
+        shares = self._shares.get(device)
+        before = self._usage.consumed(device)
         if not shares:
             return before
         used = dict(before or {})

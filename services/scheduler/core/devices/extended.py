@@ -104,7 +104,8 @@ def _requests(
     pod: Pod, resource: str, class_name: str
 ) -> tuple[list[DeviceRequest], list[RequestMapping]]:
     """Return the requests for one resource; init containers reuse those of later containers."""
-    first, spec = len(pod.spec.init_containers), pod.spec
+    first = len(pod.spec.init_containers)
+    spec = pod.spec
     containers = [*spec.init_containers, *spec.containers]
     long_running: dict[int, DeviceRequest] = {}
     mappings: list[RequestMapping] = []

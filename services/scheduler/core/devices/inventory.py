@@ -52,7 +52,8 @@ class Devices:
 
     def set_claim(self, claim: ResourceClaim) -> None:
         """Add or update a ResourceClaim, unless the cached version is newer."""
-        key, uid = _key(claim), claim.metadata.uid
+        key = _key(claim)
+        uid = claim.metadata.uid
         if (old := self.claims.get(key)) is not None:
             if old.metadata.uid != uid:
                 self._count(old.metadata.uid, None)
@@ -123,7 +124,8 @@ class Devices:
             return error
         if self.extended_claim(pod) is not None:
             return "cannot schedule extended resource claim"
-        allocated, pending = [], []
+        allocated = []
+        pending = []
         for claim in self._regular_claims(pod):
             status = claim.status
             if status.allocation is not None:
@@ -150,7 +152,8 @@ class Devices:
         device_class = self.extended.classes_for({resource: 1}).get(resource)
         if device_class is None:
             return 0, 0
-        selectors, usage = (expressions(device_class.spec.selectors), ()), self._usage
+        selectors = (expressions(device_class.spec.selectors), ())
+        usage = self._usage
         ids = [
             each.id
             for _, parts in self._pools.at(node)

@@ -45,7 +45,8 @@ def _result(
     claim: ResourceClaim, number: int, allocated: AllocatedDevice
 ) -> DeviceRequestAllocationResult:
     driver, pool, name = allocated.candidate.id
-    device, share = allocated.candidate.device, None
+    device = allocated.candidate.device
+    share = None
     if allocated.share is not None:
         share = str(uuid5(_SHARES, f"{claim.metadata.uid}/{number}/{driver}/{pool}/{name}"))
     return DeviceRequestAllocationResult(

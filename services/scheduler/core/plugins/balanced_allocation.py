@@ -40,11 +40,14 @@ class BalancedAllocation:
 
         A pod without requests changes no balance and is indifferent.
         """
-        before, after, has_requests = [], [], False
+        before = []
+        after = []
+        has_requests = False
         for name in self.resources:
             requested = pod.requests.get(name, 0)
             has_requests |= requested > 0
-            total, used = node.allocatable.get(name), node.requested.get(name, 0)
+            total = node.allocatable.get(name)
+            used = node.requested.get(name, 0)
             if not total:
                 total, used = self._count_devices(name, node)
             if total and (requested or name in ALWAYS_SCORED):

@@ -84,7 +84,8 @@ class DynamicResources:
 
         All other nodes get the same result. Return None if each node must be checked.
         """
-        needs, nodes = self._needs_of(pod), self._devices.nodes
+        needs = self._needs_of(pod)
+        nodes = self._devices.nodes
         if nodes is None or isinstance(needs, str) or not (needs.pending or needs.extended):
             return None
         return nodes, () if needs.pending else needs.extended.keys()

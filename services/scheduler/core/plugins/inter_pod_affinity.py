@@ -66,7 +66,8 @@ class InterPodAffinity:
         self._last: AffinityCounts | None = None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        state, labels = self.counts_for(pod), node.labels
+        state = self.counts_for(pod)
+        labels = node.labels
         for term, tally in state.affinity:
             value = labels.get(term.topology_key)
             if value is None or (value not in tally and not state.is_first):
@@ -81,7 +82,8 @@ class InterPodAffinity:
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield the violated terms, each with the number of pods that preemption must remove."""
-        state, labels = self.counts_for(pod), node.labels
+        state = self.counts_for(pod)
+        labels = node.labels
         if state.affinity and not self._has_affinity_without(state, node, lower):
             yield Excess(AFFINITY_MISMATCH, 1, nothing)
         for term, tally in state.anti_affinity:
@@ -137,7 +139,8 @@ class InterPodAffinity:
         return last
 
     def _count(self, pod: PodInfo) -> AffinityCounts:
-        terms, counts = pod.terms, self._counts
+        terms = pod.terms
+        counts = self._counts
         namespace = counts.labels_of(pod.pod.metadata.namespace)
         affinity = counts.count_matching(CountQuery(terms.affinity)) if terms.affinity else {}
         return AffinityCounts(
@@ -162,7 +165,8 @@ class InterPodAffinity:
 
     def _preferred_terms(self, pod: PodInfo) -> tuple[tuple[str, Tally, int], ...]:
         """Return the weighted preferred terms of the pod and of existing pods."""
-        args, counts = self._args, self._counts
+        args = self._args
+        counts = self._counts
         if args.ignore_preferred_terms_of_existing_pods and not pod.terms.preferences:
             return ()
         return (

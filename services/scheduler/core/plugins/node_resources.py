@@ -46,7 +46,8 @@ class NodeResourcesFit:
 
         `devices` are extended resources that DRA can provide on nodes that do not advertise them.
         """
-        self.devices, self._count_devices = devices, count_devices
+        self.devices = devices
+        self._count_devices = count_devices
         args = args or NodeResourcesFitArgs()
         self._ignored = ignored | {*args.ignored_resources}
         self._ignored_groups = frozenset(args.ignored_resource_groups)
@@ -74,7 +75,8 @@ class NodeResourcesFit:
             requested = scored.get(each.name, 0)
             if not (requested or each.name in ALWAYS_SCORED):
                 continue
-            allocatable, used = node.allocatable.get(each.name), node.counted.get(each.name, 0)
+            allocatable = node.allocatable.get(each.name)
+            used = node.counted.get(each.name, 0)
             if not allocatable:
                 allocatable, used = self._count_devices(each.name, node)
             if not allocatable:
@@ -161,7 +163,8 @@ def interpolate(shape: Sequence[Point], used: int) -> int:
     before = shape[0]
     for point in shape:
         if used <= point.utilization:
-            rise, run = point.score - before.score, point.utilization - before.utilization
+            rise = point.score - before.score
+            run = point.utilization - before.utilization
             offset = rise * SCALE * (used - before.utilization)
             return before.score * SCALE + (int(offset / run) if run else 0)
         before = point

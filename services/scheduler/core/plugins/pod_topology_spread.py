@@ -130,7 +130,8 @@ class PodTopologySpread:
         self._needs_labels = is_list
         if any(each.when_unsatisfiable == "DoNotSchedule" for each in self._defaults):
             self.wakes_on = self.wakes_on | {Change.OWNERS}
-        self._affinity, self._taints = NodeAffinity(), TaintToleration()
+        self._affinity = NodeAffinity()
+        self._taints = TaintToleration()
         self._last: tuple[PodInfo, int, tuple[_HardConstraint, ...]] | None = None
         self._soft_constraints: tuple[_SoftConstraint, ...] = ()
         self._unscored: frozenset[str] = frozenset()
@@ -193,7 +194,8 @@ class PodTopologySpread:
         raw_scores = [score for name, score in scores.items() if name not in self._unscored]
         if not self._soft_constraints or not raw_scores:
             return dict.fromkeys(scores, 0)
-        minimum, maximum = min(raw_scores), max(raw_scores)
+        minimum = min(raw_scores)
+        maximum = max(raw_scores)
         return {
             name: 0
             if name in self._unscored
@@ -304,7 +306,8 @@ class PodTopologySpread:
 
 def _selector_of(spec: TopologySpreadConstraint, pod: Pod) -> Selector:
     """Return a constraint's selector with its matchLabelKeys, which older releases do not merge."""
-    selector, own = labels.from_label_selector(spec.label_selector), pod.metadata.labels
+    selector = labels.from_label_selector(spec.label_selector)
+    own = pod.metadata.labels
     if not spec.match_label_keys:
         return selector
     keys = [

@@ -157,7 +157,8 @@ def _built_in(
     cluster: Cluster, settings: ProfileSettings, ignored: frozenset[str], release: Release
 ) -> dict[str, Any]:
     """Return the in-tree plugins that are implemented as classes, by name."""
-    args_of, devices = settings.args_of, cluster.devices
+    args_of = settings.args_of
+    devices = cluster.devices
     plugins = (
         *(SchedulingGates(), NodeUnschedulable(), NodeName(), NodePorts(), TaintToleration()),
         NodeAffinity(args_of(args.NodeAffinityArgs)),

@@ -90,7 +90,8 @@ class ScoringStrategy(Part, frozen=True):
             yield not_supported(f"{path}.type", self.type, supported)
         for index, each in enumerate(self.resources):
             yield from within(f"{path}.resources[{index}].weight", each.weight, 1, WEIGHT_MAX)
-        ratio, path = self.requested_to_capacity_ratio, f"{path}.requestedToCapacityRatio"
+        ratio = self.requested_to_capacity_ratio
+        path = f"{path}.requestedToCapacityRatio"
         if self.type == by_ratio:
             yield from ratio.validate(path) if ratio is not None else (required(path),)
         elif ratio is not None:
@@ -232,7 +233,8 @@ class DefaultPreemptionArgs(Arguments, frozen=True):
     min_candidate_nodes_absolute: int = 100
 
     def validate(self, path: str) -> FieldErrors:
-        share, count = self.min_candidate_nodes_percentage, self.min_candidate_nodes_absolute
+        share = self.min_candidate_nodes_percentage
+        count = self.min_candidate_nodes_absolute
         yield from within(f"{path}.minCandidateNodesPercentage", share, 0, 100)
         if count < 0:
             detail = "not in valid range [0, inf)"

@@ -118,13 +118,15 @@ def _unused_arguments(profiles: tuple[_Profile, ...]) -> Iterator[str]:
 def _settings_of(profile: _Profile, path: str) -> ProfileSettings:
     args: dict[str, Any] = {}
     for index, each in enumerate(profile.plugin_config):
-        type_, where = ARGUMENTS.get(each.name), f"{path}.pluginConfig[{index}].args"
+        type_ = ARGUMENTS.get(each.name)
+        where = f"{path}.pluginConfig[{index}].args"
         args[each.name] = decode(each.args, type_, where) if type_ is not None else each.args
     return ProfileSettings(profile.scheduler_name or "", profile.plugins, args)
 
 
 def _backoff_of(file: _File) -> Backoff:
-    initial_s, max_s = file.pod_initial_backoff_seconds, file.pod_max_backoff_seconds
+    initial_s = file.pod_initial_backoff_seconds
+    max_s = file.pod_max_backoff_seconds
     return Backoff(
         BACKOFF.initial_s if initial_s is None else initial_s,
         BACKOFF.max_s if max_s is None else max_s,
@@ -132,7 +134,8 @@ def _backoff_of(file: _File) -> Backoff:
 
 
 def _backoff_errors(file: _File) -> FieldErrors:
-    initial_s, max_s = file.pod_initial_backoff_seconds, file.pod_max_backoff_seconds
+    initial_s = file.pod_initial_backoff_seconds
+    max_s = file.pod_max_backoff_seconds
     if initial_s is not None and initial_s <= 0:
         yield invalid("podInitialBackoffSeconds", initial_s, "must be greater than 0")
     longest_s = int(BACKOFF.max_s) if max_s is None else max_s
@@ -166,7 +169,8 @@ def _argument_errors(
         if each.name in seen:
             yield duplicate(f"{path}[{index}]", each.name)
         seen.add(each.name)
-        args, kind = profile.args[each.name], f"{each.name}Args"
+        args = profile.args[each.name]
+        kind = f"{each.name}Args"
         if each.name in REMOVED:
             yield invalid(f"{path}[{index}]", each.name, "this plugin has been removed")
         if isinstance(args, Arguments):

@@ -271,7 +271,8 @@ async def test_route_filters_and_fixed_responses_are_applied(lab: Lab) -> None:
         rule("/empty", targets=(target("empty"),)),
         rule("/changed", response_headers=changes, mirrors=((target("copy"), 1.0),)),
     )
-    backend, mirror = await lab.backend(), await lab.backend("copy")
+    backend = await lab.backend()
+    mirror = await lab.backend("copy")
     client = await lab.client(GET.replace(b"/ ", b"/moved?a=b "))
     assert (await client.head())[1] == "Location: https://shop/moved?a=b"
     for path, status in ((b"/invalid ", 500), (b"/empty ", 503), (b"/other ", 404)):

@@ -46,7 +46,8 @@ class Http2:
         self._events: list[Any] = []
 
     def request(self, *extra: tuple[str, str], path: str = "/", is_end: bool = True) -> int:
-        method, stream = "GET" if is_end else "POST", self.h2.get_next_available_stream_id()
+        method = "GET" if is_end else "POST"
+        stream = self.h2.get_next_available_stream_id()
         first = {":method": method, ":scheme": "http", ":authority": "shop", ":path": path}
         self.h2.send_headers(stream, [*first.items(), *extra], end_stream=is_end)
         self.flush()
@@ -160,7 +161,8 @@ async def test_http1_to_an_http2_backend_with_tls_and_a_refused_stream(lab: Lab)
 
 async def test_http2_backend_is_reconnected_after_a_protocol_error(lab: Lab) -> None:
     lab.serve(rule(targets=(target(protocol="h2c"),)))
-    backend, client = await lab.backend(), await lab.client(GET)
+    backend = await lab.backend()
+    client = await lab.client(GET)
     for status in ("201", "202"):
         server = Http2(await backend.accepted.get(), is_client=False)
         request = await server.next(events.RequestReceived)

@@ -83,7 +83,8 @@ async def test_basic_auth_checks_each_request_and_hides_the_password(lab: Lab) -
 
 
 async def test_auth_server_decides_and_names_the_user(lab: Lab) -> None:
-    backend, auth = await lab.backend(), await lab.backend("web-auth")
+    backend = await lab.backend()
+    auth = await lab.backend("web-auth")
     snippet = "proxy_set_header X-Forwarded-Method $request_method;"
     serve(lab, AUTH_URL | {"auth-response-headers": "X-User, X-Role", "auth-snippet": snippet})
     body = b"x" * 300_000
@@ -198,7 +199,9 @@ async def cookies_of(client: Wire) -> list[str]:
 
 
 async def test_cookie_keeps_a_client_on_its_endpoint_even_of_a_canary(lab: Lab) -> None:
-    stable, first, second = await lab.backend(), await lab.backend("web-2"), await lab.backend("")
+    stable = await lab.backend()
+    first = await lab.backend("web-2")
+    second = await lab.backend("")
     nginx = {"canary": "true", "canary-by-header": "Trial"}
     canary = ingress("trial", "shop", ingress_path("/", "web-2"), nginx=nginx)
     serve(lab, {"affinity": "cookie", "session-cookie-max-age": "60"}, canary)

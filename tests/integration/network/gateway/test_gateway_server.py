@@ -59,7 +59,8 @@ async def test_a_port_in_use_is_reported_and_bound_later() -> None:
 
 async def test_open_connections_use_new_rules_and_drain_on_port_removal(lab: Lab) -> None:
     backend = await lab.backend()
-    idle, busy = await lab.client(), await lab.client()
+    idle = await lab.client()
+    busy = await lab.client()
     wire = await pooled(idle, backend)
     busy.send(GET)
     await wire.message()
@@ -123,7 +124,8 @@ async def test_fragmented_client_hello_is_accepted_and_truncated_is_closed() -> 
 
 
 async def test_tls_is_passed_through_or_terminated_for_a_tls_route(lab: Lab) -> None:
-    secure, plain = await lab.backend("", tls_name="backend"), await lab.backend("plain")
+    secure = await lab.backend("", tls_name="backend")
+    plain = await lab.backend("plain")
     await lab.endpoints("web", free_port(), secure.port)
     lab.listen(
         Listener(hostname="*.through", passthrough=(("a.through", (target(),)),)),
@@ -148,7 +150,8 @@ async def test_tls_is_passed_through_or_terminated_for_a_tls_route(lab: Lab) -> 
 
 async def test_https_backend_is_pooled_and_reconnected(lab: Lab) -> None:
     lab.serve(rule(targets=(target(protocol="https"),)))
-    backend, client = await lab.backend(tls_name="backend"), await lab.client()
+    backend = await lab.backend(tls_name="backend")
+    client = await lab.client()
     wire = await pooled(client, backend)
     client.send(GET)
     await wire.message()
@@ -158,7 +161,8 @@ async def test_https_backend_is_pooled_and_reconnected(lab: Lab) -> None:
 
 
 async def test_a_refused_connection_is_retried_on_another_endpoint(lab: Lab) -> None:
-    backend, dead = await lab.backend(""), [free_port() for _ in range(3)]
+    backend = await lab.backend("")
+    dead = [free_port() for _ in range(3)]
     await lab.endpoints("web", *dead)
     client = await lab.client(POST)
     assert await client.status() == 502
@@ -170,7 +174,8 @@ async def test_a_refused_connection_is_retried_on_another_endpoint(lab: Lab) -> 
 
 
 async def test_an_invalid_or_looping_endpoint_fails_only_its_own_requests(lab: Lab) -> None:
-    backend, client = await lab.backend(), await lab.client()
+    backend = await lab.backend()
+    client = await lab.client()
     await pooled(client, backend)
     for port, status in ((70_000, 503), (lab.address[1], 502)):
         await lab.endpoints("web", port)
@@ -184,7 +189,8 @@ async def test_an_invalid_or_looping_endpoint_fails_only_its_own_requests(lab: L
 async def test_websocket_is_tunnelled_over_tls(lab: Lab) -> None:
     hosts = (VirtualHost(hostname="", rules=(rule(),)),)
     lab.listen(Listener(hosts=hosts, certificates=(("", certificate("shop")),)), is_tls=True)
-    backend, upgrade = await lab.backend(), b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+    backend = await lab.backend()
+    upgrade = b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
     client = await lab.client(GET[:-2] + upgrade, server_hostname="shop")
     wire, _, _ = await backend.request()
     wire.send(b"HTTP/1.1 101 Switching Protocols\r\n" + upgrade + b"hello")
@@ -196,7 +202,8 @@ async def test_websocket_is_tunnelled_over_tls(lab: Lab) -> None:
 
 
 async def test_only_safe_requests_are_retried_if_a_pooled_connection_closes(lab: Lab) -> None:
-    backend, client = await lab.backend(), await lab.client()
+    backend = await lab.backend()
+    client = await lab.client()
     wire = await pooled(client, backend)
     client.send(GET)
     await wire.message()
@@ -218,7 +225,9 @@ async def test_only_safe_requests_are_retried_if_a_pooled_connection_closes(lab:
 
 
 async def test_connections_to_a_removed_endpoint_are_closed_after_their_requests(lab: Lab) -> None:
-    old, first, second = await lab.backend(), await lab.client(GET), await lab.client()
+    old = await lab.backend()
+    first = await lab.client(GET)
+    second = await lab.client()
     busy, _, _ = await old.request()
     idle = await pooled(second, old)
     new = await lab.backend()
@@ -230,7 +239,8 @@ async def test_connections_to_a_removed_endpoint_are_closed_after_their_requests
 
 
 async def test_network_policies_apply_to_pooled_connections(lab: Lab) -> None:
-    backend, client = await lab.backend(), await lab.client()
+    backend = await lab.backend()
+    client = await lab.client()
     await pooled(client, backend)
     denied = (HOST, Backend(HOST, backend.port), "TCP", True)
     lab.network.allows = lambda *args: args != denied

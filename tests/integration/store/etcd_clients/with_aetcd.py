@@ -82,7 +82,8 @@ async def lease_and_lock(client: aetcd.Client) -> None:
     await client.put(b"py/short", b"v", lease=short)
     deletion = await client.watch_once(b"py/short", timeout=10, kind=aetcd.EventKind.DELETE)
     assert deletion.kv.key == b"py/short"
-    holder, waiter = client.lock(b"py/lock", ttl=30), client.lock(b"py/lock", ttl=30)
+    holder = client.lock(b"py/lock", ttl=30)
+    waiter = client.lock(b"py/lock", ttl=30)
     assert await holder.acquire()
     assert not await waiter.acquire(timeout=1)
     assert await holder.is_acquired()

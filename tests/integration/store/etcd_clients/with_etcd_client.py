@@ -78,7 +78,8 @@ async def watch(etcd: Communicator) -> None:
 
 async def lock(client: Client) -> None:
     """Check that etcd's Lock service is mutually exclusive and admits every client."""
-    inside, entered = 0, 0
+    inside = 0
+    entered = 0
 
     async def enter() -> None:
         nonlocal inside, entered

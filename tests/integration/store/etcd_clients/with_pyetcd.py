@@ -35,14 +35,16 @@ def read_and_write(client: pyetcd.Etcd3Client) -> None:
 def run_transactions(client: pyetcd.Etcd3Client) -> None:
     ops = client.transactions
     compare = [ops.version("sdk/txn") == 0, ops.mod("sdk/a") > 0]
-    success, failure = [ops.put("sdk/txn", "made"), ops.get("sdk/a")], [ops.get("sdk/txn")]
+    success = [ops.put("sdk/txn", "made"), ops.get("sdk/a")]
+    failure = [ops.get("sdk/txn")]
     succeeded, responses = client.transaction(compare, success, failure)
     assert succeeded
     assert responses[1][0][0] == b"3"
     succeeded, responses = client.transaction(compare, success, failure)
     assert not succeeded
     assert responses[0][0][0] == b"made"
-    was_created, delete = [ops.value("sdk/txn") == "made"], [ops.delete("sdk/txn")]
+    was_created = [ops.value("sdk/txn") == "made"]
+    delete = [ops.delete("sdk/txn")]
     assert client.transaction([], [ops.txn(compare=was_created, success=delete, failure=[])], [])[0]
     assert client.get("sdk/txn") == (None, None)
 
@@ -80,7 +82,8 @@ def lease_and_lock(client: pyetcd.Etcd3Client) -> None:
     assert lease.granted_ttl == 60
     lease.revoke()
     assert client.get("sdk/leased") == (None, None)
-    holder, waiter = client.lock("sdk/lock", ttl=30), client.lock("sdk/lock", ttl=30)
+    holder = client.lock("sdk/lock", ttl=30)
+    waiter = client.lock("sdk/lock", ttl=30)
     assert holder.acquire()
     assert not waiter.acquire(timeout=1)
     threading.Timer(0.2, holder.release).start()

@@ -36,7 +36,9 @@ REGISTERS = ("register-0", "register-1")
 WORKLOADS = (f"{APPS}/deployments/{WEB}", f"{APPS}/statefulsets/{STATEFULSET}")
 TIMEOUT_S = 1.0
 """The request timeout; shorter than most faults, so that new requests start during a fault."""
-CREATE_INTERVAL_S, REGISTER_INTERVAL_S, ROLLOUT_INTERVAL_S = 0.1, 0.04, 0.5
+CREATE_INTERVAL_S = 0.1
+REGISTER_INTERVAL_S = 0.04
+ROLLOUT_INTERVAL_S = 0.5
 RETRY_S = 0.1
 
 
@@ -88,7 +90,9 @@ class Load:
             return await self._api.request(self._machines[slot], method, path, body)
 
     async def _create(self, slot: int) -> None:
-        name, floor, started_s = f"write-{next(self._numbers)}", self._revision, time.monotonic()
+        name = f"write-{next(self._numbers)}"
+        floor = self._revision
+        started_s = time.monotonic()
         created = await self._request(slot, "POST", CONFIGMAPS, _named(name))
         revision = int(created["metadata"].get("resourceVersion") or 0)
         self._revision = max(self._revision, revision)
@@ -97,7 +101,8 @@ class Load:
 
     async def _read_register(self, slot: int) -> None:
         """Read with a get, or with a list, which the API server serves from its cache."""
-        name, started_s = self._rng.choice(REGISTERS), time.monotonic()
+        name = self._rng.choice(REGISTERS)
+        started_s = time.monotonic()
         if self._rng.choice((True, False)):
             response = await self._request(slot, "GET", f"{CONFIGMAPS}/{name}")
         else:
@@ -108,7 +113,8 @@ class Load:
 
     async def _write_register(self, slot: int) -> None:
         """Write a unique value; half of the time as a compare-and-set on the last value read."""
-        name, value = self._rng.choice(REGISTERS), str(next(self._numbers))
+        name = self._rng.choice(REGISTERS)
+        value = str(next(self._numbers))
         expected = self._last_seen[name]
         request: RegisterRequest = Write(value.encode())
         patch: Any = {"data": {"value": value}}

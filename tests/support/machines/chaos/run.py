@@ -32,7 +32,8 @@ NODE_TIMEOUTS = {
 }
 """Timeouts short enough that pods are evicted from a machine during its fault."""
 WAIT_S = 120.0
-POLL_S, STATE_POLL_S = 0.25, 1.0
+POLL_S = 0.25
+STATE_POLL_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)

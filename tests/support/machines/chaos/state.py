@@ -21,7 +21,8 @@ LISTS = {
     "StatefulSet": f"{APPS}/statefulsets",
     "Node": NODES,
 }
-LIST_TIMEOUT_S, CONNECT_TIMEOUT_S = 3.0, 1.0
+LIST_TIMEOUT_S = 3.0
+CONNECT_TIMEOUT_S = 1.0
 
 
 async def state_of(api: Api, cluster: HaCluster, server: Machine) -> State:

@@ -12,7 +12,8 @@ from tests.support.chaos.workload import STATEFULSET
 
 from ..clusters import IMAGE
 
-WEB, WEB_PORT = "web", 8080
+WEB = "web"
+WEB_PORT = 8080
 REPLICAS = 3
 WITNESS = """
 exec 9>> "/witness/ordinal.$POD_NAME"

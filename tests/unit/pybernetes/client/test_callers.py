@@ -96,7 +96,8 @@ async def test_missing_or_invalid_token_is_unauthorized(
 async def test_allow_decisions_are_cached_longer_than_denials(
     callers: Callers, server: Server, clock: FakeClock
 ) -> None:
-    jane, joe = User("jane"), User("joe")
+    jane = User("jane")
+    joe = User("joe")
     assert (await callers.may(jane, READ), await callers.may(joe, READ)) == (True, False)
     clock.advance(REFUSED_S)
     assert (await callers.may(jane, READ), await callers.may(joe, READ)) == (True, False)

@@ -90,7 +90,8 @@ async def test_unavailable_is_retried_and_forbidden_drops_the_event(
 
 
 async def test_full_queue_drops_the_oldest_event(client: ObjectsClient, fake: FakeObjects) -> None:
-    clock, ids = FakeClock(), SequentialIds()
+    clock = FakeClock()
+    ids = SequentialIds()
     recorder = EventRecorder(client, component="test", clock=clock, ids=ids, pending_max=2)
     for reason in ("A", "B", "C"):
         recorder.event(POD, "Normal", reason, "")
@@ -127,7 +128,8 @@ async def test_past_objects_are_forgotten_but_events_count_on_after_a_pause(
     class Name(str):
         """Can be referenced weakly."""
 
-    clock, names = FakeClock(), weakref.WeakSet()
+    clock = FakeClock()
+    names = weakref.WeakSet()
     recorder = EventRecorder(client, component="test", clock=clock, ids=SequentialIds())
     for minute in range(0, 60, 2):
         names.add(name := Name(f"job-{minute}"))

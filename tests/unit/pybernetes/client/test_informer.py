@@ -141,7 +141,8 @@ async def test_writes_of_keys_that_never_return_are_forgotten(client: ObjectsCli
     async with running_informer(client) as (pods, log):
         created = await client.create(Pod, pod("a"), "default")
         await log.watch_until(bool)
-        writes, unseen = Writes[Key](), Key()
+        writes = Writes[Key]()
+        unseen = Key()
         writes.deleted(unseen, pods, created)
         kept = weakref.WeakSet[Key]()
         for _ in range(10 * SWEEP_KEYS_MIN):
@@ -153,7 +154,8 @@ async def test_writes_of_keys_that_never_return_are_forgotten(client: ObjectsCli
 
 async def test_writes_do_not_wait_for_a_dropped_informer(client: ObjectsClient) -> None:
     async with asyncio.TaskGroup() as tasks:
-        informers, writes = Informers(client, tasks), Writes[str]()
+        informers = Informers(client, tasks)
+        writes = Writes[str]()
         pods = informers.of(Pod)
         writes.wrote("key", pods, await client.create(Pod, pod("a"), "default"))
         assert not writes.settled("key")

@@ -68,7 +68,8 @@ async def running(*replicas: Replica) -> AsyncIterator[list[asyncio.Task[None]]]
 async def test_standby_takes_over_when_the_leader_stops(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
-    one, two = Replica(client, "one"), Replica(client, "two")
+    one = Replica(client, "one")
+    two = Replica(client, "two")
     async with running(one) as (first,):
         await one.leads.wait()
         async with running(two):
@@ -118,7 +119,8 @@ async def test_a_leader_whose_lease_was_taken_stops_at_once(
 async def test_a_leader_renews_without_reading_its_lease(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
-    one, renewals = Replica(client, "one"), set()
+    one = Replica(client, "one")
+    renewals = set()
 
     def count_renewals() -> int:
         renewals.add(fake.get(Lease, "test", "kube-system").spec.renew_time)
@@ -148,7 +150,8 @@ async def test_standby_has_no_pending_work(client: ObjectsClient, fake: FakeObje
         ]
         for recorder in recorders:
             recorder.event(Lease(), "Normal", "Found", "work")
-        first, second = Replica(client, "a"), Replica(other, "b")
+        first = Replica(client, "a")
+        second = Replica(other, "b")
         async with running(first):
             await first.leads.wait()
             async with running(second):

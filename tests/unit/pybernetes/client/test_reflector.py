@@ -27,7 +27,8 @@ def test_reflector_lists_then_watches_from_the_list_revision() -> None:
 
 def test_relist_reports_only_deleted_and_new_objects() -> None:
     reflector = Reflector[ConfigMap]()
-    deleted, unchanged = config("gone", 1), config("kept", 2)
+    deleted = config("gone", 1)
+    unchanged = config("kept", 2)
     reflector.listed(Listed([deleted, unchanged], "2"))
     reflector.failed(errors.Gone("compacted"))
     assert reflector.next_request() == List()
@@ -40,7 +41,8 @@ def test_relist_reports_only_deleted_and_new_objects() -> None:
 
 def test_recreated_object_is_a_deletion_and_an_addition() -> None:
     reflector = Reflector[ConfigMap]()
-    first, second = config("a", 1, "uid-1"), config("a", 4, "uid-2")
+    first = config("a", 1, "uid-1")
+    second = config("a", 4, "uid-2")
     reflector.listed(Listed([first], "1"))
     assert reflector.listed(Listed([second], "4")) == [Change(first, None), Change(None, second)]
 

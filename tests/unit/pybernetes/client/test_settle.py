@@ -53,7 +53,8 @@ def test_settle_compares_consecutive_polling_rounds() -> None:
 
 
 async def test_a_cluster_settles_once_every_component_is_idle(fake: FakeObjects) -> None:
-    one, other = Component(), Component(["default/web"])
+    one = Component()
+    other = Component(["default/web"])
     async with cluster(fake, one=one, other=other) as components_under_test, asyncio.timeout(10):
         settling = asyncio.ensure_future(components_under_test.settle())
         await other.checked.wait()

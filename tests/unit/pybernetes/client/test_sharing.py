@@ -71,7 +71,8 @@ def test_a_small_cache_remembers_few_parts(live: int, is_remembered: bool) -> No
 
 
 def test_a_cache_shares_parts_only_while_it_has_many_objects() -> None:
-    decoder, raw = CacheDecoder(Pod, managed_fields=False), b'{"metadata":{"labels":{"a":"b"}}}'
+    decoder = CacheDecoder(Pod, managed_fields=False)
+    raw = b'{"metadata":{"labels":{"a":"b"}}}'
 
     def shares(live: int) -> bool:
         pods = []

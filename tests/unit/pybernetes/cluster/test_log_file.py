@@ -25,7 +25,8 @@ def run(program: str, log: Path) -> None:
 
 def test_a_log_rotates_without_losing_a_line_and_keeps_one_old_file(tmp_path):
     run("for i in range(25_000): print(i, 'x' * 1_000)", tmp_path / "a.log")
-    old, new = tmp_path / "a.log.1", tmp_path / "a.log"
+    old = tmp_path / "a.log.1"
+    new = tmp_path / "a.log"
     assert set(tmp_path.iterdir()) == {old, new}
     assert SIZE_BYTES_MAX <= old.stat().st_size < SIZE_BYTES_MAX + 2_000
     numbers = [int(line.split()[0]) for line in (old.read_text() + new.read_text()).splitlines()]

@@ -22,7 +22,9 @@ def tied(directory: Path, file: str) -> Path:
 
 
 def test_settings_follow_the_files_of_a_moved_directory(tmp_path: Path) -> None:
-    old, new, outside = tmp_path / "a", tmp_path / "b", f"{tmp_path}/a-backups"
+    old = tmp_path / "a"
+    new = tmp_path / "b"
+    outside = f"{tmp_path}/a-backups"
     save(ClusterSpec(old, scheduler_config=f"{old}/settings/file", backup_to=outside))
     expected = ClusterSpec(new, scheduler_config=f"{new}/settings/file", backup_to=outside)
     assert load(old.rename(new)) == expected

@@ -10,7 +10,8 @@ from pybernetes.component.clock import SystemClock, use_cluster_clock
 from pybernetes.component.timers import MovableClock
 from pybernetes.component.workqueue import WorkQueue
 
-HOUR, HOUR_S = timedelta(hours=1), 3600
+HOUR = timedelta(hours=1)
+HOUR_S = 3600
 
 
 async def turns() -> None:
@@ -20,7 +21,8 @@ async def turns() -> None:
 
 
 async def test_a_jump_fires_the_due_timers_in_order_and_shortens_the_others() -> None:
-    clock, fired = MovableClock(), []
+    clock = MovableClock()
+    fired = []
     for hours in (5, 2, 1):
         clock.call_at(clock.time() + hours * HOUR_S, fired.append, hours)
     clock.call_at(clock.time() + HOUR_S, fired.append, "cancelled").cancel()
@@ -62,7 +64,8 @@ async def test_a_work_queue_keeps_the_shortest_delay_across_a_jump() -> None:
 
 
 async def test_a_system_time_gets_the_offset_that_applied_then() -> None:
-    clock, now = MovableClock(), SystemClock().now()
+    clock = MovableClock()
+    now = SystemClock().now()
     clock.advance(HOUR)
     clock.advance(HOUR)
     assert clock.shown_at(now - HOUR) == now - HOUR

@@ -19,7 +19,8 @@ def test_a_renewed_certificate_replaces_the_shared_context(tmp_path):
 
 
 def test_a_link_to_the_directory_is_followed_after_it_changes(tmp_path):
-    link, contexts = tmp_path / "current", []
+    link = tmp_path / "current"
+    contexts = []
     for name in "ab":
         (directory := tmp_path / name).mkdir()
         files = issue(make_ca(directory), "own", (), ("127.0.0.1",), directory)

@@ -20,7 +20,9 @@ FORBIDDEN = Forbidden("no")
 
 class FeedHarness:
     def __init__(self, fake: FakeObjects, client: ObjectsClient, tasks: asyncio.TaskGroup) -> None:
-        self.fake, self.model, self.changes = fake, Model(), Changes()
+        self.fake = fake
+        self.model = Model()
+        self.changes = Changes()
         self.feed = Feed(client, Pod, self.model, tasks, self.changes.notify)
 
     def names(self) -> list[str]:

@@ -33,7 +33,8 @@ def configure(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
 
     def write(config, script=ECHO_SERVER):
-        helper, path = tmp_path / "docker-credential-test", tmp_path / "config.json"
+        helper = tmp_path / "docker-credential-test"
+        path = tmp_path / "config.json"
         helper.write_text(f"#!/bin/sh\n{script}\n")
         helper.chmod(0o755)
         path.write_bytes(config if isinstance(config, bytes) else json.dumps(config).encode())
@@ -103,7 +104,8 @@ async def test_a_hanging_helper_is_given_up(configure, monkeypatch):
 
 async def test_concurrent_pulls_share_one_run_of_a_helper_and_later_ones_do_not(configure):
     script = """echo '{"Username": "ann", "Secret": "'$$'"}'"""
-    login, name = DockerLogin(configure({"credsStore": "test"}, script)), parse("nginx")
+    login = DockerLogin(configure({"credsStore": "test"}, script))
+    name = parse("nginx")
     [together] = set(await asyncio.gather(*(login.find(name) for _ in range(5))))
     assert await login.find(name) != together
 

@@ -13,7 +13,8 @@ LONGEST = b"M" * http1.METHOD_BYTES_MAX
 
 def read(data: bytes, chunk_bytes: int) -> list[tuple[bytes, bytes]]:
     """Return the method and the body of each request."""
-    reader, requests = http1.RequestReader(NAMES), list[tuple[bytes, bytes]]()
+    reader = http1.RequestReader(NAMES)
+    requests = list[tuple[bytes, bytes]]()
     for start in range(0, len(data), chunk_bytes):
         reader.pending += data[start : start + chunk_bytes]
         while reader.pending:

@@ -54,7 +54,8 @@ def script(tmp_path, monkeypatch):
 
 
 def test_the_profile_is_advised_with_a_restart_of_the_cluster(script, tmp_path):
-    command, found = apparmor.command_for(script), with_profile(APPARMOR)
+    command = apparmor.command_for(script)
+    found = with_profile(APPARMOR)
     assert found == (APPARMOR.cause, command + THEN_RESTART)
     assert parse_waiting(format_waiting("volumes", found)) == APPARMOR
     for each in (APPARMOR, found):

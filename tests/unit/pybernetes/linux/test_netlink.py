@@ -49,7 +49,8 @@ def test_duplicate_link_or_address_raises_file_exists(links: Netlink) -> None:
 
 
 def test_link_addresses_and_mac_can_be_changed(links: Netlink) -> None:
-    index, second_address = bridge(links), IPv4Interface("10.0.1.1/16")
+    index = bridge(links)
+    second_address = IPv4Interface("10.0.1.1/16")
     links.add_address(index, HOST)
     links.add_address(index, second_address)
     assert links.addresses(index) == [HOST, second_address]
@@ -69,7 +70,8 @@ def test_veth_pair_connects_two_network_namespaces(links: Netlink) -> None:
         links.add_pair("port", index, "eth0", MAC[:5] + b"\x02", descriptor)
         os.close(descriptor)
         with Netlink() as inside:
-            loopback, port = inside.index("lo"), inside.index("eth0")
+            loopback = inside.index("lo")
+            port = inside.index("eth0")
             assert loopback is not None
             assert port is not None
             assert inside.hardware_address(port) == MAC[:5] + b"\x02"
@@ -104,8 +106,10 @@ def test_routes_lists_only_routes_from_add_route(links: Netlink) -> None:
     index = bridge(links)
     links.set_up(index)
     links.add_address(index, HOST)
-    network_a, network_b = IPv4Network("10.1.0.0/24"), IPv4Network("10.2.0.0/24")
-    first, second = IPv4Address("10.0.0.2"), IPv4Address("10.0.0.3")
+    network_a = IPv4Network("10.1.0.0/24")
+    network_b = IPv4Network("10.2.0.0/24")
+    first = IPv4Address("10.0.0.2")
+    second = IPv4Address("10.0.0.3")
     links.add_default_route(first)
     for network, gateway in ((network_a, first), (network_b, first), (network_a, second)):
         links.add_route(network, NextHop(gateway))

@@ -56,9 +56,12 @@ def test_size_of_a_cycle_is_above_the_limit() -> None:
 
 @pytest.mark.parametrize("seed", range(10))
 def test_bounded_cache_returns_the_last_value_or_none_and_stays_in_its_limit(seed: int) -> None:
-    rng, cache, last = random.Random(seed), BoundedCache(10_000), {}
+    rng = random.Random(seed)
+    cache = BoundedCache(10_000)
+    last = {}
     for _ in range(300):
-        key, value = rng.randrange(30), rng.randbytes(rng.choice([1, 100, 3_000, 20_000]))
+        key = rng.randrange(30)
+        value = rng.randbytes(rng.choice([1, 100, 3_000, 20_000]))
         last[key] = cache.put(key, value)
         assert cache.get(key) == (value if len(value) < 10_000 else None)
         assert cache.items() <= last.items()
@@ -77,7 +80,8 @@ def test_memoized_result_is_shared_until_it_is_forgotten() -> None:
 
 def test_flood_of_one_function_does_not_evict_the_results_of_another() -> None:
     memo.forget_memoized()
-    quiet, flooded = memoized(lambda text: [text]), memoized(lambda text: len(text))
+    quiet = memoized(lambda text: [text])
+    flooded = memoized(lambda text: len(text))
     first = quiet("a")
     for number in range(100):
         flooded(f"{number}".ljust(MIB))

@@ -31,7 +31,8 @@ def kind(group: str, name: str, version: str = "v1") -> Type:
     return resource_type.type
 
 
-MAP, DEPLOYMENT = kind("", "ConfigMap"), kind("apps", "Deployment")
+MAP = kind("", "ConfigMap")
+DEPLOYMENT = kind("apps", "Deployment")
 
 
 def field_set(field_paths: set[Path]) -> Fields:
@@ -201,7 +202,8 @@ def test_duplicate_list_items_are_replaced_not_merged() -> None:
 def test_ignored_fields_cause_no_conflict() -> None:
     status = {"f:status": {"f:replicas": {}}}
     managers = {Manager("c", UPDATE, "apps/v1", "status"): Owned(status, "t")}
-    live, config = {"status": {"replicas": 1}}, {"status": {"replicas": 2}}
+    live = {"status": {"replicas": 1}}
+    config = {"status": {"replicas": 2}}
     key = Manager("a", APPLY, "apps/v1")
     _, after = managed.applied(
         DEPLOYMENT, live, config, managers, key, "u", ignored={"f:status": {}}, force=False

@@ -46,7 +46,8 @@ def test_conditional_defaults_are_not_applied_by_the_schema() -> None:
 
 
 def test_defaults_that_are_objects_are_not_shared() -> None:
-    first, second = pod(), pod()
+    first = pod()
+    second = pod()
     normalise(POD, first)
     normalise(POD, second)
     first["spec"]["securityContext"]["runAsUser"] = 1

@@ -39,7 +39,8 @@ def test_both_forms_agree_and_normalising_undoes_them():
     random = Random(1)
     for resource in scheme.load().resources():
         for _ in range(3):
-            type_, tree = resource.type, tree_of(resource.type, random, density=0.5)
+            type_ = resource.type
+            tree = tree_of(resource.type, random, density=0.5)
             before = copy.deepcopy(tree)
             filled = served(type_.name, tree, is_stored=False)
             assert filled == nulls.with_nulls(type_, tree)

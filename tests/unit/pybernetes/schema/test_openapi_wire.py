@@ -17,7 +17,8 @@ NAMED = {
 
 def tree(message: Any) -> Any:
     """Convert a gnostic message back to JSON; only tests need this direction."""
-    kind, fields = message.DESCRIPTOR.name, message.ListFields()
+    kind = message.DESCRIPTOR.name
+    fields = message.ListFields()
     if kind == "Any":
         return json.loads(message.yaml)
     if message.DESCRIPTOR.oneofs:

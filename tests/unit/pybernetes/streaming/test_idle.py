@@ -7,7 +7,8 @@ from pybernetes.transport.http.reply import Disconnected
 
 
 async def test_activity_restarts_the_idle_timeout() -> None:
-    idle, loop = Idle(0.05), asyncio.get_running_loop()
+    idle = Idle(0.05)
+    loop = asyncio.get_running_loop()
     started_s = active_s = loop.time()
 
     async def session() -> None:

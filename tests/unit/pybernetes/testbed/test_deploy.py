@@ -23,7 +23,8 @@ def deployed(text: str = MANIFESTS, choice: str = "") -> Deploy:
 
 
 def inputs(found: References, text: str = MANIFESTS, **env: str) -> containers.Inputs:
-    deploy, ours = deployed(text), {"tls.crt": b"ours"}
+    deploy = deployed(text)
+    ours = {"tls.crt": b"ours"}
     return containers.inputs(deploy.pod, deploy.container, found, env, ours, deploy.serving)
 
 

@@ -100,7 +100,8 @@ def test_spurious_compare_and_set_failure_is_detected() -> None:
 
 
 def test_the_result_includes_the_linearization_order() -> None:
-    second, first = write(b"b", 0, 9), write(b"a", 1, 8)
+    second = write(b"b", 0, 9)
+    first = write(b"a", 1, 8)
     result = check([second, first, read(b"b", 10, 11)], Register())
     assert result.order[:2] == (first, second)
 

@@ -70,7 +70,9 @@ def test_normal_connection_is_not_filtered_after_its_first_request() -> None:
 def test_repair_is_independent_of_read_boundaries(cuts: list[int]) -> None:
     data = PREFACE + SETTINGS + headers(START) + PING + headers(INDEXED_AUTHORITY, 3)
     expected = AuthorityRepair().feed(data)
-    repair, parts, rest = AuthorityRepair(), [], data
+    repair = AuthorityRepair()
+    parts = []
+    rest = data
     for cut in cuts:
         parts.append(repair.feed(rest[:cut]))
         rest = rest[cut:]

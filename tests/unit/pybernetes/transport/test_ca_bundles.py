@@ -10,9 +10,13 @@ from pybernetes.transport.ca_bundles import ca_bundle
 async def test_subscribers_are_notified_of_a_bundle_change_with_a_non_utf8_comment(tmp_path):
     make_ca(tmp_path)
     file = tmp_path / "ca.crt"
-    pem, bundle, ca = file.read_text(), ca_bundle(file), ClusterCa(file)
+    pem = file.read_text()
+    bundle = ca_bundle(file)
+    ca = ClusterCa(file)
     assert ca_bundle(tmp_path / ".." / tmp_path.name / "ca.crt") is bundle
-    notified, reloaded, unfollowed = asyncio.Event(), asyncio.Event(), asyncio.Event()
+    notified = asyncio.Event()
+    reloaded = asyncio.Event()
+    unfollowed = asyncio.Event()
     async with asyncio.TaskGroup() as tasks, asyncio.timeout(30):
         before = asyncio.all_tasks()
         ca.follow(tasks, reloaded.set)

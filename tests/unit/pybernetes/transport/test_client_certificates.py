@@ -20,7 +20,8 @@ from pybernetes.transport.key_pairs import KeyPair
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 NOW = datetime.now(UTC)
-CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
+CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
+SERVER = ExtendedKeyUsageOID.SERVER_AUTH
 SIGNS_CERTIFICATES = x509.KeyUsage(*[False] * 5, True, *[False] * 3)
 """keyCertSign: from Python 3.13 on, the default context refuses a CA without it."""
 
@@ -118,7 +119,8 @@ class Server:
         """Run a handshake; return the client's subject or verification error, and the client."""
         session = earlier.session if earlier else None
         context = earlier.context if earlier else self._client(files, version)
-        to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+        to_server = ssl.MemoryBIO()
+        to_client = ssl.MemoryBIO()
         server = self.verifier.initial_context.wrap_bio(to_server, to_client, server_side=True)
         client = context.wrap_bio(
             to_client, to_server, server_hostname="localhost", session=session
@@ -157,7 +159,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Server:
 def test_handshake_succeeds_with_any_client_certificate(
     server: Server, version: ssl.TLSVersion, tmp_path: Path
 ) -> None:
-    cluster_ca, foreign_ca = server.authority, CertificateAuthority(tmp_path, "kubernetes")
+    cluster_ca = server.authority
+    foreign_ca = CertificateAuthority(tmp_path, "kubernetes")
     weak = rsa.generate_private_key(65537, 1024)
     intermediate = CertificateAuthority(tmp_path, "between", cluster_ca)
     chained = intermediate.issue("vouched-for")
@@ -187,7 +190,8 @@ def test_rejected_certificate_stays_rejected_on_session_resumption(tmp_path: Pat
 
 
 def test_invalid_certificates_are_rejected_if_the_hook_is_not_called(tmp_path: Path) -> None:
-    server, version = Server(tmp_path), ssl.TLSVersion.TLSv1_3
+    server = Server(tmp_path)
+    version = ssl.TLSVersion.TLSv1_3
     server.verifier.initial_context._msg_callback = None
     expired = server.authority.issue("late", days=-1)
     assert server.handshake(expired, version)[0] == "certificate has expired"

@@ -16,11 +16,15 @@ def framed(message: bytes, flag: int = 0) -> bytes:
 @given(st.lists(st.binary(max_size=40)), st.lists(st.integers(1, 30), min_size=1))
 def test_framing_is_independent_of_read_boundaries(messages: list[bytes], cuts: list[int]) -> None:
     wire = b"".join(map(framed, messages))
-    reader, received, at, step = MessageReader("SERVER", 100), [], 0, 0
+    reader = MessageReader("SERVER", 100)
+    received = []
+    at = 0
+    step = 0
     while at < len(wire):
         size = cuts[step % len(cuts)]
         received += reader.feed(wire[at : at + size])
-        at, step = at + size, step + 1
+        at = at + size
+        step = step + 1
     assert received == messages
     assert reader.pending_bytes == 0
 

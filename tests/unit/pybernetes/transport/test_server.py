@@ -77,7 +77,8 @@ class Client:
     """A frame-level HTTP/2 client."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
+        self.reader = reader
+        self.writer = writer
         self.engine = ngh2.Connection(
             ngh2.Role.CLIENT, ngh2.Configuration(auto_window_update=False)
         )
@@ -134,7 +135,8 @@ class Client:
 
 @asynccontextmanager
 async def serving(**options: Any) -> AsyncIterator[tuple[Server, Service, Client]]:
-    server, service = Server(**options), Service()
+    server = Server(**options)
+    service = Service()
     server.add_registered_method_handlers("t.T", service.handlers())
     port = await server.listen("127.0.0.1:0")
     await server.start()

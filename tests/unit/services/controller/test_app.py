@@ -238,7 +238,8 @@ async def test_startup_grace_period_ends_with_the_first_node_lease(
 
 
 async def test_pod_readiness_changes_are_batched_into_few_status_writes(fake: FakeObjects) -> None:
-    count, status = 300, {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    count = 300
+    status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
     fake.put(ReplicaSet, web(count))
     async with running(fake, leader_elect=False, controllers=("replicaset",)):
         await eventually(lambda: fake.get(ReplicaSet, "web", "default").status.replicas == count)

@@ -6,7 +6,8 @@ from pybernetes.services.nodeagent.boundaries import contained, restarted
 
 
 async def test_work_is_restarted_after_an_error_and_after_cancelling_itself():
-    attempts, errors = [], []
+    attempts = []
+    errors = []
 
     async def work():
         attempts.append(None)

@@ -25,7 +25,8 @@ async def test_service_schedules_a_pod_and_releases_its_lease_on_stop(leader_ele
         )
         fake.put(Node, node_tree("node-0"))
         fake.put(Pod, pod_tree("web"))
-        bound, stop = asyncio.Event(), asyncio.Event()
+        bound = asyncio.Event()
+        stop = asyncio.Event()
 
         def check_bound() -> None:
             if fake.get(Pod, "web", "default").spec.node_name:

@@ -32,11 +32,13 @@ class Extender:
         self.requests: list[tuple[str, Any]] = []
         self.url = ""
         self.tls: ssl.SSLContext | None = None
-        self.received, self.may_respond = asyncio.Event(), asyncio.Event()
+        self.received = asyncio.Event()
+        self.may_respond = asyncio.Event()
         self.may_respond.set()
 
     async def _handle(self, request: web.Request) -> web.Response:
-        verb, body = request.match_info["verb"], await request.json()
+        verb = request.match_info["verb"]
+        body = await request.json()
         self.requests.append((verb, body))
         self.received.set()
         await self.may_respond.wait()

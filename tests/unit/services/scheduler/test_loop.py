@@ -59,7 +59,8 @@ async def scheduling(
     file = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
     settings, _ = settings_of({**file, "profiles": profiles})
     plugins = {name: OutOfTreePlugin(name, plugin) for name, plugin in out_of_tree.items()}
-    clock, rng = SystemClock(), random.Random(1)
+    clock = SystemClock()
+    rng = random.Random(1)
     async with dial(fake.target, None) as channel:
         client = ObjectsClient(channel, field_manager="scheduler", rng=rng)
         recorder = EventRecorder(

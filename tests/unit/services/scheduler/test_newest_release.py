@@ -135,7 +135,8 @@ def storage_scores(cache, release=NEWEST, **args):
     settings, _ = settings_of(
         FILE | {"profiles": [{"plugins": only, "pluginConfig": config}]}, release
     )
-    profile, info = profile_of(cache, settings.profiles[0], release=release), volumes.using("data")
+    profile = profile_of(cache, settings.profiles[0], release=release)
+    info = volumes.using("data")
     plain = schedule(info, cache.snapshot(), profile, random.Random(1))
     vectorised = Columns(cache).decide(info, profile, Nominations(cache), random.Random(1))
     assert dict(plain.totals) == dict(vectorised.totals)
@@ -158,7 +159,8 @@ def test_nodes_score_by_their_free_storage():
 
 
 def test_nodes_score_by_the_size_of_their_existing_volume():
-    small, large = volumes.volume("small", "a"), volumes.volume("large", "b")
+    small = volumes.volume("small", "a")
+    large = volumes.volume("large", "b")
     large.spec.capacity["storage"] = "4Gi"
     assert storage_scores(volumes.cluster(volumes.claim(of="manual"), small, large)) == {
         "a": 0,

@@ -153,7 +153,9 @@ async def test_the_wait_for_a_volume_ends_when_the_node_is_deleted(fake):
 
 
 async def test_a_binding_does_not_overtake_the_report_of_a_failed_attempt(monkeypatch):
-    received, may_write, patch = asyncio.Event(), asyncio.Event(), Servicer.Patch
+    received = asyncio.Event()
+    may_write = asyncio.Event()
+    patch = Servicer.Patch
 
     async def slow_patch(*arguments):
         received.set()

@@ -39,7 +39,8 @@ def test_no_sawtooth_shorter_than_half_of_the_run_is_a_leak() -> None:
     rng = random.Random(1)
     for _ in range(2_000):
         length = rng.randrange(SAMPLES_MIN, LENGTH)
-        period, phase = rng.uniform(2, length / 2), rng.random()
+        period = rng.uniform(2, length / 2)
+        phase = rng.random()
         samples = [64 * ((number / period + phase) % 1) for number in range(length)]
         assert judge(samples, NOISE_MIB).verdict is Verdict.LEVEL, (length, period, phase)
 

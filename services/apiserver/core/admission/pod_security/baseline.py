@@ -103,7 +103,8 @@ def _go_quoted(text: str) -> str:
 
 def capabilities(_: Json, spec: Json) -> Finding | None:
     """Forbid adding capabilities beyond the container runtime's default set."""
-    bad, forbidden_capabilities = [], set[str]()
+    bad = []
+    forbidden_capabilities = set[str]()
     for container in parts.containers(spec):
         added = {*(parts.context(container, "capabilities.add") or ())} - _CAPABILITIES
         if added:
@@ -138,7 +139,8 @@ def host_path_volumes(_: Json, spec: Json) -> Finding | None:
 
 def host_ports(_: Json, spec: Json) -> Finding | None:
     """Forbid host ports."""
-    bad, forbidden_ports = [], set[str]()
+    bad = []
+    forbidden_ports = set[str]()
     for container in parts.containers(spec):
         used_ports = {str(port["hostPort"]) for port in _ports(container) if port.get("hostPort")}
         if used_ports:
@@ -158,7 +160,8 @@ def _ports(container: Json) -> list[Json]:
 
 def probed_hosts(_: Json, spec: Json) -> Finding | None:
     """Forbid the `host` field in probes and lifecycle hooks."""
-    bad, forbidden_hosts = set[str](), set[str]()
+    bad = set[str]()
+    forbidden_hosts = set[str]()
     for container in parts.containers(spec):
         if hosts := set(_hosts(container)):
             bad.add(container.get("name") or "")
@@ -216,7 +219,10 @@ def proc_mount_35(metadata: Json, spec: Json) -> Finding | None:
 def _selinux(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
     """Forbid setting the SELinux user or role, and restrict the type."""
     holders = [(spec, True), *((each, False) for each in parts.containers(spec))]
-    bad_pod, bad, types, forbidden_fields = False, list[str](), set[str](), set[str]()
+    bad_pod = False
+    bad = list[str]()
+    types = set[str]()
+    forbidden_fields = set[str]()
     for holder, is_pod in holders:
         options = parts.context(holder, "seLinuxOptions")
         if options is None:

@@ -28,7 +28,8 @@ class Verdict:
 
 def evaluate_pod(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: bool) -> Verdict:
     """Evaluate a pod or a pod template. Templates are never denied, only their pods are."""
-    metadata, spec = trees.members(pod, "metadata"), trees.members(pod, "spec")
+    metadata = trees.members(pod, "metadata")
+    spec = trees.members(pod, "spec")
     verdict = Verdict()
     if faults:
         errors = [f"{cause.field}: {cause.message}" for cause in faults]
@@ -79,7 +80,9 @@ def is_significant_update(new: Json | None, old: Json | None) -> bool:
 
 def prioritize_pods(pods: Iterable[Json]) -> list[Json]:
     """Order pods so that one pod per controller comes first, followed by the remaining replicas."""
-    first, others, owners = list[Json](), list[Json](), set[str]()
+    first = list[Json]()
+    others = list[Json]()
+    owners = set[str]()
     for pod in pods:
         references = trees.items(pod, "metadata.ownerReferences")
         owner = next((each.get("uid") or "" for each in references if each.get("controller")), None)
@@ -107,7 +110,8 @@ class ExistingPodsCheck:
         spec = trees.members(pod, "spec")
         findings = evaluate.findings(self._level, trees.members(pod, "metadata"), spec)
         if findings:
-            reasons, name = ", ".join(each.reason for each in findings), trees.name_of(pod)
+            reasons = ", ".join(each.reason for each in findings)
+            name = trees.name_of(pod)
             self._counts[reasons] += 1
             self._first[reasons] = min(name, self._first.get(reasons, name))
 

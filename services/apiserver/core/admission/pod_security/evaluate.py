@@ -81,7 +81,8 @@ def _checks(level: Level) -> tuple[Check, ...]:
     version = level.newest
     if level.version != LATEST:
         version = min(int(level.version[3:]), version)
-    baseline_checks, restricted_checks = _as_of(_BASELINE, version), _as_of(_RESTRICTED, version)
+    baseline_checks = _as_of(_BASELINE, version)
+    restricted_checks = _as_of(_RESTRICTED, version)
     if level.name == BASELINE:
         return tuple(baseline_checks.values())
     for name in restricted_checks:

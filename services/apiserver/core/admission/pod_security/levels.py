@@ -66,7 +66,8 @@ def policy_of(labels: Mapping[str, str], default: Policy) -> tuple[Policy, list[
     """
     if not any(key.startswith(PREFIX) for key in labels):
         return default, []
-    levels_by_mode, faults = {mode: getattr(default, mode) for mode in MODES}, list[Cause]()
+    levels_by_mode = {mode: getattr(default, mode) for mode in MODES}
+    faults = list[Cause]()
     for mode in MODES:
         name, version = (labels.get(f"{PREFIX}{mode}{part}") for part in ("", "-version"))
         if name is not None:
@@ -105,7 +106,8 @@ def _fault(key: str, value: str, detail: str) -> Cause:
 
 def default_policy(configured: Json, newest: int = releases.LATEST) -> tuple[Policy, list[Cause]]:
     """Parse the configured default policy, and return it with its validation errors."""
-    levels_by_mode, faults = {}, []
+    levels_by_mode = {}
+    faults = []
     for mode in MODES:
         name = configured.get(mode) or PRIVILEGED
         version = configured.get(f"{mode}-version") or LATEST

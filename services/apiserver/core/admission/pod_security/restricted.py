@@ -57,7 +57,9 @@ def allow_privilege_escalation(_: Json, spec: Json) -> Finding | None:
 
 def capabilities(_: Json, spec: Json) -> Finding | None:
     """Require dropping ALL capabilities; only NET_BIND_SERVICE may be added back."""
-    not_dropping, adding, added = list[str](), list[str](), set[str]()
+    not_dropping = list[str]()
+    adding = list[str]()
+    added = set[str]()
     for container in parts.containers(spec):
         container_capabilities = parts.context(container, "capabilities") or {}
         if "ALL" not in (container_capabilities.get("drop") or ()):
@@ -65,7 +67,8 @@ def capabilities(_: Json, spec: Json) -> Finding | None:
         if forbidden := {*(container_capabilities.get("add") or ())} - {"NET_BIND_SERVICE"}:
             adding.append(container.get("name") or "")
             added |= forbidden
-    details, path = [], "securityContext.capabilities"
+    details = []
+    path = "securityContext.capabilities"
     if not_dropping:
         details.append(f'{parts.listed(not_dropping)} must set {path}.drop=["ALL"]')
     if adding:
@@ -76,7 +79,8 @@ def capabilities(_: Json, spec: Json) -> Finding | None:
 
 def volumes(_: Json, spec: Json) -> Finding | None:
     """Allow only the volume types in `_VOLUMES`."""
-    bad, forbidden_types = list[str](), set[str]()
+    bad = list[str]()
+    forbidden_types = set[str]()
     for volume in trees.items(spec, "volumes"):
         if not any(volume.get(key) is not None for key in _VOLUMES):
             bad.append(volume.get("name") or "")
@@ -91,7 +95,9 @@ def volumes(_: Json, spec: Json) -> Finding | None:
 
 def run_as_non_root(_: Json, spec: Json) -> Finding | None:
     """Require runAsNonRoot=true."""
-    pod, key, reason = parts.context(spec, "runAsNonRoot"), "runAsNonRoot", "runAsNonRoot != true"
+    pod = parts.context(spec, "runAsNonRoot")
+    key = "runAsNonRoot"
+    reason = "runAsNonRoot != true"
     bad, unset = _bad_and_unset(spec, key, lambda value: value is True)
     if bad or pod is False:
         subjects = parts.setters(bad, pod=pod is False)
@@ -108,7 +114,8 @@ def _bad_and_unset(
     """Return the containers that set a securityContext field to a bad value, and those that omit
     it.
     """
-    bad, unset = [], []
+    bad = []
+    unset = []
     for container in parts.containers(spec):
         setting = parts.context(container, key)
         if setting is None:

@@ -27,7 +27,8 @@ def named_kinds(
     """
     kinds: set[Resource] = set()
     for rule in trees.items(policy, "spec.matchConstraints.resourceRules"):
-        groups, versions = trees.items(rule, "apiGroups"), trees.items(rule, "apiVersions")
+        groups = trees.items(rule, "apiGroups")
+        versions = trees.items(rule, "apiVersions")
         if any("*" in text for text in (*groups, *versions)):
             continue
         plurals = [text for text in trees.items(rule, "resources") if text.isalnum()]

@@ -45,7 +45,9 @@ class ObservedVolume:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Take one step towards a ready or a deleted content; ignore those of other drivers."""
-    content, volume, source = observed.content, observed.volume, observed.source
+    content = observed.content
+    volume = observed.volume
+    source = observed.source
     if content.spec.driver != local_volumes.PROVISIONER:
         return
     if content.metadata.deletion_timestamp is not None:
@@ -84,7 +86,8 @@ def stores_snapshot(volume: PersistentVolume) -> bool:
 
 def _volume(content: VolumeSnapshotContent, source: PersistentVolume) -> Json:
     """Return a copy of `source`. Its claimRef has no namespace, so no PVC can bind it."""
-    spec, resource = source.spec, content.resource
+    spec = source.spec
+    resource = content.resource
     assert spec.local is not None
     ref = {"apiVersion": resource.api_version, "kind": resource.kind, "name": content.metadata.name}
     return {
@@ -110,7 +113,8 @@ def _volume(content: VolumeSnapshotContent, source: PersistentVolume) -> Json:
 
 
 def _write_status(observed: Observed, volume: PersistentVolume) -> Iterator[Action]:
-    content, annotations = observed.content, volume.metadata.annotations
+    content = observed.content
+    annotations = volume.metadata.annotations
     if local_volumes.COPY_FROM in annotations:
         yield from _not_ready(observed, annotations.get(local_volumes.COPY_ERROR, ""))
     elif not content.status.ready_to_use:
@@ -135,7 +139,9 @@ def _not_ready(observed: Observed, message: str) -> Iterator[Action]:
 
 def _delete(observed: Observed) -> Iterator[Action]:
     """Wait until the VolumeSnapshot is deleted too, then apply the deletionPolicy."""
-    content, snapshot, volume = observed.content, observed.snapshot, observed.volume
+    content = observed.content
+    snapshot = observed.snapshot
+    volume = observed.volume
     if volume is not None and not stores_snapshot(volume):
         volume = None
     if snapshot is not None and (

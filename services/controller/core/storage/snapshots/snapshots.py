@@ -44,7 +44,8 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Take one step towards a ready or a deleted snapshot; ignore those of other drivers."""
-    snapshot, content = observed.snapshot, observed.content
+    snapshot = observed.snapshot
+    content = observed.content
     if not _is_ours(observed):
         return
     if snapshot.metadata.deletion_timestamp is not None:
@@ -63,7 +64,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 def _is_ours(observed: Observed) -> bool:
     """Decide by the content's driver, or else by the class and the source."""
-    snapshot, source = observed.snapshot, observed.source
+    snapshot = observed.snapshot
+    source = observed.source
     if observed.content is not None:
         return observed.content.spec.driver == local_volumes.PROVISIONER
     snapshot_class = _named(observed, snapshot.spec.volume_snapshot_class_name)
@@ -81,7 +83,8 @@ def _is_ours(observed: Observed) -> bool:
 
 
 def _create_content(observed: Observed) -> Iterator[Action]:
-    snapshot, source = observed.snapshot, observed.source
+    snapshot = observed.snapshot
+    source = observed.source
     claim = snapshot.spec.source.persistent_volume_claim_name
     class_name = snapshot.spec.volume_snapshot_class_name
     snapshot_class = _named(observed, class_name)
@@ -107,7 +110,8 @@ def _create_content(observed: Observed) -> Iterator[Action]:
 
 
 def _content(snapshot: VolumeSnapshot, snapshot_class: VolumeSnapshotClass, volume: str) -> Json:
-    meta, resource = snapshot.metadata, snapshot.resource
+    meta = snapshot.metadata
+    resource = snapshot.resource
     ref = {"apiVersion": resource.api_version, "kind": resource.kind}
     spec = {
         "driver": local_volumes.PROVISIONER,
@@ -144,7 +148,8 @@ def _set_default_class(observed: Observed) -> Iterator[Action]:
 def _write_status(observed: Observed, content: VolumeSnapshotContent) -> Iterator[Action]:
     """Copy the content's status to the snapshot."""
     snapshot = observed.snapshot
-    old, new = snapshot.status, content.status
+    old = snapshot.status
+    new = content.status
     change: Json = {}
     if old.bound_volume_snapshot_content_name != content.metadata.name:
         change["boundVolumeSnapshotContentName"] = content.metadata.name
@@ -167,7 +172,8 @@ def _write_status(observed: Observed, content: VolumeSnapshotContent) -> Iterato
 
 def _delete(observed: Observed) -> Iterator[Action]:
     """Wait for pending restores, then apply the content's deletionPolicy."""
-    snapshot, content = observed.snapshot, observed.content
+    snapshot = observed.snapshot
+    content = observed.content
     if observed.is_listed:
         if observed.restores:
             text = f"The snapshot is needed to restore PVC {', '.join(observed.restores)}"
@@ -181,7 +187,8 @@ def _delete(observed: Observed) -> Iterator[Action]:
 
 def _fail(observed: Observed, reason: str) -> Iterator[Action]:
     """Report an error, but keep one of a snapshot-controller, which would write it again."""
-    snapshot, message = observed.snapshot, _ERROR_PREFIX + reason
+    snapshot = observed.snapshot
+    message = _ERROR_PREFIX + reason
     old = snapshot.status.error
     if old is None or (old.message != message and old.message.startswith(_ERROR_PREFIX)):
         error = {"message": message, "time": timestamps.format(observed.now)}

@@ -45,7 +45,8 @@ def test_a_certificate_is_reissued_near_expiry_or_when_its_sans_change(tmp_path:
 
 
 def test_a_certificate_from_another_ca_is_reissued(tmp_path: Path) -> None:
-    ca, other_ca = make_ca(tmp_path / "a"), make_ca(tmp_path / "b")
+    ca = make_ca(tmp_path / "a")
+    other_ca = make_ca(tmp_path / "b")
     directory = tmp_path / "certs"
     issue(other_ca, "web", (), (), directory)
     files = issue(ca, "web", (), (), directory)
@@ -54,7 +55,8 @@ def test_a_certificate_from_another_ca_is_reissued(tmp_path: Path) -> None:
 
 
 def test_the_cluster_ca_and_the_etcd_ca_have_different_names(tmp_path: Path) -> None:
-    cluster, store = make_ca(tmp_path), make_ca(tmp_path / "etcd", name="etcd-ca")
+    cluster = make_ca(tmp_path)
+    store = make_ca(tmp_path / "etcd", name="etcd-ca")
     assert cluster.certificate.subject.rfc4514_string() == "CN=pybernetes"
     assert store.certificate.subject.rfc4514_string() == "CN=etcd-ca"
 

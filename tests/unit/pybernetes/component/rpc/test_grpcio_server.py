@@ -27,7 +27,8 @@ class Shared:
         self.files = issue(ca, "dev", ("devs",), ("127.0.0.1",), directory)
         self.methods = Methods()
         self.rpc = GrpcioServer(self.methods, failure, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX)
-        self.entered, self.released = asyncio.Event(), asyncio.Event()
+        self.entered = asyncio.Event()
+        self.released = asyncio.Event()
         methods = {"Who": self.identify, "Echo": self.echo}
         handlers = {k: grpc.unary_unary_rpc_method_handler(v) for k, v in methods.items()}
         self.methods.add_generic_rpc_handlers(

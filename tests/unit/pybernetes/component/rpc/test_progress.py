@@ -26,7 +26,8 @@ class FakeCache:
 
 def test_pending_work_is_listed_up_to_a_limit_then_counted() -> None:
     progress = Progress()
-    queue, pods = FakePart("deployment", ["default/web"]), FakeCache(3)
+    queue = FakePart("deployment", ["default/web"])
+    pods = FakeCache(3)
     progress.add(queue)
     progress.follow(pods)
     assert progress.left(3) == ["deployment: default/web"]
@@ -49,7 +50,8 @@ def test_garbage_collected_component_has_no_pending_work() -> None:
 
 async def test_wait_returns_when_parts_are_idle_and_caches_are_current() -> None:
     progress = Progress()
-    queue, pods = FakePart("deployment", ["default/web"]), FakeCache(3)
+    queue = FakePart("deployment", ["default/web"])
+    pods = FakeCache(3)
     progress.add(queue)
     progress.follow(pods)
     waiting = asyncio.ensure_future(progress.wait(5, 10))

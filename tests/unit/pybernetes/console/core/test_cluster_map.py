@@ -80,7 +80,8 @@ def test_an_ingress_is_linked_through_its_service_to_pods_and_nodes() -> None:
 
 def test_a_rollout_shows_both_revisions_in_proportion() -> None:
     deployment = workload("Deployment", "web", 200, updatedReplicas=51)
-    old, new = replica_set(deployment, 9), replica_set(deployment, 10)
+    old = replica_set(deployment, 9)
+    new = replica_set(deployment, 10)
     pods = [pod(f"web-{number:03}", old if number < 150 else new) for number in range(200)]
     starting = pod("web-new", new, waiting="ContainerCreating")
     (card,) = map_of(model_of(deployment, old, new, *pods, starting))["workloads"]
@@ -120,11 +121,10 @@ def test_stateful_sets_and_daemon_sets_mark_pods_of_other_revisions() -> None:
 def test_every_pod_belongs_to_one_workload() -> None:
     cron = tree("CronJob", "a", spec={"schedule": "@daily"})
     complete = [{"type": "Complete", "status": "True"}]
-    job, rollout = workload("Job", "a-1", owner=cron, conditions=complete), tree("Rollout", "d")
-    standalone, rollout_replica_set = (
-        workload("ReplicaSet", "b"),
-        workload("ReplicaSet", "d-1", owner=rollout),
-    )
+    job = workload("Job", "a-1", owner=cron, conditions=complete)
+    rollout = tree("Rollout", "d")
+    standalone = workload("ReplicaSet", "b")
+    rollout_replica_set = workload("ReplicaSet", "d-1", owner=rollout)
     owners = [job, standalone, tree("Shop", "c"), rollout_replica_set, None, node("node-1")]
     pods = [pod(f"pod-{index}", owner) for index, owner in enumerate(owners)]
     model = model_of(*pods, cron, job, standalone, rollout_replica_set)

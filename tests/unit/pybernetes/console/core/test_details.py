@@ -20,7 +20,8 @@ from tests.support.console_objects import node, pod, replica_set, workload
 from tests.support.scenes import CREATED, crashing, exited, tree, typed
 
 REF = Ref(resource="any", namespace="default", name="web")
-PODS, NODES = Kind(Pod.resource, ("delete",), (), ()), Kind(Node.resource, (), (), ())
+PODS = Kind(Pod.resource, ("delete",), (), ())
+NODES = Kind(Node.resource, (), (), ())
 DEPLOYMENTS = Kind(Deployment.resource, ("patch",), (), ("scale",))
 WEB = workload("Deployment", "web")
 
@@ -74,7 +75,8 @@ def test_a_log_says_why_it_does_not_continue(status, message):
 
 
 def test_a_rollback_restores_the_template_of_the_previous_revision():
-    old, stranger = replica_set(WEB, 1), replica_set(workload("Deployment", "other"), 3)
+    old = replica_set(WEB, 1)
+    stranger = replica_set(workload("Deployment", "other"), 3)
     template = {"metadata": {"labels": {"v": "1"}}, "spec": {}}
     old["spec"]["template"] = template | {
         "metadata": {"labels": {"v": "1", "pod-template-hash": "h"}}
@@ -96,7 +98,8 @@ def test_a_restart_that_would_change_no_pod_is_refused():
 
 
 def test_a_drain_needs_force_for_what_would_be_lost():
-    done, mirror = pod("done") | {"status": {"phase": "Succeeded"}}, pod("mirror")
+    done = pod("done") | {"status": {"phase": "Succeeded"}}
+    mirror = pod("mirror")
     mirror["metadata"]["annotations"] = {well_known.MIRROR_POD: "x"}
     safe = [done, mirror, pod("agent", workload("DaemonSet", "agent")), pod("web", WEB)]
     chosen = evictions.choose(safe, force=False)

@@ -109,7 +109,8 @@ def test_a_workload_is_busy_until_it_is_ready_or_fails(obj: Json, pods: Any, sta
 
 def test_a_node_heartbeat_does_not_count_as_a_change() -> None:
     first = node("node-1")
-    model, heartbeat = model_of(first), copy.deepcopy(first)
+    model = model_of(first)
+    heartbeat = copy.deepcopy(first)
     heartbeat["metadata"]["resourceVersion"] = "2"
     heartbeat["status"]["conditions"][0]["lastHeartbeatTime"] = LATER
     assert not model.apply(typed(first), typed(heartbeat))
@@ -117,7 +118,8 @@ def test_a_node_heartbeat_does_not_count_as_a_change() -> None:
 
 
 def random_object(rng: random.Random) -> Json:
-    name, app = rng.choice("abc"), rng.choice("abc")
+    name = rng.choice("abc")
+    app = rng.choice("abc")
     deployment = workload("Deployment", app, readyReplicas=rng.randrange(2))
     owners = [deployment, replica_set(deployment, 1), replica_set(deployment, 2)]
     owners += [workload("ReplicaSet", f"{app}-1"), workload("StatefulSet", app)]
@@ -137,7 +139,8 @@ def random_object(rng: random.Random) -> Json:
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(5))
 def test_incremental_updates_match_a_rebuilt_model_and_leak_nothing(seed: int) -> None:
-    rng, model = random.Random(seed), model_of()
+    rng = random.Random(seed)
+    model = model_of()
     existing: dict[str, Json] = {}
     for _ in range(150):
         obj = random_object(rng)

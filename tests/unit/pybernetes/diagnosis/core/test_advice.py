@@ -207,7 +207,8 @@ def deleted(*finalizers):
 
 
 def test_a_terminating_crd_names_its_objects_and_keeps_its_own_finalizer():
-    scene, crd = Scene(), deleted("customresourcecleanup.apiextensions.k8s.io")
+    scene = Scene()
+    crd = deleted("customresourcecleanup.apiextensions.k8s.io")
     objects = {Ref(CRD.name, "A", "shop", name): deleted("b.c/operator") for name in "yx"}
     answer(scene, {CRD.resource: {CRD: crd}})
     assert commands(scene.everything()) == [f"kubectl describe {CRD.resource}/a.b.c"]
@@ -223,7 +224,8 @@ def test_a_terminating_namespace_names_its_objects_of_other_kinds():
     scene = Scene()
     message = "Some resources are remaining: configmaps. has 1 resource instances"
     status = {"conditions": [condition("NamespaceContentRemaining", "True", message=message)]}
-    spec, meta = {"finalizers": ["kubernetes"]}, deleted()["metadata"]
+    spec = {"finalizers": ["kubernetes"]}
+    meta = deleted()["metadata"]
     scene.add("Namespace", "shop", meta=meta, spec=spec, status=status)
     answer(scene, {"configmaps": {Ref("configmaps", "ConfigMap", "shop", "x"): deleted("a.io/b")}})
     assert brief(scene.everything()) == ["warning StuckFinalizer Namespace/shop ConfigMap/x"]

@@ -61,7 +61,8 @@ def test_a_pvc_that_waits_for_its_first_consumer_is_healthy():
 
 
 def test_a_failed_clone_is_reported_without_a_pod():
-    scene, mode = Scene(), "WaitForFirstConsumer"
+    scene = Scene()
+    mode = "WaitForFirstConsumer"
     scene.add("StorageClass", "local", volumeBindingMode=mode, provisioner=PROVISIONER)
     source = {"kind": "PersistentVolumeClaim", "name": "old"}
     spec = {"storageClassName": "local", "dataSourceRef": source}
@@ -90,7 +91,8 @@ def test_a_missing_storage_class_is_found_from_events_if_unreadable():
 
 
 def test_a_label_that_no_node_has_comes_with_the_command_that_adds_it():
-    scene, role = Scene(), "node-role.kubernetes.io/control-plane"
+    scene = Scene()
+    role = "node-role.kubernetes.io/control-plane"
     scene.node("node-1", meta={"labels": {"os": "linux"}})
     text = "0/1 nodes are available: 1 node(s) didn't match Pod's node affinity/selector."
     scheduled = condition("PodScheduled", "False", "Unschedulable", text)

@@ -104,7 +104,8 @@ def test_succeeded_is_unknown_while_an_object_runs(status, expected):
 def test_a_failed_webhook_call_counts_until_it_may_be_repaired(
     failed_s, ready_s, version, policy, severities
 ):
-    scene, kind = Scene(), "MutatingWebhookConfiguration"
+    scene = Scene()
+    kind = "MutatingWebhookConfiguration"
     involved = {"kind": kind, "name": "runs", "resourceVersion": "7", "fieldPath": "webhooks{a.b}"}
     event = {"involvedObject": involved, "lastTimestamp": ago(failed_s)}
     event["related"] = {"kind": "Run", "namespace": "default"}

@@ -34,7 +34,8 @@ def said(scene, obj):
     ],
 )
 def test_a_pod_waits_for_the_initial_delay_of_its_probe(probe, text):
-    scene, container = Scene(), {"readinessProbe": probe | {"initialDelaySeconds": 60}}
+    scene = Scene()
+    container = {"readinessProbe": probe | {"initialDelaySeconds": 60}}
     pod = scene.pod("web", {"state": running(1)}, container=container, age=2)
     assert f"has not passed its readiness probe yet. Probe: {text}" in said(scene, pod)
 
@@ -60,13 +61,15 @@ def test_a_pod_without_a_failed_container_is_explained_by_its_phase(status, text
     ],
 )
 def test_a_failed_release_is_explained_with_what_the_rollback_did(state, conditions, text):
-    scene, meta = Scene(), {"annotations": {auto_rollback.STATE: json.dumps(state)}}
+    scene = Scene()
+    meta = {"annotations": {auto_rollback.STATE: json.dumps(state)}}
     owner = scene.workload("Deployment", "web", {"conditions": conditions}, meta=meta)
     assert text in said(scene, owner)
 
 
 def test_a_node_is_explained_by_its_evictions_and_by_the_autoscaler():
-    scene, meta = Scene(), {"annotations": {SCALE_DOWN_STATUS: "a PDB blocks it"}}
+    scene = Scene()
+    meta = {"annotations": {SCALE_DOWN_STATUS: "a PDB blocks it"}}
     assert 'node "idle": a PDB blocks it.' in said(scene, scene.node("idle", meta=meta))
     node = scene.node("node-1", condition("Ready", "True"), condition("DiskPressure", "True"))
     scene.pod("web", pod_status={"phase": "Failed", "reason": "Evicted"})
@@ -88,7 +91,8 @@ def test_a_load_balancer_without_an_address_is_a_finding_only_when_asked():
 def test_a_missing_key_is_traced_to_the_source_of_its_volume(kind, volume):
     word = "config" if kind == "configmap" else kind
     text = f'MountVolume.SetUp failed for volume "v" : {kind} references non-existent {word} key: k'
-    scene, spec = Scene(), {"volumes": [{"name": "v", **volume}]}
+    scene = Scene()
+    spec = {"volumes": [{"name": "v", **volume}]}
     cause = missing_configuration(scene.pod("web", spec=spec), text)
     assert cause.summary.endswith('"app" has no key "k".')
 

@@ -69,11 +69,13 @@ def generate(rng, type_info, field=""):
 @pytest.mark.parametrize("seed", range(20))
 def test_the_diagnosis_never_raises(seed):
     rng = random.Random(seed)
-    scene, objects = Scene(*(item.resource.kind for item in KINDS if rng.random() < 0.1)), []
+    scene = Scene(*(item.resource.kind for item in KINDS if rng.random() < 0.1))
+    objects = []
     for kind, name in ((kind, name) for kind in KINDS for name in NAMES):
         tree = generate(rng, info(kind))
         # ownerReferences may form cycles
-        owner, owner_name = rng.choice(WORKLOADS).resource, rng.choice(NAMES)
+        owner = rng.choice(WORKLOADS).resource
+        owner_name = rng.choice(NAMES)
         meta = {"name": name, "uid": f"{kind.resource.kind}-{name}", "labels": {"app": name}}
         meta["ownerReferences"] = [
             owners.reference(owner, owner_name, f"{owner.kind}-{owner_name}")

@@ -131,7 +131,8 @@ def test_a_backend_without_replicas_is_one_finding_for_all_its_routes():
     scene = Scene()
     scene.deployment("web", 0)
     scene.service("web")
-    api, ingress = route(scene), scene.ingress("front", "web")
+    api = route(scene)
+    ingress = scene.ingress("front", "web")
     [finding] = scene.everything()
     assert brief([finding]) == ["error NoReplicas HTTPRoute/api Service/web Deployment/web"]
     assert [each.name for each in finding.also_affects] == ["front"]

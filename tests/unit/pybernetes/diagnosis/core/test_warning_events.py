@@ -50,7 +50,8 @@ def test_a_warning_that_is_recorded_once_is_current_until_the_object_changes():
 
 
 def test_a_load_balancer_failure_is_current_until_the_service_has_an_address():
-    scene, spec = Scene(), {"type": "LoadBalancer"}
+    scene = Scene()
+    spec = {"type": "LoadBalancer"}
     scene.event(scene.add("Service", "web", spec=spec), "SyncLoadBalancerFailed", "none is free")
     assert brief(scene.everything()) == ["error SyncLoadBalancerFailed Service/web"]
     scene.add(

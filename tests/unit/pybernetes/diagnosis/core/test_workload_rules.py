@@ -257,7 +257,8 @@ def test_recent_sync_error_is_reported_only_without_another_cause():
     [("main", 40, True), ("main", 5, False), ("other", 40, False)],
 )
 def test_a_sidecar_that_keeps_a_job_running_is_reported(finished, age, is_reported):
-    scene, names = Scene(), ("main", "other")
+    scene = Scene()
+    names = ("main", "other")
     job = scene.workload("Job", "report-1", {"active": 1}, owner=scene.add("CronJob", "report"))
     states = dict.fromkeys(names, running()) | {finished: exited(0, "Completed", age=age)}
     statuses = [{"name": name, "state": state} for name, state in states.items()]

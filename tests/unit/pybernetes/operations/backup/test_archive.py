@@ -156,7 +156,8 @@ def test_frames_are_found_again_up_to_the_limit(monkeypatch):
     with pytest.raises(ClusterError, match="more than 2 TB"):
         writer.add_frame("volumes-1", b"")
     writer.finish()
-    content, places = file.getvalue(), archive.read(file, "file").parts
+    content = file.getvalue()
+    places = archive.read(file, "file").parts
     found = [(part, content[at : at + size]) for part in places for at, size in places[part]]
     assert sorted(found) == sorted(frames)
     with pytest.raises(ClusterError, match="decompress it with gunzip"):

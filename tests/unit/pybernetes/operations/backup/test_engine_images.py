@@ -23,7 +23,8 @@ def test_unwanted_tags_leave_both_lists_of_an_archive() -> None:
             (member := tarfile.TarInfo(name)).size = len(data := orjson.dumps(tree))
             archive.addfile(member, io.BytesIO(data))
 
-    first, second = {"1" * 64, "3" * 64}, {"2" * 64, "3" * 64}
+    first = {"1" * 64, "3" * 64}
+    second = {"2" * 64, "3" * 64}
     assert remove_tags(file, {A, C}) == {A: first, B: first, C: second}
     with tarfile.open(fileobj=io.BytesIO(file.getvalue())) as archive:
         assert [orjson.loads(archive.extractfile(each).read()) for each in archive] == [

@@ -26,7 +26,8 @@ VOLUMES = Path("nodes/node-2/local-volumes")
 
 def fill(directory: bytes, rng: random.Random, files: list[bytes], depth: int = 0) -> None:
     for name in rng.sample(NAMES, rng.randrange(3 if depth else 6, 7) * (depth < 3)):
-        path, kind = os.path.join(directory, name), rng.choice(KINDS)
+        path = os.path.join(directory, name)
+        kind = rng.choice(KINDS)
         if kind == "directory":
             os.mkdir(path)
             fill(path, rng, files, depth + 1)

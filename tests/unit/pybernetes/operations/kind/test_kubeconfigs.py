@@ -12,7 +12,8 @@ def entries(name: str, **more: object) -> dict:
 
 
 def test_add_and_remove_preserve_other_entries_the_mode_and_symlinks(tmp_path: Path) -> None:
-    real, link = tmp_path / "real", tmp_path / "link"
+    real = tmp_path / "real"
+    link = tmp_path / "link"
     existing = entries("y", values=["1e3", "0o7", "12:30", 6443, 1.5, True, None])
     kubeconfigs.add(real, existing)
     assert real.stat().st_mode & 0o777 == 0o600

@@ -86,7 +86,8 @@ def test_the_flag_wins_over_the_control_plane_and_that_over_a_worker() -> None:
     ],
 )
 def test_a_gate_that_cannot_be_set_is_left_out_with_a_warning(text: str) -> None:
-    gate, problem = "InPlacePodVerticalScaling", releases.gate_problem(32, "Foo", True)
+    gate = "InPlacePodVerticalScaling"
+    problem = releases.gate_problem(32, "Foo", True)
     assert choose(text % gate, "kindest/node:v1.32.0") == release.Choice(
         "1.32", f"{gate}=true", {}, [f"featureGates.Foo is ignored: {problem}"]
     )

@@ -22,13 +22,15 @@ UNITS = {getattr(units, name) for name in units.__annotations__}
 COLUMNS = 24
 GRID_PX = 1366 - 300 - 32
 """A small laptop's screen, without Grafana's menu and margins."""
-PANEL_MARGIN_PX, DEFAULT_COLUMN_PX = 20, 150
+PANEL_MARGIN_PX = 20
+DEFAULT_COLUMN_PX = 150
 hints_of = cache(get_type_hints)
 
 
 def mistyped(value: Any, hint: Any, path: str) -> Iterator[str]:
     """Yield the fields that contradict their annotations, which `from_json` does not check."""
-    origin, arguments = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    arguments = get_args(hint)
     if origin in (Union, UnionType):
         errors = [list(mistyped(value, each, path)) for each in arguments]
         yield from max(errors, key=lambda item: (not item, item != [path]))
@@ -50,7 +52,8 @@ def mistyped(value: Any, hint: Any, path: str) -> Iterator[str]:
 
 def problems(dashboard: dict) -> list[str]:
     register_default_plugins()
-    model, panels = Dashboard.from_json(dashboard), dashboard["panels"]
+    model = Dashboard.from_json(dashboard)
+    panels = dashboard["panels"]
     errors = list(mistyped(model, Dashboard, ""))
     if json.loads(json.dumps(model, cls=JSONEncoder)) != dashboard:
         errors.append("an unknown or missing field")
@@ -69,7 +72,8 @@ def cells(x: int, y: int, w: int, h: int) -> set[tuple[int, int]]:
 
 
 def panel_problems(panel: dict) -> Iterator[str]:
-    fields, queries = panel["fieldConfig"], panel["targets"]
+    fields = panel["fieldConfig"]
+    queries = panel["targets"]
     overrides = [item for each in fields["overrides"] for item in each["properties"]]
     used = {item["value"] for item in overrides if item["id"] == "unit"}
     if not {fields["defaults"].get("unit", "none"), *used} <= UNITS:

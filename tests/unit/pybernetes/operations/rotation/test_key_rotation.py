@@ -90,7 +90,8 @@ def test_a_worker_needs_new_keys_and_never_returns_to_an_earlier_phase(
     spec: ClusterSpec, tmp_path: Path
 ) -> None:
     _, trust, sign, *_ = rotation(spec)
-    worker, key = replace(spec, machine="w"), issuer.public_key(tmp_path / "key")
+    worker = replace(spec, machine="w")
+    key = issuer.public_key(tmp_path / "key")
     public = {"node-1.crt": key, "proxy.crt": key}
     write(spec, trust)
     files = worker_certificates.renew(worker, "id", {**public, plan.ROTATION: b""})
@@ -130,7 +131,8 @@ def secret(name: str, token: str) -> Secret:
 
 
 def test_objects_that_depend_on_the_old_keys_are_listed(spec: ClusterSpec) -> None:
-    signer, sign = Signer(spec.pki / plan.SIGNING_KEY), rotation(spec)[2]
+    signer = Signer(spec.pki / plan.SIGNING_KEY)
+    sign = rotation(spec)[2]
     secrets = [secret("old", signer.sign({})), secret("empty", "")]
     write(spec, sign)
     secrets.append(secret("new", signer.sign({})))

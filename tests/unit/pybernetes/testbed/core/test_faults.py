@@ -125,7 +125,8 @@ def test_a_fault_that_never_fired_is_explained(fault: Fault, reason: str) -> Non
 
 
 def test_listeners_hear_of_a_new_fault_and_of_its_first_hit() -> None:
-    faults, heard = Faults(), []
+    faults = Faults()
+    heard = []
     faults.listeners.append(lambda: heard.append(faults.all[0].hits))
     fault = faults.add(Fault("fail"))
     for _ in range(2):

@@ -31,7 +31,8 @@ def test_maps_match_as_subsets_and_lists_by_item(
     ],
 )
 def test_one_matching_object_decides(values: list[int], as_assert: str, as_error: str) -> None:
-    pods, found = kuttl.Reference("v1", "Pod", labels={"a": "b"}), [{"x": x} for x in values]
+    pods = kuttl.Reference("v1", "Pod", labels={"a": "b"})
+    found = [{"x": x} for x in values]
     assert kuttl.violation(pods, {"x": 1}, found, is_error=False) == as_assert
     assert kuttl.violation(pods, {"x": 1}, found, is_error=True) == as_error
 

@@ -34,9 +34,12 @@ def names(*runs: list[Activity], kinds: tuple[str, ...]) -> list[str]:
 
 
 def test_only_writes_with_an_effect_in_every_run_get_plans_whatever_their_order() -> None:
-    a, b, event = write("create", "a"), write("patch", "b"), write("create", "a", resource="events")
+    a = write("create", "a")
+    b = write("patch", "b")
+    event = write("create", "a", resource="events")
     no_op = write("patch", "b", changed=False)
-    one, other = run([], [a, no_op, b, event, write("delete", "a")]), run([], [no_op, b, a, event])
+    one = run([], [a, no_op, b, event, write("delete", "a")])
+    other = run([], [no_op, b, a, event])
     assert names(one, other, kinds=("kill",)) == [
         "kill after create secrets ns/a in step 1",
         "kill after patch secrets ns/b in step 1",

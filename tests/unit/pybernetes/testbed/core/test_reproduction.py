@@ -12,8 +12,10 @@ from pybernetes.testbed.core.reproduction import SETTLE, Start, literal, reprodu
 from pybernetes.testbed.core.states import MASK, Key
 
 KEY = Key("services", "Service", "ns", "a")
-CRASH, FAULT = Difference("crash"), Fault("fail", "update", "services", "a", "other")
-RESTART, REMOVE = "operator.restart()", "fault.remove()"
+CRASH = Difference("crash")
+FAULT = Fault("fail", "update", "services", "a", "other")
+RESTART = "operator.restart()"
+REMOVE = "fault.remove()"
 
 
 def lines(plan, difference=CRASH, **more):

@@ -32,7 +32,9 @@ STAGES = ("setup", "startup", "step 1", "step 2", "clean-up")
 
 @pytest.mark.parametrize("seed", range(30))
 async def test_every_failure_names_its_step_and_cause(seed):
-    rng, stage, failures = random.Random(seed), Stage(), []
+    rng = random.Random(seed)
+    stage = Stage()
+    failures = []
 
     async def work():
         stage.name, error = rng.choice(STAGES), rng.choice([*CAUSES])

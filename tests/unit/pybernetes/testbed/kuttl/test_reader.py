@@ -8,7 +8,8 @@ from pybernetes.testbed.kuttl.layout import is_case
 from pybernetes.testbed.kuttl.reader import Case
 from tests.support.kuttl import config_map, kuttl, write
 
-MAP, HERE = config_map(), Path()
+MAP = config_map()
+HERE = Path()
 
 
 @pytest.fixture(autouse=True)

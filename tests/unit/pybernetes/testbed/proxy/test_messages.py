@@ -73,7 +73,8 @@ def test_events_are_taken_whole_however_they_arrive(is_protobuf: bool) -> None:
         added = wire.watch_frame("ADDED", protobuf("Pod", pod))
     stream = added + messages.expired_event(is_protobuf=is_protobuf)
     for cut in range(len(stream)):
-        buffer, events = bytearray(), []
+        buffer = bytearray()
+        events = []
         for chunk in (stream[:cut], stream[cut:]):
             buffer += chunk
             events += messages.take_events(buffer, is_protobuf=is_protobuf)

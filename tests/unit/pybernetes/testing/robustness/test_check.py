@@ -151,9 +151,12 @@ def test_unrequested_deletion_is_detected(store: CorrectStore) -> None:
 
 
 def test_decreasing_revisions_are_detected(store: CorrectStore) -> None:
-    first, second = store.call(put(b"a", b"1"), 0), store.call(put(b"b", b"2"), 2)
-    first.invoked_s, first.returned_s = 4, 5
-    second.invoked_s, second.returned_s = 0, 1
+    first = store.call(put(b"a", b"1"), 0)
+    second = store.call(put(b"b", b"2"), 2)
+    first.invoked_s = 4
+    first.returned_s = 5
+    second.invoked_s = 0
+    second.returned_s = 1
     assert store.has_violation("out of order")
 
 
@@ -321,7 +324,9 @@ def runs(draw: st.DrawFn) -> CorrectStore:
                 request = pb.TxnRequest(compare=[compare], success=[operation])
         if getattr(request, "key", b"") == REGISTER and not isinstance(request, pb.PutRequest):
             request.range_end = b""
-        outcome, before_s, after_s = draw(OUTCOMES), draw(DELAYS), draw(DELAYS)
+        outcome = draw(OUTCOMES)
+        before_s = draw(DELAYS)
+        after_s = draw(DELAYS)
         if outcome == "never":
             store.record_timeout(request, step - before_s)
             continue
@@ -380,7 +385,8 @@ def reorder_writes(store: CorrectStore) -> bool:
     ]
     if len(writes) < 2:
         return False
-    writes[0].invoked_s, writes[0].returned_s = inf, inf
+    writes[0].invoked_s = inf
+    writes[0].returned_s = inf
     writes[0].invoked_s = writes[1].returned_s + 1
     return True
 

@@ -21,7 +21,8 @@ class Peer:
     """A raw HTTP/1.1 client that sends the test's bytes verbatim."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
+        self.reader = reader
+        self.writer = writer
 
     def send(self, data: bytes) -> None:
         self.writer.write(data)
@@ -55,7 +56,8 @@ class Http2Peer:
     """An HTTP/2 client whose flow control the test controls."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
+        self.reader = reader
+        self.writer = writer
         self.engine = ngh2.Connection(
             ngh2.Role.CLIENT, ngh2.Configuration(auto_window_update=False)
         )

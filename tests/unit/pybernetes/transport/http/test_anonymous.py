@@ -70,7 +70,8 @@ async def test_oldest_unauthenticated_connection_is_closed_at_the_limit(
 
 async def test_an_idle_connection_is_closed_unless_it_has_authenticated(serve: Any) -> None:
     async with serve(handle, anonymous_idle_s=0.5) as server:
-        authenticated, anonymous = await server.connect(), await server.connect()
+        authenticated = await server.connect()
+        anonymous = await server.connect()
         for peer, path in ((authenticated, "/login"), (anonymous, "/")):
             peer.send(get(path))
             await peer.response()

@@ -38,7 +38,8 @@ class BlockingHandler:
 
 async def test_one_plaintext_port_serves_http1_and_http2(serve: Any, echo: Any) -> None:
     async with serve(echo) as server:
-        http1_peer, http2_peer = await server.connect(), await server.connect_http2()
+        http1_peer = await server.connect()
+        http2_peer = await server.connect_http2()
         assert await http2_peer.response(http2_peer.request("/2")) == (200, b"GET /2 ")
         for byte in GET % b"1":
             http1_peer.send(bytes([byte]))
@@ -99,11 +100,9 @@ class NoOpHandler:
 async def test_drain_finishes_requests_in_flight(serve: Any) -> None:
     handler = BlockingHandler()
     async with serve(handler.handle) as server, asyncio.timeout(5):
-        idle, busy, http2_peer = (
-            await server.connect(),
-            await server.connect(),
-            await server.connect_http2(),
-        )
+        idle = await server.connect()
+        busy = await server.connect()
+        http2_peer = await server.connect_http2()
         idle.send(GET % b"")
         await idle.response()
         stream = http2_peer.request("/slow")
@@ -128,7 +127,8 @@ async def test_drain_finishes_requests_in_flight(serve: Any) -> None:
 async def test_drain_cancels_requests_after_the_grace_period(serve: Any) -> None:
     handler = BlockingHandler()
     async with serve(handler.handle) as server, asyncio.timeout(5):
-        busy, http2_peer = await server.connect(), await server.connect_http2()
+        busy = await server.connect()
+        http2_peer = await server.connect_http2()
         busy.send(GET % b"slow")
         await handler.started.wait()
         handler.started.clear()

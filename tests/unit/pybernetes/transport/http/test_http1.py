@@ -203,7 +203,8 @@ async def test_header_injection_is_rejected(serve: Any) -> None:
 
 
 async def test_handler_is_cancelled_when_the_client_disconnects(serve: Any) -> None:
-    started, cancelled = asyncio.Event(), asyncio.Event()
+    started = asyncio.Event()
+    cancelled = asyncio.Event()
 
     async def handle(request: Any, reply: Any) -> None:
         try:

@@ -3,7 +3,8 @@ from typing import Any
 
 from pybernetes.formats.http1 import HttpError
 
-INTERNAL_ERROR, CANCEL = 2, 8
+INTERNAL_ERROR = 2
+CANCEL = 8
 
 
 async def test_http2_request_has_the_same_fields_as_http1(serve: Any) -> None:
@@ -155,7 +156,8 @@ async def test_large_response_arrives_intact(serve: Any) -> None:
 
 
 async def test_handler_is_cancelled_when_its_stream_is_reset(serve: Any) -> None:
-    started, cancelled = asyncio.Event(), asyncio.Event()
+    started = asyncio.Event()
+    cancelled = asyncio.Event()
 
     async def handle(request: Any, reply: Any) -> None:
         started.set()

@@ -88,7 +88,8 @@ def test_ping_is_echoed_exactly_once() -> None:
 
 
 def test_more_streams_than_allowed_are_refused() -> None:
-    client, server = Connection(is_server=False), Connection(is_server=True, streams_max=1)
+    client = Connection(is_server=False)
+    server = Connection(is_server=True, streams_max=1)
     client.open(HEADERS)
     second = client.open(HEADERS)
     assert len(server.receive(client.take())) == 1
@@ -145,7 +146,8 @@ def test_protocol_violation_raises_spdy_error(sent: bytes) -> None:
 
 
 def test_stream_ids_must_increase() -> None:
-    writer, server = frames.HeaderWriter(), Connection(is_server=True)
+    writer = frames.HeaderWriter()
+    server = Connection(is_server=True)
     server.receive(syn(3, writer.write({})))
     with pytest.raises(SpdyError, match="stream 1 cannot be opened"):
         server.receive(syn(1, writer.write({})))
@@ -167,7 +169,8 @@ def test_data_arrives_intact_across_any_read_boundaries(
     for chunk in pieces:
         client.send(stream, chunk)
     client.send(stream, b"", ends=True)
-    sent, events = client.take(), []
+    sent = client.take()
+    events = []
     while sent:
         size = data.draw(st.integers(1, len(sent)))
         events += server.receive(sent[:size])

@@ -156,25 +156,29 @@ def stored(api_version: str, kind: str, name: str, namespace: str = "", **spec: 
 
 @pytest.mark.parametrize("kind", ["ValidatingAdmissionPolicy", "MutatingAdmissionPolicy"])
 async def test_author_of_a_policy_or_binding_must_be_able_to_read_its_params(kind: str) -> None:
-    version, secrets = "admissionregistration.k8s.io/v1", {"apiVersion": "v1", "kind": "Secret"}
+    version = "admissionregistration.k8s.io/v1"
+    secrets = {"apiVersion": "v1", "kind": "Secret"}
     policies = Objects(stored(version, kind, "known", paramKind=secrets))
 
     async def is_allowed(granted: Json, kind: str, **parts: Any) -> bool:
-        authorizers, resources = Authorizers((Rules(granted),)), ServedResources(schemes.load())
+        authorizers = Authorizers((Rules(granted),))
+        resources = ServedResources(schemes.load())
         plugin = PolicyParamAccess(policies, authorizers, resources)
         try:
             return await rejection_for_bob(plugin, kind, version, **parts) == ""
         except Invalid:
             return False
 
-    one, every = rule("get", "", "secrets", "a"), rule("get", "", "secrets")
+    one = rule("get", "", "secrets", "a")
+    every = rule("get", "", "secrets")
     policy = {"paramKind": secrets}
     assert await is_allowed(one, kind, spec={})
     assert await is_allowed(every, kind, spec=policy)
     assert not await is_allowed(one, kind, spec=policy)
     assert await is_allowed(one, kind, spec=policy, old={"spec": policy})
 
-    kind, binding = f"{kind}Binding", {"policyName": "known", "paramRef": {"name": "a"}}
+    kind = f"{kind}Binding"
+    binding = {"policyName": "known", "paramRef": {"name": "a"}}
     assert await is_allowed(one, kind, spec=binding)
     assert not await is_allowed(one, kind, spec={**binding, "paramRef": {"name": "b"}})
     assert not await is_allowed(every, kind, spec={**binding, "paramRef": {"selector": {}}})

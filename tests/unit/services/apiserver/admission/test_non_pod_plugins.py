@@ -83,7 +83,8 @@ async def test_only_ingresses_of_the_built_in_controller_get_its_warnings() -> N
 async def test_an_invalid_annotation_value_gets_a_warning(
     name: str, valid: str, invalid: str
 ) -> None:
-    key, notes = f"nginx.ingress.kubernetes.io/{name}", request_notes.begin()
+    key = f"nginx.ingress.kubernetes.io/{name}"
+    notes = request_notes.begin()
     for value in (valid, invalid):
         metadata = {"name": "web", "annotations": {key: value}}
         await admitted(DefaultIngressClass(Objects()), *INGRESS, metadata=metadata)
@@ -120,7 +121,8 @@ async def test_event_rate_limit_rejects_events_over_the_burst() -> None:
 
 
 def test_event_rate_limit_does_not_keep_long_keys() -> None:
-    limit, padding = Limit({"type": "SourceAndObject", "qps": 1, "burst": 1}), "x" * 100_000
+    limit = Limit({"type": "SourceAndObject", "qps": 1, "burst": 1})
+    padding = "x" * 100_000
     tracemalloc.start()
     try:
         accepted = [limit.try_accept(f"{padding}{number % 20}", 0) for number in range(40)]
@@ -192,7 +194,8 @@ plugins:
 
 async def test_device_admin_access_requires_the_namespace_label() -> None:
     objects = Objects({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
-    plugin, claim_kind = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
+    plugin = DeviceAdmins(objects)
+    claim_kind = ("ResourceClaim", "resource.k8s.io/v1")
     admin_request = {"deviceClassName": "gpu", "adminAccess": True}
     spec = {"devices": {"requests": [{"name": "a", "exactly": admin_request}]}}
     message = await rejection_message(plugin, *claim_kind, spec=spec)
@@ -208,7 +211,8 @@ async def test_device_admin_access_requires_the_namespace_label() -> None:
 
 async def test_admin_access_is_not_allocated_in_a_namespace_without_the_label() -> None:
     objects = Objects({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
-    plugin, claim_kind = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
+    plugin = DeviceAdmins(objects)
+    claim_kind = ("ResourceClaim", "resource.k8s.io/v1")
     status = {"allocation": {"devices": {"results": [{"adminAccess": True}]}}}
     message = await rejection_message(
         plugin, *claim_kind, old={}, subresource="status", status=status

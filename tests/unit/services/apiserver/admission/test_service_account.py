@@ -34,7 +34,8 @@ def uses_of(secret):
 @pytest.mark.parametrize("use", uses_of(""))
 async def test_annotated_account_limits_a_pod_to_its_secrets(use):
     write = {"old": {}, "subresource": "ephemeralcontainers"} if "ephemeral" in use else {}
-    own, other = uses_of("own")[use], uses_of("other")[use]
+    own = uses_of("own")[use]
+    other = uses_of("other")[use]
     assert await rejection_message(plugin(), "Pod", spec=own, **write) == ""
     assert await rejection_message(plugin("false"), "Pod", spec=other, **write) == ""
     assert await rejection_message(plugin(), "Pod", spec=other, **write) == (

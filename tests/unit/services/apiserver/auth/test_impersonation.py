@@ -8,7 +8,8 @@ from pybernetes.services.apiserver.auth.authz import Authorizers
 from pybernetes.services.apiserver.auth.impersonation import impersonated, is_requested
 from pybernetes.services.apiserver.core.auth.grants import Access
 
-ADMIN, BOB = User("admin", (MASTERS, AUTHENTICATED)), User("bob", (AUTHENTICATED,))
+ADMIN = User("admin", (MASTERS, AUTHENTICATED))
+BOB = User("bob", (AUTHENTICATED,))
 
 LIST = Access(verb="list", resource="pods", namespace="a")
 

@@ -37,7 +37,8 @@ def test_rsa_signing_keys_are_supported(tmp_path: Path) -> None:
 
 def test_tokens_stay_valid_across_key_rotation(tmp_path: Path) -> None:
     before, after = (_pem(ec.generate_private_key(ec.SECP256R1())) for _ in range(2))
-    file, new = tmp_path / "sa.key", tmp_path / "new.key"
+    file = tmp_path / "sa.key"
+    new = tmp_path / "new.key"
     file.write_bytes(before)
     token = Signer(file).sign({"sub": "x"})
     new.write_bytes(after)

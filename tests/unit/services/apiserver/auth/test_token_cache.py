@@ -18,7 +18,8 @@ class CountingAuthenticator:
 
 
 async def test_valid_token_is_cached_until_its_ttl() -> None:
-    inner, clock = CountingAuthenticator(), FakeClock()
+    inner = CountingAuthenticator()
+    clock = FakeClock()
     tokens = TokenCache(inner, clock)
     first = await tokens.identify("good", ["a"])
     assert await tokens.identify("good", ["a"]) is first

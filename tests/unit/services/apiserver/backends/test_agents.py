@@ -14,7 +14,8 @@ async def test_a_request_that_is_cancelled_twice_leaves_no_connection_open(steps
     address = f"127.0.0.1:{await server.listen('127.0.0.1:0')}"
     await server.start()
     nodes = Nodes(SimpleNamespace(find=lambda *_: None), None, None)
-    channels, started = [], asyncio.Event()
+    channels = []
+    started = asyncio.Event()
 
     async def request(*, follow):
         async with nodes.connection(address, "node") as channel:

@@ -10,7 +10,8 @@ from pybernetes.services.apiserver.backends.sealed_logs import SealedLogs
 
 
 def test_a_sealed_log_opens_only_for_its_pod_and_in_its_cluster():
-    logs, other_cluster = SealedLogs(None, Signer()), SealedLogs(None, Signer())
+    logs = SealedLogs(None, Signer())
+    other_cluster = SealedLogs(None, Signer())
     sealed = logs.seal("shop", "db-0", b"password\n")
     assert b"password" not in base64.urlsafe_b64decode(sealed)
     assert logs.open("shop", "db-0", sealed) == b"password\n"

@@ -163,7 +163,9 @@ def test_requested_cluster_ip_must_be_free_and_in_range() -> None:
 
 
 def test_the_static_band_is_a_sixteenth_of_the_whole_cidr() -> None:
-    ips, rng, used = ClusterIps("10.96.0.0/23"), random.Random(1), set()
+    ips = ClusterIps("10.96.0.0/23")
+    rng = random.Random(1)
+    used = set()
     for _ in range(510 - 32):
         used.add(ips.allocate(used, rng))
     assert not used & {f"10.96.0.{n}" for n in range(1, 33)}

@@ -7,7 +7,9 @@ from pybernetes.schema import scheme
 from pybernetes.services.apiserver.core import columns, strategies, table
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
-MINUTE, HOUR, DAY = 60, 3600, 86400
+MINUTE = 60
+HOUR = 3600
+DAY = 86400
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,8 @@ from pybernetes.services.apiserver.core.flow_control.defaults import plain
 from pybernetes.services.apiserver.filters.flow_control import Flow, FlowControl
 
 AUTHENTICATED = "system:authenticated"
-BOB, EVE = User("bob", (AUTHENTICATED,)), User("eve", (AUTHENTICATED,))
+BOB = User("bob", (AUTHENTICATED,))
+EVE = User("eve", (AUTHENTICATED,))
 NODE = User("system:node:a", ("system:nodes", AUTHENTICATED))
 POD = Access(verb="get", resource="pods", namespace="a")
 LEASE = Access(verb="update", group="coordination.k8s.io", resource="leases", namespace="a")
@@ -71,10 +72,8 @@ async def test_cancelled_request_releases_its_slot() -> None:
     flow = await server.request(EVE)
     await server.request(EVE)  # uses a seat borrowed from another level
     async with asyncio.TaskGroup() as tasks:
-        cancelled, remaining = (
-            tasks.create_task(server.request(EVE)),
-            tasks.create_task(server.request(BOB)),
-        )
+        cancelled = tasks.create_task(server.request(EVE))
+        remaining = tasks.create_task(server.request(BOB))
         await server.run_pending()
         assert flow.level.waiting == 2
         server.control.end(flow)  # the seat may go to the request that is cancelled next
@@ -116,20 +115,23 @@ async def test_without_apf_reads_and_writes_have_separate_limits() -> None:
 async def test_large_list_takes_more_seats_but_leaves_room_for_other_flows(
     seats: int, verb: str, name: str, width: int
 ) -> None:
-    control, access = FakeServer(seats).control, Access(verb=verb, resource="pods", name=name)
+    control = FakeServer(seats).control
+    access = Access(verb=verb, resource="pods", name=name)
     assert control.width(control.flow_of(BOB, access), access) == width
 
 
 @pytest.mark.parametrize(("has_initial_events", "width"), [(True, 10), (False, 1)])
 async def test_initial_events_take_a_lists_seats(has_initial_events: bool, width: int) -> None:
-    control, access = FakeServer(1000).control, Access(verb="watch", resource="pods")
+    control = FakeServer(1000).control
+    access = Access(verb="watch", resource="pods")
     flow = control.flow_of(BOB, access)
     assert control.width(flow, access, has_initial_events=has_initial_events) == width
 
 
 @pytest.mark.parametrize("field", ["verb", "group", "resource", "subresource", "namespace", "path"])
 def test_a_cached_flow_is_not_used_for_a_different_request(field: str) -> None:
-    control, user = FakeServer(100).control, User("system:kube-scheduler", (AUTHENTICATED,))
+    control = FakeServer(100).control
+    user = User("system:kube-scheduler", (AUTHENTICATED,))
     other = replace(LEASE, **{field: "" if getattr(LEASE, field) else "other"})
     requests = [(user, LEASE), (user, other), (BOB, LEASE), (replace(NODE, name=BOB.name), LEASE)]
     levels = [control.flow_of(*each).schema.level for each in requests]

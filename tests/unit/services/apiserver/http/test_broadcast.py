@@ -28,7 +28,8 @@ async def test_failing_watcher_does_not_block_the_others() -> None:
     failures: list[Any] = []
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, context: failures.append(context["exception"]))
-    fan_out, delivered = FanOut(), list[int]()
+    fan_out = FanOut()
+    delivered = list[int]()
     expected = [number for number in range(LAST + 1) if number % 7 != 3]
     for round_number in (1, 2):
         done = asyncio.Event()

@@ -65,7 +65,8 @@ def test_path_is_parsed_into_a_resource_reference(path: str, expected: ResourceP
 def test_method_and_path_determine_the_verb() -> None:
     collection = ResourcePath("", "v1", "pods", "a")
     one = ResourcePath("", "v1", "pods", "a", "b")
-    no_query, watch = Query([]), Query([("watch", "true")])
+    no_query = Query([])
+    watch = Query([("watch", "true")])
     assert verb_of("GET", collection, no_query) == "list"
     assert verb_of("GET", collection, watch) == "watch"
     assert verb_of("GET", one, no_query) == "get"

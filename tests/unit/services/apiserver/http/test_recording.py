@@ -106,10 +106,12 @@ def test_grpc_calls_for_unserved_resources_share_one_series() -> None:
 
 
 async def test_the_sli_excludes_the_time_in_an_apf_queue() -> None:
-    recorder, control = Recorder(SERVED, time.monotonic), FlowControl(1, lambda *_: 0)
+    recorder = Recorder(SERVED, time.monotonic)
+    control = FlowControl(1, lambda *_: 0)
     user = User("someone", ("system:authenticated",))
     access = access_to("get", "", "v1", "pods", "default", "web")
-    flow, held_s = control.flow_of(user, access), 0.05
+    flow = control.flow_of(user, access)
+    held_s = 0.05
 
     async def request() -> None:
         recording = CallRecording(recorder, access, is_dry_run=False)
@@ -163,7 +165,8 @@ def test_counting_a_repeated_read_takes_few_calls() -> None:
             sys.setprofile(before)
         return events.count("call")
 
-    first, second = calls(), calls()
+    first = calls()
+    second = calls()
     assert second <= 12 < first  # only the first parses the path
 
 

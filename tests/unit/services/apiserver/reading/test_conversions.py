@@ -98,7 +98,8 @@ def entry(name: str, size: int = 3) -> Entry:
 
 def test_list_is_converted_in_one_batch_and_results_are_cached() -> None:
     webhook = RenamingWebhook()
-    things, entries = served(webhook), [entry("a"), entry("b")]
+    things = served(webhook)
+    entries = [entry("a"), entry("b")]
 
     async def run() -> None:
         await ensure_converted(entries, things)
@@ -134,7 +135,8 @@ def test_webhook_failure_is_reported() -> None:
 
 
 def test_field_selector_applies_to_the_requested_version() -> None:
-    things, selector = served(RenamingWebhook()), fields.parse("spec.length=3")
+    things = served(RenamingWebhook())
+    selector = fields.parse("spec.length=3")
 
     def length(obj: Json) -> dict[str, str]:
         return {"spec.length": str(obj["spec"].get("length"))}
@@ -142,7 +144,9 @@ def test_field_selector_applies_to_the_requested_version() -> None:
     wide, predicate = split(things, Selection(by_fields=selector), length)
     assert wide == Selection()
     assert predicate is not None
-    small, same, large = entry("a"), entry("a"), entry("a", size=4)
+    small = entry("a")
+    same = entry("a")
+    large = entry("a", size=4)
     asyncio.run(ensure_converted([small, same, large], things))
 
     def event_type(type_: str, now: Entry, before: Entry | None = None) -> str:

@@ -45,7 +45,8 @@ def test_pages_list_each_object_once_despite_concurrent_writes(
     objects = Segments([entry(number) for number in numbers], length=4)
     snapshot = objects.snapshot()
     names: list[str] = []
-    start, remaining = "", len(numbers)
+    start = ""
+    remaining = len(numbers)
     for round_number in range(200):
         result = asyncio.run(page(snapshot, PREFIX, Selection(), limit, start))
         names += [each.name for each in result.items]
@@ -112,7 +113,8 @@ def test_expired_continue_error_has_a_token_to_resume_with() -> None:
 
 
 def test_snapshot_is_dropped_once_too_much_was_replaced_after_it() -> None:
-    budget, objects = Budget(), Segments()
+    budget = Budget()
+    objects = Segments()
     snapshots = Snapshots(budget)
     for revision in (1, 2, 3, 4):
         snapshots.keep(PODS, revision, objects)

@@ -35,7 +35,8 @@ class SilentStore(pb_grpc.WatchServicer, pb_grpc.MaintenanceServicer):
 
 
 async def test_abandoned_watch_raises_unavailable() -> None:
-    store, server = SilentStore(), grpc.aio.server()
+    store = SilentStore()
+    server = grpc.aio.server()
     pb_grpc.add_WatchServicer_to_server(store, server)
     pb_grpc.add_MaintenanceServicer_to_server(store, server)
     port = server.add_insecure_port("127.0.0.1:0")
@@ -75,7 +76,8 @@ class FragmentingStore(SilentStore):
 
 
 async def test_a_revision_that_spans_fragments_is_delivered_whole() -> None:
-    store, server = FragmentingStore(), grpc.aio.server()
+    store = FragmentingStore()
+    server = grpc.aio.server()
     pb_grpc.add_WatchServicer_to_server(store, server)
     pb_grpc.add_MaintenanceServicer_to_server(store, server)
     port = server.add_insecure_port("127.0.0.1:0")

@@ -190,7 +190,8 @@ def _messages() -> dict[str, type]:
 
 
 def _field(number: int, raw: bytes) -> bytes:
-    size, prefix = len(raw), bytes([number << 3 | 2])
+    size = len(raw)
+    prefix = bytes([number << 3 | 2])
     while size > 0x7F:
         prefix += bytes([size & 0x7F | 0x80])
         size >>= 7
@@ -219,11 +220,13 @@ def test_protobuf_decodes_to_the_same_tree_as_json() -> None:
     message.spec.replicas = 3
     message.spec.selector.matchLabels["a"] = "b"
     container = message.spec.template.spec.containers.add()
-    container.name, container.image = "c", "x"
+    container.name = "c"
+    container.image = "x"
     container.resources.limits["cpu"].string = "1500m"
     container.command.extend(["a", "b"])
     port = container.livenessProbe.handler.httpGet.port
-    port.type, port.strVal = 1, "http"
+    port.type = 1
+    port.strVal = "http"
     tree = _decoded(type_, message)
     assert tree["metadata"] == {
         "name": "web",

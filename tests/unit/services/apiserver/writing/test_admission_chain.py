@@ -41,7 +41,8 @@ def creation(name: str, **metadata: str) -> Attributes:
 
 
 async def test_plugins_run_in_order_and_stop_at_the_first_rejection() -> None:
-    first, second = Labels("a"), Labels("b")
+    first = Labels("a")
+    second = Labels("b")
     stages = Chain((first, second), (first, second)).of("create", PODS)
     attributes = creation("bad")
     await stages.admit(attributes)

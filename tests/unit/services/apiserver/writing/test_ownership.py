@@ -40,7 +40,8 @@ def test_status_apply_does_not_own_what_the_server_resets(kind, metadata):
 
 
 def test_before_1_36_a_status_apply_owns_the_metadata_of_a_resource_claim():
-    served, ownership = resource_type("ResourceClaim"), Ownership(FakeClock(), Release(35))
+    served = resource_type("ResourceClaim")
+    ownership = Ownership(FakeClock(), Release(35))
     live = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": {"name": "a"}}
     config = {**live, "metadata": {"name": "a", "labels": {"a": "b"}}}
     _, entries = ownership.applied(served, live, config, "m", "status", force=False)
@@ -49,7 +50,8 @@ def test_before_1_36_a_status_apply_owns_the_metadata_of_a_resource_claim():
 
 
 def test_an_applied_atomic_value_that_omits_a_null_conflicts():
-    served, ownership = resource_type("PersistentVolumeClaim"), Ownership(FakeClock())
+    served = resource_type("PersistentVolumeClaim")
+    ownership = Ownership(FakeClock())
     config = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "a"}}
     config["spec"] = {"dataSource": {"kind": "PersistentVolumeClaim", "name": "b"}}
     entries = ownership.created(served, config, "first")

@@ -26,7 +26,8 @@ def replaced(old: Json, change: Callable[[Json], Any], subresource: str = "") ->
     change(new)
     assert normalise(resource_type.type, new) == []
     preparer = Preparer(FakeClock(), SequentialIds())
-    namespace, name = old["metadata"].get("namespace", ""), old["metadata"]["name"]
+    namespace = old["metadata"].get("namespace", "")
+    name = old["metadata"]["name"]
     return preparer.replaced(resource_type, namespace, name, old, new, Options(), subresource)
 
 
@@ -151,7 +152,8 @@ def test_a_tolerated_spec_is_not_cached_as_valid() -> None:
     old["spec"]["nodeName"] = "Not_A_Name"
     new = {**copy.deepcopy(old), "spec": {**old["spec"], "activeDeadlineSeconds": 1}}
     preparer = Preparer(FakeClock(), SequentialIds())
-    namespace, name = old["metadata"]["namespace"], old["metadata"]["name"]
+    namespace = old["metadata"]["namespace"]
+    name = old["metadata"]["name"]
     preparer.replaced(pods, namespace, name, old, new, Options())
     with pytest.raises(Invalid, match="nodeName"):
         preparer.new({**new, "metadata": {"name": "other"}}, pods, namespace, Options())

@@ -45,7 +45,8 @@ def review(plugin: Counter, verb: str = "update") -> Review:
 async def test_each_attempt_is_mutated_and_validated() -> None:
     plugin = Counter(("update",))
     admission = review(plugin)
-    mutate, validate = admission.mutation(lambda _: {"spec": {}}), admission.validation
+    mutate = admission.mutation(lambda _: {"spec": {}})
+    validate = admission.validation
     assert mutate is not None
     assert validate is not None
     for attempt in (1, 2):
@@ -61,7 +62,8 @@ async def test_each_attempt_is_mutated_and_validated() -> None:
 async def test_update_that_creates_an_object_is_admitted_as_a_create() -> None:
     plugin = Counter(("create",))
     admission = review(plugin)
-    mutate, validate = admission.mutation(lambda _: {}), admission.validation
+    mutate = admission.mutation(lambda _: {})
+    validate = admission.validation
     assert mutate is not None
     assert validate is not None
     await mutate(None)

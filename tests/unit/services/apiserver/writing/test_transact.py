@@ -275,7 +275,9 @@ def write_after_losing(rounds: int) -> Json:
         await world.seed(NAMESPACES, tree(NAMESPACES, "default", status={"phase": "Active"}))
         await world.seed(MAPS, tree(MAPS, "a", data={}))
         world.catch_up()
-        commit, key, rivals = world.store.commit, world.key(MAPS, "a"), list(range(rounds))
+        commit = world.store.commit
+        key = world.key(MAPS, "a")
+        rivals = list(range(rounds))
 
         async def interfering(transaction: Transaction) -> Committed | Refused:
             await asyncio.sleep(0.1)

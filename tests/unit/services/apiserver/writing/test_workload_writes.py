@@ -115,14 +115,16 @@ def test_which_updates_warn_about_the_template(kind, selector, count):
 
 
 def test_each_update_of_a_stateful_set_warns_about_its_history_limit():
-    writes, spec = Writes("StatefulSet"), {"selector": SELECTOR, "template": pod_template()}
+    writes = Writes("StatefulSet")
+    spec = {"selector": SELECTOR, "template": pod_template()}
     old = writes.create(spec | {"revisionHistoryLimit": -1})
     (warning,) = writes.preparer.warnings(writes.served, writes.update(old), old)
     assert warning.startswith("spec.revisionHistoryLimit: ")
 
 
 def test_two_pod_ips_of_which_one_is_invalid_have_three_errors():
-    writes, status = Writes("Pod"), {"podIPs": [{"ip": "192.0.2.1"}, {"ip": "none"}]}
+    writes = Writes("Pod")
+    status = {"podIPs": [{"ip": "192.0.2.1"}, {"ip": "none"}]}
     fields = writes.refusal(writes.create({"containers": [CONTAINER]}), "status", status=status)
     assert fields == ["status.podIPs[1]", "status.podIPs", "status.podIPs"]
 

@@ -54,10 +54,8 @@ def true_conditions(patch: Patch) -> dict[str, str]:
 
 
 def test_namespace_deletion_deletes_pods_before_other_resources() -> None:
-    existing, terminating = (
-        namespace.RemainingObjects(1),
-        namespace.RemainingObjects(1, is_terminating=True, grace_s=30),
-    )
+    existing = namespace.RemainingObjects(1)
+    terminating = namespace.RemainingObjects(1, is_terminating=True, grace_s=30)
     both = deletion_actions(pods=existing, configmaps=existing)
     assert both == [DeleteContents((Pod.resource,), "shop"), RecheckAt(NOW)]
     waiting = deletion_actions(pods=terminating, configmaps=existing)

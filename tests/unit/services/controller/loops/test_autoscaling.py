@@ -118,7 +118,8 @@ def test_a_vpa_reports_a_target_of_an_unknown_kind(cluster):
 
 
 QUEUE = {"metric": {"name": "queue"}}
-TOTAL, AVERAGE = {"type": "Value", "value": "1"}, {"type": "AverageValue", "averageValue": "1"}
+TOTAL = {"type": "Value", "value": "1"}
+AVERAGE = {"type": "AverageValue", "averageValue": "1"}
 
 
 @pytest.mark.parametrize(

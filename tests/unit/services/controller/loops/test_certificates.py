@@ -27,7 +27,8 @@ TOKEN = {
 
 
 def certificate(name="ca", end=datetime(2999, 1, 1, tzinfo=UTC)):
-    subject, key = x509.Name.from_rfc4514_string(f"CN={name}"), private_key()
+    subject = x509.Name.from_rfc4514_string(f"CN={name}")
+    key = private_key()
     builder = x509.CertificateBuilder(subject, subject, key.public_key(), 1, START, end)
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
@@ -39,7 +40,8 @@ def encoded(**texts):
 
 
 def kubelet_request(organization="system:nodes"):
-    usages, signer = ("digital signature", "client auth"), "kube-apiserver-client-kubelet"
+    usages = ("digital signature", "client auth")
+    signer = "kube-apiserver-client-kubelet"
     return request_tree("system:node:a", organization, signer=signer, usages=usages, username="me")
 
 
@@ -51,8 +53,10 @@ def ca(tmp_path):
 
 
 def test_a_kubelet_csr_is_signed_once_its_requester_is_authorized(start, ca):
-    key, pem = ca.with_suffix(".key"), serialization.Encoding.PEM
-    pkcs8, plain = serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    key = ca.with_suffix(".key")
+    pem = serialization.Encoding.PEM
+    pkcs8 = serialization.PrivateFormat.PKCS8
+    plain = serialization.NoEncryption()
     key.write_bytes(private_key().private_bytes(pem, pkcs8, plain))
     cluster = start(APPROVING, SIGNING, cluster_signing_cert=ca, cluster_signing_key=key)
     cluster.put(Csr, "node", spec=kubelet_request()["spec"])

@@ -121,7 +121,8 @@ def test_a_migration_waits_a_minute_for_its_resource(cluster, appears):
 @pytest.mark.invariant
 @pytest.mark.parametrize("seed", range(20))
 def test_stored_versions_shrink_only_after_every_object_is_patched_despite_faults(cluster, seed):
-    rng, store = random.Random(seed), cluster.api.objects
+    rng = random.Random(seed)
+    store = cluster.api.objects
     faults = (errors.Gone, errors.TooManyRequests, errors.Internal)
     cluster.put(Migration, "a", spec=SPEC)
     for _ in range(10):

@@ -279,7 +279,8 @@ def unused(cluster):
 
 def test_a_bound_pvc_is_unused_while_no_unfinished_pod_references_it(start):
     cluster = start("persistentvolumeclaim-protection", emulated_version="1.37")
-    idle, used = [("True", "NoPodsUsingPVC")], [("False", "PodUsingPVC")]
+    idle = [("True", "NoPodsUsingPVC")]
+    used = [("False", "PodUsingPVC")]
     running = {"containerStatuses": [{"name": "main", "state": {"running": {}}}]}
     stopped = {"containerStatuses": [{"name": "main", "state": {"terminated": {}}}]}
     for change, expected in (

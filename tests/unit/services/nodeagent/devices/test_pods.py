@@ -104,7 +104,8 @@ async def test_driver_may_serve_only_v1beta1(tmp_path: Path) -> None:
 
 
 async def test_shared_claim_is_prepared_once_and_unprepared_by_the_last_pod(bench: Bench) -> None:
-    web, db = pod("web"), pod("db")
+    web = pod("web")
+    db = pod("db")
     with pytest.raises(ConfigError, match=f"DRA driver {NAME} is not registered"):
         await bench.names(web)
     assert bench.devices.pods() == set()
@@ -161,7 +162,8 @@ async def test_container_status_shows_device_health_until_it_expires(bench: Benc
         await bench.names(pod("web"))
         assert health() == [("main", "claim:gpu", "Unknown", None)]
         report = DeviceHealth(health=UNHEALTHY, message="é" * 600, health_check_timeout_seconds=1)
-        report.device.pool_name, report.device.device_name = "names", "shared"
+        report.device.pool_name = "names"
+        report.device.device_name = "shared"
         bench.driver.health.put_nowait(report)
         assert await bench.woken.get() == "web"
         assert health() == [("main", "claim:gpu", "Unhealthy", "é" * 510 + "...")]
@@ -188,7 +190,8 @@ async def test_a_recreated_claim_waits_until_the_old_one_is_unprepared(bench: Be
 
 
 async def test_newest_driver_instance_is_used_during_a_rolling_update(bench: Bench) -> None:
-    newer, changed = NameDriver(NAME, bench.config.data_dir / "newer"), asyncio.Queue[str]()
+    newer = NameDriver(NAME, bench.config.data_dir / "newer")
+    changed = asyncio.Queue[str]()
     async with running_driver(bench):
         bench.devices.drivers.on_driver = changed.put_nowait
         with short_path(bench.socket.parent) as short_dir:  # the full path is too long for a socket
@@ -207,7 +210,8 @@ async def test_resource_slices_of_an_unregistered_driver_are_deleted(tmp_path: P
             spec = {"driver": NAME, "nodeName": node}
             fake.put(ResourceSlice, {"metadata": {"name": name}, "spec": spec})
         channel = dial(fake.target, None)
-        client, config = ObjectsClient(channel, field_manager="test"), Config(node_name="n")
+        client = ObjectsClient(channel, field_manager="test")
+        config = Config(node_name="n")
         slices = PublishedSlices(client, config, Drivers(), gone_s=0)
         written = asyncio.Event()
         fake.store.on_commit.append(written.set)

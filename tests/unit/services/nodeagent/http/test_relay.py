@@ -29,7 +29,8 @@ async def relayed(component: Handler, tmp_path: Path) -> AsyncIterator[aiohttp.C
         relay = Relay([store], tmp_path / "ca.crt")
         front = Front(partial(relay.serve, "etcd"), tasks, FakeClock())
         await front.start("127.0.0.1:0")
-        url, headers = f"http://127.0.0.1:{front.port}/a?b=c", {"Authorization": "Bearer secret"}
+        url = f"http://127.0.0.1:{front.port}/a?b=c"
+        headers = {"Authorization": "Bearer secret"}
         try:
             async with aiohttp.request("POST", url, headers=headers) as response:
                 yield response

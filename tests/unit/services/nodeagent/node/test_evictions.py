@@ -22,15 +22,15 @@ from tests.support.waiting import eventually
 
 
 async def test_disk_pressure_removes_the_containers_of_an_evicted_pod_but_not_its_status(tmp_path):
-    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    clock = SystemClock()
+    config = one_node.config(tmp_path, "127.99", "fake")
     config.data_dir.mkdir(exist_ok=True)
-    runtime, settings = (
-        await choose(config, clock),
-        Settings(eviction_hard={"nodefs.available": "1Ei"}),
-    )
+    runtime = await choose(config, clock)
+    settings = Settings(eviction_hard={"nodefs.available": "1Ei"})
     actions = one_node.actions(replace(config, runtime="process"), runtime)
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
-        node, client = PodBench(api, config), ObjectsClient(channel, field_manager="test")
+        node = PodBench(api, config)
+        client = ObjectsClient(channel, field_manager="test")
         node.run("web", restartPolicy="Always")
         worker = PodWorker(node.pod("web"), actions, client, clock)
         await runtime.start(lambda _uid: worker.poke())

@@ -36,7 +36,8 @@ class RuntimeWithImages(FakeRuntime):
 async def test_images_are_removed_by_maximum_age_or_under_disk_pressure(
     tmp_path: Path, age_max_s: int, remaining: set[str]
 ) -> None:
-    config, clock = Config(data_dir=tmp_path), FakeClock()
+    config = Config(data_dir=tmp_path)
+    clock = FakeClock()
     runtime = RuntimeWithImages(config, clock)
     settings = Settings(image_gc_high=100, image_gc_age_max=Seconds(age_max_s))
     collector = ImageGarbageCollector(config, settings, runtime, clock)

@@ -70,7 +70,8 @@ def texts(directories):
 
 
 async def test_a_deleted_config_map_keeps_its_files_and_holds_up_nothing(tmp_path):
-    pod, volumes = pod_with("a", "b"), await volumes_of(tmp_path)
+    pod = pod_with("a", "b")
+    volumes = await volumes_of(tmp_path)
     with pytest.raises(NotMounted, match='"a" not found'):
         await bind(volumes, pod, config_maps(a=None, b="1"))
     directories = await bind(volumes, pod, config_maps(a="1", b="1"))
@@ -83,7 +84,8 @@ async def test_a_deleted_config_map_keeps_its_files_and_holds_up_nothing(tmp_pat
 
 
 async def test_the_umask_hides_neither_volumes_nor_etc_files_from_containers(tmp_path):
-    volumes, files = await volumes_of(tmp_path), SandboxFiles(tmp_path / "pods")
+    volumes = await volumes_of(tmp_path)
+    files = SandboxFiles(tmp_path / "pods")
     before = os.umask(0o077)
     try:
         [directory] = await bind(volumes, pod_with("a"), config_maps(a="1"))
@@ -106,7 +108,8 @@ class Outage(ObjectsClient):
 
 
 async def test_a_container_restarts_while_the_api_server_is_down(tmp_path):
-    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    clock = SystemClock()
+    config = one_node.config(tmp_path, "127.99", "fake")
     runtime = await choose(config, clock)
     await runtime.start(lambda _uid: None)
     pod = pod_with("a", more=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}])
@@ -115,11 +118,9 @@ async def test_a_container_restarts_while_the_api_server_is_down(tmp_path):
         client = Outage(channel, field_manager="test")
         async with asyncio.TaskGroup() as tasks:
             informers = Informers(client, tasks)
-            sources, tokens, services = (
-                Sources(informers),
-                Tokens(client, clock),
-                informers.of(Service),
-            )
+            sources = Sources(informers)
+            tokens = Tokens(client, clock)
+            services = informers.of(Service)
             reader = ReferenceReader(client, services, tokens, sources, {})
             informers.start()
             actions = replace(one_node.actions(config, runtime), references=reader)

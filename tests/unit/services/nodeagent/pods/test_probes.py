@@ -40,9 +40,11 @@ async def probes_of_an_old_run(tmp_path, main, **more):
     """Return the health of a container that started an hour ago, once its probes have run."""
     config = one_node.config(tmp_path, "127.99", "fake")
     runtime = await choose(config, SystemClock())
-    pod, now = msgspec.convert(pod_tree(containers=[main]), Pod), datetime.now(UTC)
+    pod = msgspec.convert(pod_tree(containers=[main]), Pod)
+    now = datetime.now(UTC)
     run = ContainerRun("main", 0, "id", "", "", Phase.RUNNING, now - timedelta(hours=1))
-    observed, changed = Observed(None, {"main": (run,)}), asyncio.Event()
+    observed = Observed(None, {"main": (run,)})
+    changed = asyncio.Event()
     probes = PodProbes(NoProber(runtime), one_node.actions(config, runtime).recorder, changed.set)
     async with asyncio.TaskGroup() as probes.tasks, asyncio.timeout(5):
         probes.follow(pod, observed, now, **more)

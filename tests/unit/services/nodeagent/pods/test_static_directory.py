@@ -33,7 +33,8 @@ async def test_it_is_read_at_each_attempt_to_watch_it(tmp_path, monkeypatch, dir
     tree["spec"] = {"containers": [container("main", "true")]}
     (tmp_path / "web.json").write_text(json.dumps(tree))
     config = one_node.config(tmp_path, "127.99", "fake")
-    config, seen = replace(config, pod_manifest_path=tmp_path / directory), []
+    config = replace(config, pod_manifest_path=tmp_path / directory)
+    seen = []
     with pytest.raises(OSError, match="inotify|Not a directory"):
         await follow_static(config, Settings(), seen.append)
     assert [len(each) for each in seen] == [count]
@@ -41,7 +42,8 @@ async def test_it_is_read_at_each_attempt_to_watch_it(tmp_path, monkeypatch, dir
 
 async def test_the_health_check_fails_if_it_is_never_read(tmp_path, monkeypatch):
     monkeypatch.setattr(f"{PodManager.__module__}.SYNC_LOOP_TIMEOUT_S", 0)
-    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    clock = SystemClock()
+    config = one_node.config(tmp_path, "127.99", "fake")
     actions = one_node.actions(config, await choose(config, clock))
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
         client = ObjectsClient(channel, field_manager="test")

@@ -28,7 +28,8 @@ async def agent(config, runtime):
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
         api.put(Node, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node"}})
         client = ObjectsClient(channel, field_manager="test")
-        actions, started = one_node.actions(config, runtime), asyncio.Future()
+        actions = one_node.actions(config, runtime)
+        started = asyncio.Future()
 
         async def serve():
             async with asyncio.TaskGroup() as tasks:
@@ -49,7 +50,8 @@ async def agent(config, runtime):
 async def test_one_of_two_manifests_of_a_pod_runs_also_after_an_agent_restart(tmp_path):
     config = one_node.config(tmp_path, "127.99", "fake")
     runtime = await choose(config, SystemClock())
-    first, copy = manifest("web.yaml"), manifest("copy.yaml")
+    first = manifest("web.yaml")
+    copy = manifest("copy.yaml")
     for pods in ([first, copy], [copy, first]):
         async with agent(config, runtime) as manager:
             manager.follow_static(pods)

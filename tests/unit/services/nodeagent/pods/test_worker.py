@@ -28,7 +28,8 @@ from tests.support.waiting import eventually
 
 @pytest.mark.parametrize("turns", range(5))
 async def test_a_pod_can_be_force_deleted_while_its_deletion_cancels_a_sync(tmp_path, turns):
-    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    clock = SystemClock()
+    config = one_node.config(tmp_path, "127.99", "fake")
     runtime = await choose(config, clock)
     await runtime.start(lambda _uid: None)
     tree = pod_tree(uid="u")
@@ -49,10 +50,12 @@ async def test_a_pod_can_be_force_deleted_while_its_deletion_cancels_a_sync(tmp_
 
 
 async def test_an_exceeded_deadline_outlasts_the_sandbox_that_it_was_counted_from(tmp_path):
-    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    clock = SystemClock()
+    config = one_node.config(tmp_path, "127.99", "fake")
     runtime = await choose(config, clock)
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
-        node, client = PodBench(api, config), ObjectsClient(channel, field_manager="test")
+        node = PodBench(api, config)
+        client = ObjectsClient(channel, field_manager="test")
         node.run("late", activeDeadlineSeconds=600)
         sandbox = Sandbox(ip="127.99.0.2", created_at=clock.now() - timedelta(hours=1))
         worker = PodWorker(node.pod("late"), one_node.actions(config, runtime), client, clock)
@@ -67,12 +70,14 @@ async def test_an_exceeded_deadline_outlasts_the_sandbox_that_it_was_counted_fro
 
 
 async def test_a_deferred_resize_restarts_its_container_once(tmp_path):
-    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    clock = SystemClock()
+    config = one_node.config(tmp_path, "127.99", "fake")
     runtime = await choose(config, clock)
     old, new = ({"requests": {"memory": each}} for each in ("32Mi", "48Mi"))
     policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
-        node, client = PodBench(api, config), ObjectsClient(channel, field_manager="test")
+        node = PodBench(api, config)
+        client = ObjectsClient(channel, field_manager="test")
         main = container("main", "", resources=old, resizePolicy=policy)
         node.run("web", containers=[main], restartPolicy="Always")
         worker = PodWorker(node.pod("web"), one_node.actions(config, runtime), client, clock)
@@ -97,12 +102,14 @@ async def test_a_deferred_resize_restarts_its_container_once(tmp_path):
 
 
 async def test_a_pod_level_memory_limit_below_usage_is_an_error_until_usage_falls(tmp_path):
-    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    clock = SystemClock()
+    config = one_node.config(tmp_path, "127.99", "fake")
     runtime = await choose(config, clock)
     groups = PodGroups(V2(Mount(tmp_path / "cgroup", "/")))
     actions = replace(one_node.actions(config, runtime), groups=groups)
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
-        node, client = PodBench(api, config), ObjectsClient(channel, field_manager="test")
+        node = PodBench(api, config)
+        client = ObjectsClient(channel, field_manager="test")
         node.run("web", resources={"limits": {"memory": "64Mi"}})
         group = tmp_path / "cgroup" / pod_path(node.pod("web"))
         group.mkdir(parents=True)

@@ -38,7 +38,8 @@ async def serve(sessions: Sessions, container: str, shell: Shell, message: pb.Ex
 
 
 async def test_oldest_command_without_a_client_is_killed_at_its_containers_limit() -> None:
-    other, shells = Shell(), [Shell() for _ in range(DETACHED_MAX + 1)]
+    other = Shell()
+    shells = [Shell() for _ in range(DETACHED_MAX + 1)]
     async with asyncio.TaskGroup() as tasks:
         sessions = Sessions(tasks)
         await serve(sessions, "other", other, pb.ExecInput(detach=True))

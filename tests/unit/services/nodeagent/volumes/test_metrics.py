@@ -25,7 +25,8 @@ from tests.support.builders import pod_tree
 from tests.support.one_node import UNUSED_APISERVER
 from tests.support.scrapes import Scrape
 
-EMPTY, SETTINGS = {"emptyDir": {}}, {"configMap": {"name": "settings"}}
+EMPTY = {"emptyDir": {}}
+SETTINGS = {"configMap": {"name": "settings"}}
 PRESENT = References(config_maps={"settings": msgspec.convert({"data": {"a": "b"}}, ConfigMap)})
 MOUNTS = "storage_operation_duration_seconds_count"
 
@@ -34,7 +35,8 @@ NewAgent = Callable[[], PodVolumes]
 
 @pytest.fixture
 async def new_agent(tmp_path: Path) -> AsyncIterator[NewAgent]:
-    config, clock = Config(node_name="n", data_dir=tmp_path), SystemClock()
+    config = Config(node_name="n", data_dir=tmp_path)
+    clock = SystemClock()
     async with dial(UNUSED_APISERVER, None) as channel:
         client = ObjectsClient(channel, field_manager="test")
         recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
@@ -67,7 +69,8 @@ async def bind(volumes: PodVolumes, pod: Pod, references: References = PRESENT) 
 
 
 async def test_volume_mount_is_counted_once_across_container_restarts(new_agent: NewAgent) -> None:
-    volumes, pod = new_agent(), pod_with(EMPTY, EMPTY, SETTINGS)
+    volumes = new_agent()
+    pod = pod_with(EMPTY, EMPTY, SETTINGS)
     assert totals(volumes, pod) == (3, 0)
     await bind(volumes, pod)
     await bind(volumes, pod)
@@ -82,7 +85,8 @@ async def test_volume_mount_is_counted_once_across_container_restarts(new_agent:
 
 async def test_failed_mounts_are_counted_by_plugin(new_agent: NewAgent, tmp_path: Path) -> None:
     absent = {"hostPath": {"path": str(tmp_path / "absent"), "type": "Directory"}}
-    volumes, pod = new_agent(), pod_with(EMPTY, SETTINGS, absent)
+    volumes = new_agent()
+    pod = pod_with(EMPTY, SETTINGS, absent)
     for references, actual in ((References(config_maps={"settings": None}), 0), (PRESENT, 2)):
         with pytest.raises(NotMounted):
             await bind(volumes, pod, references)

@@ -38,7 +38,9 @@ class Bench:
     """One pod on a node, and a signer that answers when it is told to."""
 
     def __init__(self, client, tasks):
-        self.client, self.clock, self.changed = client, FakeClock(), asyncio.Event()
+        self.client = client
+        self.clock = FakeClock()
+        self.changed = asyncio.Event()
         self.signer = Signer("a.io/b", self.clock)
         self.informers = Informers(client, tasks, release=NEWEST)
         self.informers.start()
@@ -59,7 +61,8 @@ class Bench:
     async def answer(self, status=None):
         for each in await self.pending():
             self.changed.clear()
-            patch, name = {"status": status or self.signer.answer(each)}, each.metadata.name
+            patch = {"status": status or self.signer.answer(each)}
+            name = each.metadata.name
             await self.client.patch(
                 PodCertificateRequest, name, patch, "default", subresource="status"
             )
@@ -84,7 +87,8 @@ async def bench():
 
 @pytest.mark.parametrize("seed", range(3))
 async def test_pod_always_has_a_valid_certificate_with_its_key(bench, seed):
-    rng, serials = random.Random(seed), set()
+    rng = random.Random(seed)
+    serials = set()
     assert await bench.sync() == NOT_ISSUED
     await bench.answer()
     end = bench.clock.now() + timedelta(hours=3)
@@ -106,7 +110,8 @@ async def test_certificate_stays_without_a_signer_and_is_reported_once(bench):
     await bench.sync()
     await bench.answer()
     first = await bench.sync()
-    overdue, expired = ("CertificateOverdueForRefresh", 1), ("CertificateExpired", 1)
+    overdue = ("CertificateOverdueForRefresh", 1)
+    expired = ("CertificateExpired", 1)
     for minutes, requests, events in (
         *((25, 0, []), (1, 1, []), (11, 1, [overdue])),
         *((20, 1, [overdue, expired]), (1, 1, [overdue, expired])),

@@ -21,7 +21,8 @@ from pybernetes.services.nodeagent.core.volumes.kinds import Local
 from pybernetes.services.nodeagent.volumes import files, ownership
 
 pytestmark = [pytest.mark.invariant, pytest.mark.needs("root")]
-CAPABILITY, NET_RAW = "security.capability", struct.pack("<5I", 0x2000001, 1 << 13, 0, 0, 0)
+CAPABILITY = "security.capability"
+NET_RAW = struct.pack("<5I", 0x2000001, 1 << 13, 0, 0, 0)
 REAL = {".": "0:0:777", "d": "999:998:500", "d/link": "999:998:777", "d/program": "7:8:4111"}
 TRACED = OwnerKeeping(traced_because=APPARMOR)
 
@@ -75,7 +76,8 @@ def test_the_records_of_a_volume_and_its_clone_become_real(volume: Path) -> None
 def test_an_interrupted_conversion_is_repeated(volume: Path, call: str, after: int) -> None:
     mount(volume, owners=TRACED)
     write_as_tracer(volume)
-    original, calls = getattr(os, call), []
+    original = getattr(os, call)
+    calls = []
 
     def killed(*arguments, **options) -> None:
         calls.append(original(*arguments, **options))

@@ -452,7 +452,8 @@ def test_propagation_from_a_private_mount_warns_unless_it_is_bidirectional(
     mounting.mount_memory(disk, "size=4096")
     try:
         mounting.mount("none", disk, flags=mounting.MS.PRIVATE)
-        mount, warnings = Mount("v", "/v", "", False, propagation="HostToContainer"), list[str]()
+        mount = Mount("v", "/v", "", False, propagation="HostToContainer")
+        warnings = list[str]()
         assert files.bind(
             root, "main", [mount], {"v": disk}, warnings.append, owners=REAL_OWNERS
         ) == [BoundMount(str(disk), "/v")]

@@ -78,7 +78,8 @@ def test_ejected_backend_is_picked_as_a_last_resort() -> None:
 
 def test_ejection_time_doubles_per_failure_up_to_a_limit() -> None:
     outliers = Outliers()
-    now_s, ejections = 0.0, []
+    now_s = 0.0
+    ejections = []
     for _ in range(12):
         until_s = outliers.record_failure(A, now_s)
         ejections.append(until_s - now_s)

@@ -14,7 +14,8 @@ def test_the_hosts_file_counts_unless_it_names_loopback_or_ipv6() -> None:
 
 
 def test_the_first_node_of_this_machine_stands_for_the_host() -> None:
-    pods, machine = IPv4Network("10.244.0.0/16"), ("127.0.0.1", "192.0.2.2")
+    pods = IPv4Network("10.244.0.0/16")
+    machine = ("127.0.0.1", "192.0.2.2")
     nodes = [
         NodeInfo("10.0.0.1"),
         NodeInfo("10.244.1.1", external_ip="192.0.2.1"),

@@ -35,7 +35,8 @@ def test_both_machines_choose_the_same_path() -> None:
     views = (LAN, "192.0.2.0/25", "192.0.2.128/25", "0.0.0.0/0", "::/0", "nonsense", None)
     for local_view, remote_view in product(views, views):
         sites = (OWN._replace(neighbors=local_view), NEIGHBOR._replace(neighbors=remote_view))
-        outbound, inbound = plan(*sites), machines.plan(sites, PODS, {NEAR, TWO[1]})
+        outbound = plan(*sites)
+        inbound = machines.plan(sites, PODS, {NEAR, TWO[1]})
         local_sees_remote = local_view in (LAN, "192.0.2.128/25", "0.0.0.0/0")
         remote_sees_local = remote_view in (LAN, "192.0.2.0/25", "0.0.0.0/0")
         is_tunneled = not (local_sees_remote and remote_sees_local) and None not in (
@@ -80,7 +81,8 @@ def node(name: str, pod_cidr: object, internal: object, external: object, **more
         {"type": "InternalIP", "address": str(internal)},
         {"type": "ExternalIP", "address": str(external)},
     ]
-    spec, status = {"podCIDR": str(pod_cidr)}, {"addresses": addresses}
+    spec = {"podCIDR": str(pod_cidr)}
+    status = {"addresses": addresses}
     tree = {"metadata": {"name": name, **more}, "spec": spec, "status": status}
     return msgspec.convert(tree, Node)
 
@@ -103,7 +105,8 @@ def test_address_annotations_override_the_node_status() -> None:
 
 
 def test_a_worker_routes_gateway_addresses_to_a_live_control_plane_machine() -> None:
-    address, paths = IPv4Address("10.96.240.1"), ALL.paths.values()
+    address = IPv4Address("10.96.240.1")
+    paths = ALL.paths.values()
 
     def relays(*servers: IPv4Address) -> list[tuple[IPv4Network, Path]]:
         return list(machines.relays([address], servers, paths, {HERE}))

@@ -14,7 +14,9 @@ from pybernetes.services.proxy.core.table import Changes, Front, Origin
 
 from .test_table import WEB, endpoint, endpoint_slice, service, update
 
-MACHINE, OUTSIDER, HOST = "192.0.2.1", "203.0.113.9", "10.96.0.1"
+MACHINE = "192.0.2.1"
+OUTSIDER = "203.0.113.9"
+HOST = "10.96.0.1"
 NODES = {
     "node-1": NodeInfo("10.244.1.1", "10.244.1.0/24", "east", MACHINE, 10_250),
     "node-2": NodeInfo("10.244.2.1", "10.244.2.0/24", "east", MACHINE),
@@ -22,7 +24,9 @@ NODES = {
     "remote": NodeInfo("10.244.4.1", "10.244.4.0/24", "west", "192.0.2.2"),
 }
 POD_1, POD_2, POD_3 = (f"10.244.{number}.9" for number in (1, 2, 3))
-A, B, FAR = "10.244.1.5", "10.244.2.5", "10.244.4.5"
+A = "10.244.1.5"
+B = "10.244.2.5"
+FAR = "10.244.4.5"
 ENDPOINTS = (endpoint(A), endpoint(B, "node-2"), endpoint(FAR, "remote"))
 BALANCER = Front("10.96.240.1", 80)
 LOCAL: dict[str, Any] = {
@@ -66,7 +70,8 @@ def test_internal_traffic_policy_local_uses_the_clients_node() -> None:
 
 
 def test_external_traffic_policy_local_applies_to_clients_outside_the_cluster() -> None:
-    table, everybody = compiled(balanced(**LOCAL)), [A, B, FAR]
+    table = compiled(balanced(**LOCAL))
+    everybody = [A, B, FAR]
     assert reached(table, BALANCER, OUTSIDER, POD_3, HOST) == [[A, B], everybody, everybody]
     assert reached(table, Front(MACHINE, 30_080), OUTSIDER, MACHINE) == [[A, B], everybody]
     assert reached(table, Front("10.244.1.1", 30_080), POD_2, HOST, POD_1) == [[A], [A], everybody]

@@ -91,10 +91,8 @@ def test_terminating_endpoints_serve_only_when_none_is_ready() -> None:
 
 
 def test_endpoint_slices_are_merged() -> None:
-    one, other = (
-        endpoint_slice(endpoint("10.244.1.6")),
-        endpoint_slice(endpoint("10.244.1.5"), name="b"),
-    )
+    one = endpoint_slice(endpoint("10.244.1.6"))
+    other = endpoint_slice(endpoint("10.244.1.5"), name="b")
     assert backends(one, other) == ["10.244.1.5", "10.244.1.6"]
 
 
@@ -157,7 +155,9 @@ def test_service_cannot_use_a_reserved_address() -> None:
 
 
 def test_a_commit_reports_only_the_routes_that_changed() -> None:
-    compiler, web, other = Compiler(), service(), service("other", clusterIP="10.96.0.21")
+    compiler = Compiler()
+    web = service()
+    other = service("other", clusterIP="10.96.0.21")
     update(compiler, [web, other], [])
     changes = update(compiler, [web, other], [endpoint_slice(endpoint("10.244.1.9"), of="other")])
     assert {front.address: route.backends for front, route in changes.routes.items()} == {
@@ -168,7 +168,9 @@ def test_a_commit_reports_only_the_routes_that_changed() -> None:
 
 
 def test_conflict_is_reported_once_and_resolved_when_the_winner_is_deleted() -> None:
-    compiler, old, newer = Compiler(), service("old", "2025-01-01T00:00:00Z"), service("young")
+    compiler = Compiler()
+    old = service("old", "2025-01-01T00:00:00Z")
+    newer = service("young")
     assert len(update(compiler, [old, newer], []).refusals) == 1
     assert update(compiler, [old, newer], []) == Changes({}, [])
     compiler.update(key_of(old), None, ())

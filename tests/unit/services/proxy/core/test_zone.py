@@ -345,7 +345,8 @@ def test_tolerate_unready_annotation_publishes_unready_pods() -> None:
 
 
 def test_deleting_a_service_keeps_the_ptr_records_of_others() -> None:
-    pod, reverse = ("10.244.1.5", "p", True), "5.1.244.10.in-addr.arpa"
+    pod = ("10.244.1.5", "p", True)
+    reverse = "5.1.244.10.in-addr.arpa"
     dns_zone = zone(
         headless("a"), endpoint_slice("a", pod, pod), headless("b"), endpoint_slice("b", pod)
     )

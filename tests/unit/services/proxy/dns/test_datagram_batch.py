@@ -14,7 +14,8 @@ UNSENDABLE = bytes(65_535)
 
 class Server:
     def __init__(self, sock: socket.socket) -> None:
-        self.sock, self.batch = sock, DatagramBatch(sock)
+        self.sock = sock
+        self.batch = DatagramBatch(sock)
 
     def exchange(self, replies: dict[bytes, bytes | None], count: int) -> list[tuple[str, int]]:
         """Reply to `count` datagrams; return their senders."""

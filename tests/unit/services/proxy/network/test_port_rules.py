@@ -10,7 +10,8 @@ from pybernetes.services.proxy.core.table import Front
 from pybernetes.services.proxy.network.port_rules import RTM_GETRULE, RULES_MAX, PortRules
 from tests.support.own_network import own_network
 
-OWN_SERVICES, OTHER_SERVICES = IPv4Network("10.96.0.0/16"), IPv4Network("10.97.0.0/16")
+OWN_SERVICES = IPv4Network("10.96.0.0/16")
+OTHER_SERVICES = IPv4Network("10.97.0.0/16")
 
 
 @pytest.mark.needs("root")

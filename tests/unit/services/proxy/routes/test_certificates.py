@@ -26,7 +26,8 @@ def parsed(chain: bytes, key: bytes) -> TlsSecret | str:
 
 
 def test_tls_secret_needs_a_certificate_and_matching_key() -> None:
-    one, other = self_signed(NOW, ("Shop.example",)), self_signed(NOW)
+    one = self_signed(NOW, ("Shop.example",))
+    other = self_signed(NOW)
     assert parsed(one.chain, one.key) == TlsSecret(one, ("shop.example",))
     assert parsed(one.chain, other.key).endswith("key values mismatch")
     assert "no usable certificate" in parsed(b"", b"")
@@ -43,7 +44,8 @@ def test_default_certificate_is_private_and_regenerated_if_corrupt(tmp_path: Pat
 
 @pytest.mark.parametrize("der", ["3000", "3003020163"])
 def test_a_certificate_with_a_malformed_tls_feature_is_refused(der: str) -> None:
-    pem, name = self_signed(NOW).key, x509.Name.from_rfc4514_string("CN=shop")
+    pem = self_signed(NOW).key
+    name = x509.Name.from_rfc4514_string("CN=shop")
     key = serialization.load_pem_private_key(pem, None)
     feature = x509.UnrecognizedExtension(x509.ExtensionOID.TLS_FEATURE, bytes.fromhex(der))
     builder = x509.CertificateBuilder(name, name, key.public_key(), 1, NOW, NOW)

@@ -55,7 +55,9 @@ def node(name: str, address: str, heartbeat: str, **labels: str) -> dict[str, An
 async def running_follower(
     fake: FakeObjects, *, keeps_running: bool = True
 ) -> AsyncIterator[tuple[Follower, Listeners, Informer[Node]]]:
-    load, outliers, progress = Load(), Outliers(), Progress()
+    load = Load()
+    outliers = Outliers()
+    progress = Progress()
     engine = Engine(load, outliers)
     listeners = Listeners(engine, load, outliers, random.Random(1), lambda *_: None)
     async with dial(fake.target, None) as channel:
@@ -120,10 +122,12 @@ async def test_heartbeats_of_a_rejected_node_with_host_ports_do_not_trigger_a_sy
 
 async def measure_one_change(count: int) -> tuple[int, int]:
     """Return the lines run and the peak bytes allocated for one new endpoint, among `count`."""
-    port, lines = free_port(), 0
+    port = free_port()
+    lines = 0
 
     def put(number: int, *hosts: int) -> None:
-        name, address = f"web-{number}", f"127.71.{number >> 8}.{number & 255}"
+        name = f"web-{number}"
+        address = f"127.71.{number >> 8}.{number & 255}"
         spec = {"type": "ClusterIP", "clusterIP": address, "ports": [{"port": port}]}
         fake.put(Service, {"metadata": {"name": name}, "spec": spec}, "shop")
         tree = {
@@ -158,7 +162,8 @@ async def measure_one_change(count: int) -> tuple[int, int]:
 
 async def test_sync_cost_is_independent_of_the_number_of_services() -> None:
     await measure_one_change(1)  # warm up the process's caches
-    few, many = await measure_one_change(50), await measure_one_change(500)
+    few = await measure_one_change(50)
+    many = await measure_one_change(500)
     assert many[0] - few[0] < 450, "less than a line for each further Service"
     assert many[1] - few[1] < 450 * 8, "and less than a pointer"
 

@@ -34,7 +34,8 @@ def test_a_table_of_an_earlier_release_is_loaded(tmp_path: Path) -> None:
 
 
 def test_updates_are_replayed_up_to_a_truncated_one(tmp_path: Path) -> None:
-    writer, deleted = Writer(tmp_path), Entry(("shop", "db"), None, ())
+    writer = Writer(tmp_path)
+    deleted = Entry(("shop", "db"), None, ())
     writer.rewrite([entry("web"), entry("db")], Observed())
     writer.append(Update((entry("web", "10.96.0.21"),), NODES))
     writer.append(Update((deleted,)))
@@ -45,7 +46,8 @@ def test_updates_are_replayed_up_to_a_truncated_one(tmp_path: Path) -> None:
 
 
 def test_snapshot_is_compacted_when_updates_double_its_size(tmp_path: Path) -> None:
-    writer, file = Writer(tmp_path), tmp_path / snapshot.FILE_NAME
+    writer = Writer(tmp_path)
+    file = tmp_path / snapshot.FILE_NAME
     assert not writer.can_append
     entries = tuple(entry(f"web-{number}") for number in range(2_000))
     writer.rewrite(entries, NODES)

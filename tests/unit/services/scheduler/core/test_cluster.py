@@ -78,7 +78,8 @@ def test_resize_yields_pod_removed_only_if_a_request_decreases() -> None:
 
 
 def test_a_deleted_namespace_leaves_nothing_in_the_cache() -> None:
-    cluster, name = Cluster(), "short-lived"
+    cluster = Cluster()
+    name = "short-lived"
     cluster.set_node(node("a"))
     cluster.counts.set_namespace(name, {"team": "a"})
     cluster.owners.set_service(name, "web", {"app": "web"})

@@ -82,7 +82,8 @@ def test_skip_reason_covers_other_schedulers_gates_and_terminal_pods() -> None:
 
 
 def test_queue_state_is_described_at_each_stage() -> None:
-    queue, info = SchedulingQueue({"Fit": frozenset()}), PodInfo.of(pod("a"))
+    queue = SchedulingQueue({"Fit": frozenset()})
+    info = PodInfo.of(pod("a"))
     queue.set(info)
     queued = queue.find("a")
     assert queued is not None

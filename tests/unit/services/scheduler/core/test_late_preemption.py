@@ -33,7 +33,8 @@ def response(*uids):
     [(response(), "at least one victim"), (response("x"), "not on node a")],
 )
 def test_an_extender_may_name_only_pods_of_the_node(world, reply, error):
-    choice, extender = world.choose(NEW), Extender(url_prefix="http://extender")
+    choice = world.choose(NEW)
+    extender = Extender(url_prefix="http://extender")
     pods = world.evaluator.pods_of([choice])
     assert extenders.preemptions(extender, response("low"), pods) == [choice]
     assert extenders.preemptions(Extender(url_prefix="", ignorable=True), response(), pods) == []
@@ -54,7 +55,8 @@ def test_a_preemption_is_dropped_when_it_no_longer_helps(world, change):
 class Alone:
     """A filter that depends on pods, and does not tell preemption which ones."""
 
-    name, wakes_on = "Alone", frozenset(Change)
+    name = "Alone"
+    wakes_on = frozenset(Change)
 
     def filter(self, pod, node):
         rivals = [each for each in node.pods if each.startswith("rival")]
@@ -62,7 +64,8 @@ class Alone:
 
 
 def test_the_victims_of_an_opaque_filter_are_found_by_simulation(monkeypatch):
-    world, small = World("a", "b"), pod_info("new", 9)
+    world = World("a", "b")
+    small = pod_info("new", 9)
     world.profile = replace(world.profile, filters=(Alone(), *world.profile.filters))
     for name, node, priority in (("rival-a", "a", 0), ("other", "a", 0), ("rival-b", "b", 10)):
         world.run(name, node, priority)
@@ -96,7 +99,8 @@ def test_an_extender_with_a_node_cache_is_sent_uids_and_may_fail_a_binding(world
 
 
 def test_the_user_of_a_read_write_once_pod_claim_is_the_victim():
-    world, volumes = World("a"), [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
+    world = World("a")
+    volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
     world.cluster.volumes.set_claim(claim(spec={"accessModes": ["ReadWriteOncePod"]}))
     world.cluster.volumes.classes.update(cluster().volumes.classes)
     world.run("user", "a", volumes=volumes)

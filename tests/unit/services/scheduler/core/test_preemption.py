@@ -34,7 +34,8 @@ class World:
         for name in nodes:
             self.cluster.set_node(node(name, labels={"host": name}))
         self.nominations = Nominations(self.cluster)
-        self.profile, rng = default_profile(self.cluster), random.Random(1)
+        self.profile = default_profile(self.cluster)
+        rng = random.Random(1)
         self.evaluator = PreemptionEvaluator(self.cluster, self.nominations, rng)
 
     def run(self, name: str, on: str, priority: int = 0, cpu: str = "1", **fields: Any) -> None:
@@ -178,7 +179,8 @@ def test_victim_set_is_sufficient_and_minimal(seed: int) -> None:
     world = World("a", "b", "c")
     preemptions = 0
     for number in range(60):
-        cpu, labels = str(rng.randint(1, 4)), {"app": rng.choice("xy")}
+        cpu = str(rng.randint(1, 4))
+        labels = {"app": rng.choice("xy")}
         term = {"labelSelector": {"matchLabels": {"app": "x"}}, "topologyKey": "host"}
         rule = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
         affinity = {"affinity": rule} if rng.random() < 0.2 else {}

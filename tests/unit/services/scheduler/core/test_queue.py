@@ -81,7 +81,8 @@ def test_pod_in_a_cluster_without_nodes_wakes_on_node_added() -> None:
 
 def test_backoff_doubles_with_each_attempt() -> None:
     queue = queue_of(info("a"))
-    now_s, waits = 0.0, []
+    now_s = 0.0
+    waits = []
     for _ in range(8):
         assert popped(queue, now_s) == "a"
         queue.failed("a", now_s)

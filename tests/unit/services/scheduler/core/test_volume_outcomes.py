@@ -9,7 +9,8 @@ from tests.support.builders import pod
 from .test_explain import explained
 from .test_volumes import BIND_COMPLETED, BOUND, claim, cluster, plans, using, volume
 
-PENDING, RESERVED = claim(of="manual"), volume("disk", "a", ref="data")
+PENDING = claim(of="manual")
+RESERVED = volume("disk", "a", ref="data")
 DONE = claim(metadata={"annotations": BIND_COMPLETED}, spec=BOUND, status={"phase": "Bound"})
 BINDING = Plan("a", bindings=((RESERVED, PENDING),))
 PROVISIONING = Plan("a", provisions=(PENDING,))

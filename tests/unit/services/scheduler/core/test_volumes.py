@@ -115,7 +115,8 @@ def test_bound_pv_restricts_the_pod_by_node_affinity() -> None:
 
 
 def test_existing_pv_is_preferred_over_provisioning() -> None:
-    pvc, disk = claim(), volume("disk", "b", "standard")
+    pvc = claim()
+    disk = volume("disk", "b", "standard")
     assert plans(cluster(pvc, disk), using("data")) == {
         "a": Plan("a", provisions=(pvc,)),
         "b": Plan("b", bindings=((disk, pvc),)),
@@ -246,7 +247,8 @@ def test_the_smallest_pv_is_chosen_whatever_its_access_modes():
 def test_bound_and_unbound_pvcs_each_give_a_reason():
     bound = claim(spec=BOUND, metadata={"annotations": BIND_COMPLETED})
     cache = cluster(bound, volume("disk", "b", ref="data"), claim("logs", "manual"))
-    info, profile = using("data", "logs"), default_profile(cache)
+    info = using("data", "logs")
+    profile = default_profile(cache)
     expected = f"0/2 nodes are available: 1 {NODE_CONFLICT}, 2 {NO_MATCH}."
     assert schedule(info, cache.snapshot(), profile, Random(1)).message == expected
     assert Columns(cache).decide(info, profile, Nominations(cache), Random(1)).message == expected
@@ -301,7 +303,8 @@ def test_an_inline_disk_has_one_writer_on_a_node(kind, used, wanted, conflicts):
     cache = cluster()
     cache.set_pod(pod("old", node="a", volumes=[{"name": "v", kind: used}]))
     info = PodInfo.of(pod(volumes=[{"name": "v", kind: used | wanted}]))
-    profile, expected = default_profile(cache), {"b"} if conflicts else {"a", "b"}
+    profile = default_profile(cache)
+    expected = {"b"} if conflicts else {"a", "b"}
     assert {*schedule(info, cache.snapshot(), profile, Random(1)).totals} == expected
     assert {*Columns(cache).decide(info, profile, Nominations(cache), Random(1)).totals} == expected
 

@@ -77,7 +77,8 @@ def test_writes_resume_when_the_last_alarm_is_disarmed() -> None:
 
 def test_alarm_commands_list_by_type_and_return_the_changed_alarms() -> None:
     state = State()
-    space, corrupt = RaisedAlarm(7, AlarmType.NOSPACE), RaisedAlarm(7, AlarmType.CORRUPT)
+    space = RaisedAlarm(7, AlarmType.NOSPACE)
+    corrupt = RaisedAlarm(7, AlarmType.CORRUPT)
     assert change(state, AlarmAction.ACTIVATE, AlarmType.CORRUPT) == (corrupt,)
     assert change(state, AlarmAction.ACTIVATE, AlarmType.NOSPACE) == (space,)
     assert change(state, AlarmAction.ACTIVATE, AlarmType.NOSPACE) == (space,)

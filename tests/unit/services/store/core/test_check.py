@@ -6,7 +6,8 @@ from pybernetes.services.store.core import errors
 from pybernetes.services.store.core.check import check
 from pybernetes.services.store.core.command import DeleteRange, Put, Range, Txn
 
-A, B = Put(b"a", b""), Put(b"b", b"")
+A = Put(b"a", b"")
+B = Put(b"b", b"")
 
 
 def txn(*success, failure=()):

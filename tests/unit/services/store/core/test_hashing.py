@@ -45,7 +45,8 @@ def sweep_all(state: State) -> State:
 
 @pytest.mark.parametrize("compacted", [0, 700, KEYS + 100, KEYS + 700])
 def test_hash_is_independent_of_sweep_progress_and_restore(compacted: int) -> None:
-    early, late = populated_state(), populated_state()
+    early = populated_state()
+    late = populated_state()
     if compacted:
         early.apply(Compact(compacted), 0)
         late.apply(Compact(compacted), 0)
@@ -76,7 +77,8 @@ def test_hash_of_a_revision_is_unaffected_by_concurrent_writes() -> None:
 
 
 def test_one_changed_byte_in_the_history_changes_the_hash() -> None:
-    state, other = populated_state(), populated_state()
+    state = populated_state()
+    other = populated_state()
     state.apply(Put(b"x", b"1"), 0)
     other.apply(Put(b"x", b"2"), 0)
     for each in (state, other):

@@ -135,7 +135,8 @@ def test_second_learner_is_rejected() -> None:
 def test_adding_a_voter_requires_a_started_quorum(
     voters: int, unstarted: int, is_allowed: bool
 ) -> None:
-    members, id = started(voters, unstarted=unstarted), voters + unstarted + 1
+    members = started(voters, unstarted=unstarted)
+    id = voters + unstarted + 1
     if is_allowed:
         members.add(id, url(id), is_learner=False)
         assert len(members.voters()) == id

@@ -176,7 +176,8 @@ def test_txn_comparisons_are_evaluated(comparison: Compare, holds: bool) -> None
 def test_create_if_absent_succeeds_only_once() -> None:
     state = State()
     create = Txn((equal(b"a", CompareTarget.MOD, 0),), (Put(b"a", b"v"),), (Range(b"a"),))
-    first, second = apply(state, create), apply(state, create)
+    first = apply(state, create)
+    second = apply(state, create)
     assert (first.succeeded, first.responses) == (True, [PutResult(None)])
     assert second.succeeded is False
     assert keys(second.responses[0]) == [b"a"]

@@ -22,11 +22,9 @@ def revisions(records: list[KeyValue]) -> list[int]:
 
 
 def test_writes_match_key_and_range_watchers() -> None:
-    one, range, other = (
-        Watcher(1, b"a", b"", 2),
-        Watcher(2, b"a", b"b", 2),
-        Watcher(3, b"x", b"", 2),
-    )
+    one = Watcher(1, b"a", b"", 2)
+    range = Watcher(2, b"a", b"b", 2)
+    other = Watcher(3, b"x", b"", 2)
     watchers = Watchers()
     for watcher in (one, range, other):
         watchers.join(watcher)
@@ -55,7 +53,8 @@ def test_removed_watcher_matches_nothing() -> None:
 
 def test_drain_removes_and_returns_all_watchers() -> None:
     watchers = Watchers()
-    first, second = Watcher(1, b"a", b"", 2), Watcher(2, b"a", b"z", 2)
+    first = Watcher(1, b"a", b"", 2)
+    second = Watcher(2, b"a", b"z", 2)
     watchers.join(first)
     watchers.join(second)
     assert watchers.drain() == [first, second]
@@ -122,7 +121,8 @@ RANGE = st.tuples(KEY, st.sampled_from([b"", b"a0", b"b", b"c", b"d", ALL_FROM])
 def test_a_write_is_matched_with_every_range_that_covers_it(
     ranges: list[tuple[bytes, bytes]], data: st.DataObject
 ) -> None:
-    watchers, active = Watchers(), set()
+    watchers = Watchers()
+    active = set()
     for id, (key, end) in enumerate(ranges):
         watcher = Watcher(id, key, end, 1)
         watchers.join(watcher)

@@ -25,7 +25,8 @@ CHANGES = {"change": 12.0, "move": 0.2}
 
 def step(world: World, kinds: dict[str, float]) -> None:
     """Perform one random event."""
-    rng, names = world.rng, world.names
+    rng = world.rng
+    names = world.names
     one, other = rng.sample(names, 2) if len(names) > 1 else (names[0], names[0])
     member = world.members[one]
     match rng.choices(list(kinds), list(kinds.values()))[0]:
@@ -78,7 +79,8 @@ def lead(world: World, leader: Member, kind: str, other: str) -> None:
 
 def change(world: World, leader: Member) -> None:
     """Add, promote or remove a member."""
-    rng, members = world.rng, leader.state.all()
+    rng = world.rng
+    members = leader.state.all()
     kind = rng.choice(("add", "learn", "promote", "remove", "remove"))
     if kind in ("add", "learn"):
         if len(members) < MEMBERS_MAX:

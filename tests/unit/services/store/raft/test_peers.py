@@ -58,7 +58,8 @@ async def running_peers(
     discovered: tuple[Member, ...] = (),
 ) -> AsyncIterator[Listener]:
     """Run the peer connections of a member that knows `others`."""
-    listener, started = Listener(), asyncio.Event()
+    listener = Listener()
+    started = asyncio.Event()
     peers = Peers(f"{local.id:x}", local.name, cluster, None)
     peers.add_discovered(discovered)
     peers.set_members((local, *others))
@@ -84,14 +85,17 @@ async def running_peers(
 
 
 async def test_members_with_the_same_membership_connect() -> None:
-    one, two = member(1), member(2)
+    one = member(1)
+    two = member(2)
     async with running_peers(one, two) as first, running_peers(two, one) as second:
         await first.watch_until(lambda: first.connected == {"2"})
         await second.watch_until(lambda: second.connected == {"1"})
 
 
 async def test_member_is_reached_at_its_discovered_address() -> None:
-    before, after, two = member(1), member(1), member(2)
+    before = member(1)
+    after = member(1)
+    two = member(2)
     async with (
         running_peers(after, two),
         running_peers(two, before, discovered=(after,)) as learner,
@@ -101,20 +105,28 @@ async def test_member_is_reached_at_its_discovered_address() -> None:
 
 async def test_member_discovers_peers_from_an_unknown_inbound_peer() -> None:
     """The member's known peers are down and never replicated the membership change."""
-    one, down, three = member(1), member(2), member(3)
+    one = member(1)
+    down = member(2)
+    three = member(3)
     async with running_peers(one, down) as stale, running_peers(three, one) as caller:
         await stale.watch_until(lambda: stale.connected == {"3"})
         await caller.watch_until(lambda: caller.connected == {"1"})
 
 
 async def test_member_learns_of_its_removal_from_an_inbound_peer() -> None:
-    one, down, three, four = member(1), member(2), member(3), member(4)
+    one = member(1)
+    down = member(2)
+    three = member(3)
+    four = member(4)
     async with running_peers(one, down) as stale, running_peers(three, one, four, removed=(1,)):
         await stale.watch_until(lambda: stale.is_removed)
 
 
 async def test_peer_of_another_cluster_is_ignored() -> None:
-    one, down, three, four = member(1), member(2), member(3), member(4)
+    one = member(1)
+    down = member(2)
+    three = member(3)
+    four = member(4)
     async with (
         running_peers(one, down, four) as stale,
         running_peers(three, one, cluster=CLUSTER + 1, removed=(1,)) as caller,

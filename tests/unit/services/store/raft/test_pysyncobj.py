@@ -126,7 +126,8 @@ def test_pysyncobj_version_matches_the_private_api_in_use() -> None:
 
 @pytest.mark.parametrize("members", [1, 3, 5])
 def test_pysyncobj_elects_appends_and_commits_with_any_number_of_members(members: int) -> None:
-    world, followers = World(1, members), members - 1
+    world = World(1, members)
+    followers = members - 1
     world.members["1"].engine._reset_election_timer(is_due=True)  # so that no other one campaigns
     election = library_calls(world.recover)
     (leader,) = world.current_leaders()
@@ -251,7 +252,8 @@ def test_an_election_ends_when_the_voters_change() -> None:
 
 
 def test_pre_vote_keeps_the_term_of_a_member_that_cannot_win() -> None:
-    stock, one = Stock("b", "c"), EngineHarness("b", "c")
+    stock = Stock("b", "c")
+    one = EngineHarness("b", "c")
     for _ in range(5):
         stock.tick(ELECTION_MAX_S)
         one.expire_election_timeout()
@@ -370,7 +372,8 @@ def test_a_command_is_appended_at_once_even_if_the_process_stalls() -> None:
 
 
 def test_a_member_keeps_its_clock_while_another_thread_calls_the_library() -> None:
-    one, other = EngineHarness("b", "c"), EngineHarness("b", "c")
+    one = EngineHarness("b", "c")
+    other = EngineHarness("b", "c")
     other.now_s += 60
 
     def interrupted_clock() -> float:

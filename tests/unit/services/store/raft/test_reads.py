@@ -30,7 +30,8 @@ class Harness:
     """One member's `Reads` with a fake engine and clock."""
 
     def __init__(self) -> None:
-        self.engine, self.clock = FakeEngine(), FakeClock()
+        self.engine = FakeEngine()
+        self.clock = FakeClock()
         self.sent: list[tuple[str, Message]] = []
         self.is_connected = True
         self.reads = Reads(
@@ -47,7 +48,9 @@ class Harness:
         return self.is_connected
 
     def follow(self, leader: str | None) -> None:
-        self.engine.leader, self.engine.is_leader, self.engine.may_read = leader, False, False
+        self.engine.leader = leader
+        self.engine.is_leader = False
+        self.engine.may_read = False
 
     async def read(self) -> "asyncio.Task[None]":
         """Start a read and run it until it blocks."""

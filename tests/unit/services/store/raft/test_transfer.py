@@ -54,7 +54,8 @@ class Harness:
     """A leader's `Transfers` with a fake engine and journal."""
 
     def __init__(self, rng: random.Random) -> None:
-        self.engine, self.journal = FakeEngine(), FakeJournal()
+        self.engine = FakeEngine()
+        self.journal = FakeJournal()
         self.machine = Machine(State())
         self.sent: list[tuple[str, Message]] = []
         self.files = SnapshotFiles(Medium(rng).mount(), Path("/data"), LIMITS)
@@ -164,7 +165,8 @@ def test_transfer_in_progress_is_not_restarted() -> None:
 
 def test_disk_stall_adds_bounded_delay_to_a_snapshot() -> None:
     async def main(rng: random.Random) -> float:
-        machine, medium = Machine(State()), Medium(rng, slowness=1e9)
+        machine = Machine(State())
+        medium = Medium(rng, slowness=1e9)
         machine.state.apply(Put(b"key", bytes(1_000)), 0)
         files = SnapshotFiles(medium.mount(), Path("/data"), LogLimits(write_bytes=1))
         loop = asyncio.get_running_loop()

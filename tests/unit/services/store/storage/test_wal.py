@@ -150,7 +150,8 @@ def test_deletion_keeps_a_segment_until_the_next_one_has_begun(
 def test_replay_syncs_records_left_by_a_killed_process() -> None:
     for seed in range(50):
         medium = Medium(random.Random(seed))
-        disk, directory = medium.mount(), Path("/wal")
+        disk = medium.mount()
+        directory = Path("/wal")
         wal = Wal(disk, directory)
         assert not wal.replay(lambda record: None)
         wal.begin(1, 0, VOTE)

@@ -59,7 +59,8 @@ def service(name: str, spec: Json) -> Json:
 
 
 async def test_connection_is_reused_across_calls(server: WebhookServer, bundle: str) -> None:
-    client, before = webhooks(), server.connections
+    client = webhooks()
+    before = server.connections
     config = {"url": f"{server.url}/some/path/", "caBundle": bundle}
     for number in range(3):
         assert await client.call(config, {"number": number}, 10) == {"number": number}

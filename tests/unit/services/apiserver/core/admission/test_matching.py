@@ -95,14 +95,16 @@ def test_policies_match_resource_names_and_exclude_rules() -> None:
 
 def test_object_selector_matches_the_old_or_new_object() -> None:
     matcher = webhook(rule(), objectSelector={"matchLabels": {"a": "b"}})
-    labelled, unlabelled = {"metadata": {"labels": {"a": "b"}}}, {"metadata": {}}
+    labelled = {"metadata": {"labels": {"a": "b"}}}
+    unlabelled = {"metadata": {}}
     assert matcher.selects(unlabelled, labelled)
     assert matcher.selects(labelled, None)
     assert not matcher.selects(unlabelled, None)
 
 
 def test_namespace_write_is_matched_by_its_new_labels() -> None:
-    new, old = {"metadata": {"labels": {"a": "new"}}}, {"metadata": {"labels": {"a": "old"}}}
+    new = {"metadata": {"labels": {"a": "new"}}}
+    old = {"metadata": {"labels": {"a": "old"}}}
     assert namespace_labels(RequestTarget("update", NAMESPACES), new, old) == {"a": "new"}
     assert namespace_labels(RequestTarget("delete", NAMESPACES), None, old) == {"a": "old"}
     assert namespace_labels(RequestTarget("update", PODS), new, old) == {"a": "old"}

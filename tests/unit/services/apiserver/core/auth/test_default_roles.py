@@ -61,7 +61,8 @@ def test_up_to_date_object_is_not_changed() -> None:
 
 
 def test_reconcile_keeps_additions_and_restores_removals() -> None:
-    plural, name = "clusterroles", "system:basic-user"
+    plural = "clusterroles"
+    name = "system:basic-user"
     desired = WANTED[plural, "", name]
     extra_rule = {"apiGroups": ["x"], "resources": ["y"], "verbs": ["get"]}
     result = reconciled(stored(plural, name, rules=[extra_rule, desired["rules"][0]]), desired)
@@ -73,7 +74,8 @@ def test_reconcile_keeps_additions_and_restores_removals() -> None:
     }
     assert result["rules"] == [extra_rule, desired["rules"][0], missing_rule]
 
-    plural, name = "clusterrolebindings", "system:discovery"
+    plural = "clusterrolebindings"
+    name = "system:discovery"
     other = {"apiGroup": GROUP, "kind": "User", "name": "bob"}
     desired = WANTED[plural, "", name]
     result = reconciled(stored(plural, name, subjects=[other]), desired)
@@ -98,7 +100,8 @@ def test_autoupdate_false_disables_reconciliation() -> None:
 
 
 def test_roles_of_1_37_only_add_to_those_of_the_default_release() -> None:
-    resources, added = ServedResources(schemes.load()), Counter[str]()
+    resources = ServedResources(schemes.load())
+    added = Counter[str]()
     for each in default_roles.default_objects(NEWEST):
         name = trees.name_of(each.tree)
         completed = complete_object(resources.find(GROUP, "v1", each.plural), each.tree)

@@ -156,7 +156,8 @@ def test_static_rules_limit_a_node_to_its_own_node_and_lease(
     assert (verdict.allowed, verdict.reason) == (reason is None, reason or "")
 
 
-STORAGE, DRA = "storage.k8s.io", "resource.k8s.io"
+STORAGE = "storage.k8s.io"
+DRA = "resource.k8s.io"
 LEASES = {"group": "coordination.k8s.io", "namespace": "kube-node-lease"}
 
 

@@ -7,7 +7,9 @@ def pem(text: str) -> str:
     return f"-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n"
 
 
-ONE, TWO, OLD = pem("one"), pem("two"), pem("old")
+ONE = pem("one")
+TWO = pem("two")
+OLD = pem("old")
 LOCAL_DATA = trust.of_server(ONE, "kube-apiserver")
 
 

@@ -136,7 +136,8 @@ def test_embedded_resource_needs_valid_api_version_kind_and_metadata() -> None:
 
 
 def test_malformed_embedded_metadata_is_rejected_unless_stored() -> None:
-    structural, pod = schema(pod=EMBEDDED), {"metadata": {"labels": [], "name": "a"}, "kind": 1}
+    structural = schema(pod=EMBEDDED)
+    pod = {"metadata": {"labels": [], "name": "a"}, "kind": 1}
     _, messages = normalised(structural, pod=dict(pod))
     assert messages[0] == "spec.pod.kind: Invalid value: 1: must be a string"
     tree = obj(pod=pod)
@@ -368,7 +369,8 @@ def test_ownership_collapses_when_a_field_becomes_atomic() -> None:
     assert apply.with_parents(text.shape, fields)
 
 
-OBJECT, ARRAY = {"type": "object"}, {"type": "array"}
+OBJECT = {"type": "object"}
+ARRAY = {"type": "array"}
 PRESERVED = {"x-kubernetes-preserve-unknown-fields": True}
 EMBEDDED = {**OBJECT, **PRESERVED, "x-kubernetes-embedded-resource": True}
 SET = {**ARRAY, "items": STRING, "x-kubernetes-list-type": "set"}

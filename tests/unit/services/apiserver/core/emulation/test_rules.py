@@ -106,6 +106,7 @@ INIT = "initContainers"
     ],
 )
 def test_update_rule_reports_only_a_change(rule, old, new, fields):
-    check, before = UPDATE_RULES[rule][1], {"spec": old, "status": {"startTime": "set"}}
+    check = UPDATE_RULES[rule][1]
+    before = {"spec": old, "status": {"startTime": "set"}}
     assert [cause.field for cause in check({"spec": new}, before)] == fields.split()
     assert list(check({"spec": old}, {"spec": old})) == []

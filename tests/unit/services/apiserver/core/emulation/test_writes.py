@@ -35,7 +35,8 @@ def test_the_table_names_only_what_exists():
 
 @pytest.mark.parametrize(("minor", "is_kept"), [(34, True), (35, False)])
 def test_device_tolerations_are_dropped_from_1_35_on_while_their_gate_is_off(minor, is_kept):
-    loaded, exactly = scheme.load(), {"tolerations": [{"operator": "Exists"}]}
+    loaded = scheme.load()
+    exactly = {"tolerations": [{"operator": "Exists"}]}
     claims = loaded.by_plural("resource.k8s.io", "v1", "resourceclaims")
     claim = {"spec": {"devices": {"requests": [{"exactly": exactly}]}}}
     Emulation(Release(minor)).drop(claims, claim)
@@ -45,12 +46,14 @@ def test_device_tolerations_are_dropped_from_1_35_on_while_their_gate_is_off(min
 @pytest.mark.sampled
 @pytest.mark.parametrize("minor", range(OLDEST, LATEST + 1))
 def test_any_object_is_checked_and_loses_only_what_the_stored_one_does_not_use(minor):
-    release, random = Release(minor), Random(minor)
+    release = Release(minor)
+    random = Random(minor)
     older = scheme.without(frozenset(release.without("fields")))
     emulation = Emulation(release)
     for served in older.resources():
         stored = tree_of(served.type, random, density=0.5)
-        kept, new = copy.deepcopy(stored), copy.deepcopy(stored)
+        kept = copy.deepcopy(stored)
+        new = copy.deepcopy(stored)
         emulation.drop(served, kept, stored)
         assert kept == stored
         assert emulation.causes(served, kept, stored, "", []) == []

@@ -9,16 +9,16 @@ from pybernetes.services.apiserver.core.flow_control.levels import levels_of
 from pybernetes.services.apiserver.core.flow_control.schemas import schemas_of
 
 AUTHENTICATED = "system:authenticated"
-ADMIN, BOB = User("admin", ("system:masters", AUTHENTICATED)), User("bob", (AUTHENTICATED,))
+ADMIN = User("admin", ("system:masters", AUTHENTICATED))
+BOB = User("bob", (AUTHENTICATED,))
 NODE = User("system:node:a", ("system:nodes", AUTHENTICATED))
 ROBOT = User("system:serviceaccount:default:robot", ("system:serviceaccounts", AUTHENTICATED))
 DNS = User("system:serviceaccount:kube-system:dns", ("system:serviceaccounts", AUTHENTICATED))
 LEASE = Access(verb="update", group="coordination.k8s.io", resource="leases", namespace="a")
-POD, STATUS = (
-    Access(verb="get", resource="pods", namespace="a"),
-    Access(verb="patch", resource="nodes", subresource="status"),
-)
-HEALTH, OTHER = Access(verb="get", path="/livez/ping"), Access(verb="get", path="/apis")
+POD = Access(verb="get", resource="pods", namespace="a")
+STATUS = Access(verb="patch", resource="nodes", subresource="status")
+HEALTH = Access(verb="get", path="/livez/ping")
+OTHER = Access(verb="get", path="/apis")
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,8 @@ def test_seats_are_divided_by_concurrency_shares() -> None:
 
 
 def test_mandatory_config_is_restored_and_suggested_config_is_editable() -> None:
-    catch_all, global_default = LEVELS[1], LEVELS[7]
+    catch_all = LEVELS[1]
+    global_default = LEVELS[7]
     changed = {"type": "Limited", "limited": {"nominalConcurrencyShares": 1}}
     assert reconciled(catch_all, catch_all) is None
     lending = {"type": "Exempt", "exempt": {"nominalConcurrencyShares": 7, "lendablePercent": 50}}

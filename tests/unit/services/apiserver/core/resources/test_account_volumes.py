@@ -71,7 +71,8 @@ def test_pod_automount_setting_overrides_the_service_account(
 
 def test_image_pull_secrets_are_inherited_unless_the_pod_has_its_own() -> None:
     account = ACCOUNT | {"imagePullSecrets": [{"name": "hub"}]}
-    new_pod, with_secrets = pod(), pod(imagePullSecrets=[{"name": "mine"}])
+    new_pod = pod()
+    with_secrets = pod(imagePullSecrets=[{"name": "mine"}])
     complete(new_pod, account)
     complete(with_secrets, account)
     assert new_pod["spec"]["imagePullSecrets"] == [{"name": "hub"}]
@@ -79,7 +80,8 @@ def test_image_pull_secrets_are_inherited_unless_the_pod_has_its_own() -> None:
 
 
 def test_pods_of_one_service_account_get_identical_volumes() -> None:
-    first, second = pod(), pod()
+    first = pod()
+    second = pod()
     complete(first, ACCOUNT)
     complete(second, ACCOUNT)
     assert first == second

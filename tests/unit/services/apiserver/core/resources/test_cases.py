@@ -62,7 +62,9 @@ class Case:
 
     def run(self) -> str:
         (served,) = (each for each in scheme.load().resources() if each.type.name == self.type_name)
-        given, changes, validator = self.parse(self.given), self.parse(self.changes), Validator()
+        given = self.parse(self.given)
+        changes = self.parse(self.changes)
+        validator = Validator()
         example = changed(template(served.type), given)
         if self.verb not in ("create", "warn"):
             set_later = {path: given[path] for path in given if path.startswith(SET_BY_SERVER)}
@@ -91,7 +93,8 @@ class Case:
 
 
 def read_cases() -> Iterator[object]:
-    section, given = [], ""
+    section = []
+    given = ""
     for file in sorted(Path(__file__).with_name("cases").glob("*.txt")):
         for number, line in enumerate(file.read_text().splitlines(), 1):
             if line.startswith("given "):
@@ -100,7 +103,8 @@ def read_cases() -> Iterator[object]:
                 case = Case(*section, given, *line.split(" => "))
                 yield pytest.param(case, id=f"{file.name}:{number}")
             elif line:
-                section, given = [*line.split(), ""][:3], ""
+                section = [*line.split(), ""][:3]
+                given = ""
 
 
 @pytest.mark.parametrize("case", list(read_cases()))

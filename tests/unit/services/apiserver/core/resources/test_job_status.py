@@ -5,7 +5,8 @@ import pytest
 from pybernetes.machinery.resource import Json
 from tests.support.writes import create, pod_template, update_errors
 
-START, END = "2026-01-01T10:00:00Z", "2026-01-01T11:00:00Z"
+START = "2026-01-01T10:00:00Z"
+END = "2026-01-01T11:00:00Z"
 INDEXED = {"completionMode": "Indexed", "completions": 3, "backoffLimitPerIndex": 1}
 BAD = "conditions: Invalid value: cannot"
 

@@ -7,7 +7,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.core.resources.mounts import validate_mounts
 from pybernetes.services.apiserver.core.rules import checks
 
-M, D = "c.volumeMounts", "c.volumeDevices"
+M = "c.volumeMounts"
+D = "c.volumeDevices"
 VOLUMES: dict[str, Json] = {
     "data": {"name": "data", "emptyDir": {}},
     "more": {"name": "more", "emptyDir": {}},
@@ -15,7 +16,8 @@ VOLUMES: dict[str, Json] = {
     "new": {"name": "new", "ephemeral": {}},
 }
 BASE = {"name": "data", "mountPath": "/data"}
-RELATIVE, NO_BACKSTEPS = "must be a relative path", "must not contain '..'"
+RELATIVE = "must be a relative path"
+NO_BACKSTEPS = "must not contain '..'"
 BLOCK_SOURCE_ONLY = (
     "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode"
 )

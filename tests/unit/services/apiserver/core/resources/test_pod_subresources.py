@@ -84,7 +84,8 @@ def test_a_resize_changes_resources_and_nothing_else() -> None:
         new["spec"]["nodeName"] = "other"
         new["spec"]["containers"][0].update(image="other", resources=desired)
 
-    old, desired = pod(), {**RESOURCES, "requests": {"cpu": "700m", "memory": "1Gi"}}
+    old = pod()
+    desired = {**RESOURCES, "requests": {"cpu": "700m", "memory": "1Gi"}}
     new = update(old, change, subresource="resize")
     assert new["spec"]["containers"][0] == {**old["spec"]["containers"][0], "resources": desired}
     assert {**new["spec"], "containers": []} == {**old["spec"], "containers": []}

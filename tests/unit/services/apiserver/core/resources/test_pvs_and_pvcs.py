@@ -68,7 +68,8 @@ def test_pvc_spec_is_validated(spec: Json, messages: list[str]) -> None:
 
 
 def test_data_source_and_data_source_ref_are_mirrored() -> None:
-    by_old, by_new = claim(dataSource=SNAPSHOT), claim(dataSourceRef=SNAPSHOT)
+    by_old = claim(dataSource=SNAPSHOT)
+    by_new = claim(dataSourceRef=SNAPSHOT)
     assert by_old["spec"] == by_new["spec"]
     assert by_old["spec"]["dataSource"] == by_old["spec"]["dataSourceRef"] == SNAPSHOT
     custom_source = {"apiGroup": "a.io", "kind": "Backup", "name": "b"}

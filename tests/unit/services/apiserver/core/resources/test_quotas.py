@@ -5,7 +5,8 @@ from typing import Any
 from pybernetes.services.apiserver.core.resources.quotas import LimitRanges, ResourceQuotas
 from tests.support.writes import format_causes
 
-QUOTAS, LIMITS = ResourceQuotas(), LimitRanges()
+QUOTAS = ResourceQuotas()
+LIMITS = LimitRanges()
 
 
 def quota_errors(hard: dict[str, str], *scopes: str) -> list[str]:

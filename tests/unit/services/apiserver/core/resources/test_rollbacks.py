@@ -32,10 +32,8 @@ def updated(annotations: dict[str, str], replicas: int = 1, generation: int = 3)
     old = {"metadata": metadata, "spec": {"replicas": 1}}
     new = copy.deepcopy(old) | {"spec": {"replicas": replicas}}
     new["metadata"]["annotations"] = annotations
-    strategy, type_ = (
-        StatefulSets(),
-        ServedResources(scheme.load()).find("apps", "v1", "statefulsets").type,
-    )
+    strategy = StatefulSets()
+    type_ = ServedResources(scheme.load()).find("apps", "v1", "statefulsets").type
     strategy.prepare_for_update(new, old, Context(now=datetime(2026, 1, 1, tzinfo=UTC)))
     strategy.after_update(type_, new, old, Manager("kubectl", UPDATE, "apps/v1"))
     state = state_of(new["metadata"]["annotations"])

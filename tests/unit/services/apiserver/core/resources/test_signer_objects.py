@@ -18,7 +18,8 @@ BUNDLE, REQUEST = (
     template(scheme.load().kind("certificates.k8s.io", "v1", kind))
     for kind in ("ClusterTrustBundle", "PodCertificateRequest")
 )
-CA, ISSUED = certificate(), issued()
+CA = certificate()
+ISSUED = issued()
 LEAF = ISSUED["certificateChain"]
 OTHER_KEY = ec.generate_private_key(ec.SECP384R1())
 
@@ -101,7 +102,8 @@ def test_issued_certificate_must_match_the_request(validator: Validator, changes
 
 @pytest.mark.parametrize("seed", range(3))
 def test_corrupt_der_causes_only_validation_errors(validator: Validator, seed: int) -> None:
-    random, stored = Random(seed), validator.create(REQUEST)
+    random = Random(seed)
+    stored = validator.create(REQUEST)
     stub = base64.b64decode(stub_request())
     with_name = ssl.PEM_cert_to_DER_cert(named(x509.DNSName, "a.b"))
 

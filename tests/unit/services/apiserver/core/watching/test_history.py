@@ -50,11 +50,14 @@ def small_limits(monkeypatch):
 @pytest.mark.usefixtures("small_limits")
 @pytest.mark.parametrize("seed", range(20))
 def test_a_resumed_watch_gets_every_revision_or_gone(seed):
-    rng, clock, budget = random.Random(seed), Clock(), Budget()
+    rng = random.Random(seed)
+    clock = Clock()
+    budget = Budget()
     changes = {WatchCache(clock, 0, budget): [] for _ in range(5)}
     outcomes = set()
     for revision in range(1, 300):
-        cache, key = rng.choice(list(changes)), rng.choice("abc")
+        cache = rng.choice(list(changes))
+        key = rng.choice("abc")
         is_deleted = key in cache and rng.random() < 0.3
         size = rng.choice([10, 10 * KIB, 100 * KIB])
         cache.apply(key, None if is_deleted else entry(key, revision, size), revision)
@@ -72,7 +75,8 @@ def test_a_resumed_watch_gets_every_revision_or_gone(seed):
 
 @pytest.mark.usefixtures("small_limits")
 def test_deleted_objects_and_their_encodings_stay_within_the_total_limit():
-    budget, revision = Budget(), 0
+    budget = Budget()
+    revision = 0
     caches = [WatchCache(Clock(), 0, budget) for _ in range(10)]
     tracemalloc.start()
     try:

@@ -9,11 +9,9 @@ from pybernetes.services.apiserver.core.watching.list_rules import check_list, c
 
 LIST: dict[str, Any] = {"match": "", "version": "", "continue_": "", "send_initial_events": None}
 WATCH: dict[str, Any] = {"match": "", "continue_": "", "send_initial_events": None}
-MATCH, FORBIDDEN, UNSUPPORTED = (
-    "resourceVersionMatch",
-    "FieldValueForbidden",
-    "FieldValueNotSupported",
-)
+MATCH = "resourceVersionMatch"
+FORBIDDEN = "FieldValueForbidden"
+UNSUPPORTED = "FieldValueNotSupported"
 
 
 @pytest.mark.parametrize(

@@ -144,7 +144,8 @@ def test_selection_by_name_works_under_any_prefix() -> None:
 
 def test_encoded_event_is_shared_between_watchers() -> None:
     cache = WatchCache()
-    first, second = watch(cache), watch(cache)
+    first = watch(cache)
+    second = watch(cache)
     put(cache, entry("a", 1))
     assert first.take()[0].frame is second.take()[0].frame
 
@@ -152,7 +153,8 @@ def test_encoded_event_is_shared_between_watchers() -> None:
 def test_slow_watcher_is_terminated(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_cache, "PENDING_EVENTS_MAX", 2)
     cache = WatchCache()
-    watcher, other = watch(cache), watch(cache)
+    watcher = watch(cache)
+    other = watch(cache)
     for revision in range(1, 4):
         put(cache, entry("a", revision))
         other.take()

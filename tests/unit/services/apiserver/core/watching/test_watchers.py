@@ -56,10 +56,8 @@ def test_equal_selections_share_one_group() -> None:
 
 def test_removed_watcher_does_not_match() -> None:
     watchers: Watchers[FakeWatcher] = Watchers()
-    by_name, unfiltered = (
-        FakeWatcher(Selection(namespace="default", name="a")),
-        FakeWatcher(Selection()),
-    )
+    by_name = FakeWatcher(Selection(namespace="default", name="a"))
+    unfiltered = FakeWatcher(Selection())
     for watcher in (by_name, unfiltered):
         watchers.add(watcher)
         watchers.remove(watcher)

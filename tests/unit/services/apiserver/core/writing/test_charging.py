@@ -75,7 +75,8 @@ def test_update_is_charged_only_for_the_usage_increase() -> None:
         return {"metadata": {}, "spec": {"type": type_, "ports": [{"port": 80}]}}
 
     quotas = [limits(services="1/1", services_nodeports="0/1")]
-    node_port, cluster_ip = service("NodePort"), service("ClusterIP")
+    node_port = service("NodePort")
+    cluster_ip = service("ClusterIP")
     [charged] = charging.charge(quotas, SERVICES, node_port, cluster_ip, NOW)
     assert charged["status"]["used"] == {"services": "1", "services.nodeports": "1"}
     assert charging.charge(quotas, SERVICES, cluster_ip, node_port, NOW) == []

@@ -157,7 +157,8 @@ def test_unsafe_deletion_excludes_other_options() -> None:
 
 
 def test_the_first_deletion_of_a_namespace_only_marks_it() -> None:
-    rules, bare = strategies.for_resource("", "namespaces"), {"metadata": {"name": "a"}}
+    rules = strategies.for_resource("", "namespaces")
+    bare = {"metadata": {"name": "a"}}
     assert isinstance(deletion.decide(bare, {}, rules, NAMESPACES, NOW), Mark)
     outcome = deletion.decide(bare, {"orphanDependents": False}, rules, NAMESPACES, NOW)
     assert outcome.obj["metadata"]["finalizers"] == ["foregroundDeletion"]

@@ -13,7 +13,8 @@ from pybernetes.services.apiserver.core.writing.object_templates import (
     without_name,
 )
 
-TIME, LATER = "2026-01-01T00:00:00Z", "2026-02-02T00:00:00Z"
+TIME = "2026-01-01T00:00:00Z"
+LATER = "2026-02-02T00:00:00Z"
 VALUES = st.recursive(
     st.none()
     | st.booleans()

@@ -57,7 +57,8 @@ async def test_reopened_log_is_appended_to(tmp_path: Path) -> None:
 
 
 async def test_a_writer_that_hangs_with_the_lock_only_delays_rotation(tmp_path: Path) -> None:
-    log, path = log_file(tmp_path, FakeClock()), tmp_path / "logs" / "audit.log"
+    log = log_file(tmp_path, FakeClock())
+    path = tmp_path / "logs" / "audit.log"
     with path.open() as hung:
         fcntl.flock(hung, fcntl.LOCK_EX)
         for number in range(3):
@@ -69,7 +70,8 @@ async def test_a_writer_that_hangs_with_the_lock_only_delays_rotation(tmp_path: 
 
 
 async def test_a_writer_that_hangs_while_rotating_blocks_nobody(tmp_path: Path) -> None:
-    log, path = log_file(tmp_path, FakeClock()), tmp_path / "logs" / "audit.log"
+    log = log_file(tmp_path, FakeClock())
+    path = tmp_path / "logs" / "audit.log"
     with path.open() as hung:
         fcntl.flock(hung, fcntl.LOCK_EX)
         rotated = path.rename(path.with_suffix(".old"))

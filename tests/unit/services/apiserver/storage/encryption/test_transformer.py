@@ -16,9 +16,11 @@ from pybernetes.rpc.kms import v2_pb2_grpc as pb_grpc
 from pybernetes.services.apiserver.core.encryption_settings import Encrypted, Provider
 from pybernetes.services.apiserver.storage.encryption.transformer import Transformer
 
-PATH, OTHER = "/registry/secrets/default/a", "/registry/secrets/default/b"
+PATH = "/registry/secrets/default/a"
+OTHER = "/registry/secrets/default/b"
 PLAIN = Provider("identity")
-OLD, NEW = Provider("aesgcm", "old", bytes(32)), Provider("aesgcm", "new", b"1" * 32)
+OLD = Provider("aesgcm", "old", bytes(32))
+NEW = Provider("aesgcm", "new", b"1" * 32)
 
 
 def make_transformer(*providers: Provider, clock: FakeClock | None = None) -> Transformer:
@@ -67,7 +69,8 @@ async def test_ciphertext_moved_to_another_key_fails_authentication() -> None:
 
 
 async def test_key_rotation_marks_values_stale_until_rewritten() -> None:
-    old, both = make_transformer(OLD, PLAIN), make_transformer(NEW, OLD, PLAIN)
+    old = make_transformer(OLD, PLAIN)
+    both = make_transformer(NEW, OLD, PLAIN)
     assert await decrypt(both, [(PATH, await encrypt(old)), (OTHER, b"plain")]) == [
         b"value",
         b"plain",
@@ -112,7 +115,8 @@ class Plugin(pb_grpc.KeyManagementServiceServicer):
 @pytest.fixture
 async def plugin(tmp_path: Path) -> AsyncIterator[tuple[Plugin, str]]:
     address = f"unix:{tmp_path}/kms.sock"
-    server, servicer = RpcServer(address, None), Plugin()
+    server = RpcServer(address, None)
+    servicer = Plugin()
     pb_grpc.add_KeyManagementServiceServicer_to_server(servicer, server.server)
     await server.start()
     try:
@@ -127,7 +131,8 @@ async def test_kms_v2_encrypts_caches_the_dek_and_detects_rotation(
     servicer, address = plugin
     provider = Provider("kms", "it", endpoint=address)
     async with AsyncExitStack() as stack:
-        writer, reader = make_transformer(provider), make_transformer(provider)
+        writer = make_transformer(provider)
+        reader = make_transformer(provider)
         for each in (writer, reader):
             stack.push_async_callback(each.close)
         items = [(path, await encrypt(writer, path)) for path in (PATH, OTHER)]

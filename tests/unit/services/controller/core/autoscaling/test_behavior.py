@@ -126,7 +126,8 @@ def test_stabilization_uses_the_most_conservative_recommendation(
     replicas: int,
     reason: str,
 ) -> None:
-    up, down = rules(window_s=up_s), rules(window_s=down_s)
+    up = rules(window_s=up_s)
+    down = rules(window_s=down_s)
     history = History(recommendations=timed_counts(*recommendations))
     decision = stabilize(current, desired, history, Bounds(1, 1000, up, down, 300), NOW)
     assert (decision.replicas, decision.reason) == (replicas, reason)

@@ -274,7 +274,8 @@ def test_a_failed_object_metric_is_named_as_the_release_does(release: Release, w
 
 
 def test_scaled_to_zero_is_written_before_the_scale_so_that_a_crash_cannot_strand_it() -> None:
-    autoscaler, settings = hpa(LENGTH, minReplicas=0), replace(SETTINGS, release=NEWEST)
+    autoscaler = hpa(LENGTH, minReplicas=0)
+    settings = replace(SETTINGS, release=NEWEST)
     idle = History(((NOW, 0),))
     inputs = observed(autoscaler, scale(1), Reading(values_milli=[0]), history=idle)
     first, second, *_ = actions(replace(inputs, settings=settings))

@@ -24,7 +24,8 @@ AMOUNTS = st.floats(0.01, 500)
 
 
 def used(*cores: float, every: timedelta = timedelta(minutes=1), memory: int = 500 * MIB) -> Usage:
-    usage, peak = Usage(), None
+    usage = Usage()
+    peak = None
     for number, amount in enumerate(cores):
         at = NOW + number * every
         usage, peak = with_memory(usage.with_cpu(amount, at), peak, memory, at)
@@ -52,7 +53,8 @@ def test_adding_and_removing_a_sample_keeps_the_percentile(
         histogram = histogram.plus(amount, NOW + timedelta(days=days))
     at = NOW + timedelta(days=400)
     changed = histogram.plus(7.0, at).minus(7.0, at)
-    before, after = histogram.percentile(0.5), changed.percentile(0.5)
+    before = histogram.percentile(0.5)
+    after = changed.percentile(0.5)
     assert after == before or not changed.weights  # all other samples have decayed away
 
 
@@ -95,7 +97,8 @@ def test_idle_containers_split_the_pod_minimum() -> None:
 
 
 def test_memory_histogram_holds_one_peak_per_day() -> None:
-    usage, peak = Usage(), None
+    usage = Usage()
+    peak = None
     for hour, mib in enumerate((100, 900, 300)):
         usage, peak = with_memory(usage, peak, mib * MIB, NOW + timedelta(hours=hour))
     once = Histogram(MEMORY_BYTES).plus(900 * MIB, NOW + timedelta(days=1))

@@ -37,10 +37,8 @@ def test_expired_bootstrap_token_is_deleted() -> None:
     def clean(secret: Secret) -> list[Action]:
         return list(bootstrap.clean(bootstrap.Token(secret, NOW)))
 
-    expired, bad = (
-        token("aaaaaa", expiration="2025-12-31T23:59:59Z"),
-        token("aaaaaa", expiration="?"),
-    )
+    expired = token("aaaaaa", expiration="2025-12-31T23:59:59Z")
+    bad = token("aaaaaa", expiration="?")
     assert clean(expired) == [Delete(expired)]
     assert clean(bad) == [Delete(bad)]
     assert clean(token("aaaaaa", expiration=LATER.isoformat())) == [RecheckAt(LATER)]

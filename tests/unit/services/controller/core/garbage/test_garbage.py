@@ -76,7 +76,9 @@ def test_orphan_finalizer_is_removed_after_orphaning_dependents() -> None:
 
 def test_deletion_enqueues_dependents_and_waiting_owners() -> None:
     graph = Graph()
-    top, middle, leaf = config_map("t"), config_map("m", "t"), config_map("l", "m")
+    top = config_map("t")
+    middle = config_map("m", "t")
+    leaf = config_map("l", "m")
     assert graph.change(None, leaf) == ["l"]
     assert graph.change(None, top) == []
     assert graph.change(None, middle) == ["m"]
@@ -106,12 +108,15 @@ def test_ownership_cycle_is_unblocked_before_its_foreground_deletion() -> None:
 
 @pytest.mark.parametrize("mistake", ["namespace", "kind", "name"])
 def test_wrong_reference_with_a_live_uid_says_nothing_about_the_owner(mistake: str) -> None:
-    graph, child = Graph(), config_map("child", "owner")
+    graph = Graph()
+    child = config_map("child", "owner")
     graph.change(None, config_map("owner"))
     owners = Owners(graph)
-    item, (ref,) = child, child.metadata.owner_references
+    item = child
+    (ref,) = child.metadata.owner_references
     if mistake == "namespace":
-        item, wrong = replace(child, metadata=replace(child.metadata, namespace="other")), ref
+        item = replace(child, metadata=replace(child.metadata, namespace="other"))
+        wrong = ref
     else:
         wrong = replace(ref, **{mistake: "other"})
     assert owners.known(item, wrong) is None
@@ -122,7 +127,8 @@ def test_wrong_reference_with_a_live_uid_says_nothing_about_the_owner(mistake: s
 
 def test_only_the_latest_absent_owners_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(owners_module, "ABSENT_MAX", 1)
-    owners, item = Owners(Graph()), config_map("child", "uncached", "recreated", "gone")
+    owners = Owners(Graph())
+    item = config_map("child", "uncached", "recreated", "gone")
     refs = item.metadata.owner_references
     found = map(owners.record, [item] * 3, refs, ["uncached", "new uid", None])
     assert list(found) == [Owner.SOLID, Owner.ABSENT, Owner.ABSENT]

@@ -183,7 +183,8 @@ def test_last_change_trigger_time_is_the_earliest_pod_transition() -> None:
 def test_endpoints_have_the_time_of_the_change_that_triggered_them() -> None:
     created = datetime.fromisoformat("2026-01-01T02:00:00Z")
     svc = replace(service(), metadata=replace(service().metadata, creation_timestamp=created))
-    old, new = pod_changed_at(1, "2026-01-01T01:00:00Z"), pod_changed_at(2, "2026-01-01T03:00:00Z")
+    old = pod_changed_at(1, "2026-01-01T01:00:00Z")
+    new = pod_changed_at(2, "2026-01-01T03:00:00Z")
     (create,) = endpoints.reconcile(endpoints.Observed(svc, None, (old,)))
     existing = msgspec.convert(create.tree, Endpoints)
     assert existing.metadata.annotations == {LAST_CHANGE_TRIGGER_TIME: "2026-01-01T02:00:00Z"}

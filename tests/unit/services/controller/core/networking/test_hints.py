@@ -73,7 +73,8 @@ def test_auto_hints_are_proportional_to_zone_cpu_unless_overloaded(
 def test_event_says_that_hints_are_new_or_why_there_are_none(
     zones: str, shares: dict[str, float], start: str
 ) -> None:
-    service, new = msgspec.convert(AUTO, Service), endpoints(zones)
+    service = msgspec.convert(AUTO, Service)
+    new = endpoints(zones)
     (event,) = report(service, "IPv4", (), new.values(), shares)
     assert event.message.startswith(start)
     old = hinted(service, new, shares).values()

@@ -16,12 +16,15 @@ from pybernetes.services.controller.core.networking.load_balancer import (
 )
 
 POOL = "192.0.2.0/30"
-FIRST, SECOND = "192.0.2.1", "192.0.2.2"
+FIRST = "192.0.2.1"
+SECOND = "192.0.2.2"
 
 
 class World:
     def __init__(self, pool: str = POOL, taken: tuple[str, ...] = (), **spec: Any) -> None:
-        self.pool, self.taken, self.spec = pool, taken, {"type": "LoadBalancer", **spec}
+        self.pool = pool
+        self.taken = taken
+        self.spec = {"type": "LoadBalancer", **spec}
         self.ingress: list[dict[str, str]] = []
         self.metadata: dict[str, Any] = {"namespace": "shop", "name": "web"}
         self.reserved: dict[str, IPAddress] = {}

@@ -89,7 +89,8 @@ def test_no_noexecute_taint_is_set_while_no_node_is_ready() -> None:
 
 
 def test_noexecute_taint_waits_for_the_recovery_period_after_an_outage() -> None:
-    last_heartbeat, first_ready_at = NOW - timedelta(seconds=99), NOW - timedelta(seconds=10)
+    last_heartbeat = NOW - timedelta(seconds=99)
+    first_ready_at = NOW - timedelta(seconds=10)
     observed = Observed(
         node("Unknown"), last_heartbeat, (), 40, NOW, any_ready_since=first_ready_at, recovery_s=40
     )

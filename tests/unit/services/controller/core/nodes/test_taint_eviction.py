@@ -49,7 +49,8 @@ def actions(subject: Node, *pods: Pod, observed_s: float = 0, pending: str = "")
 
 
 def test_pod_without_a_toleration_is_evicted_with_disruption_target() -> None:
-    tolerant, evicted = pod("stays", ill=None), pod("goes", other=None)
+    tolerant = pod("stays", ill=None)
+    evicted = pod("goes", other=None)
     event, patch, deleted = actions(node("ill"), tolerant, evicted)
     assert event == RecordEvent(
         evicted, "Normal", "TaintManagerEviction", "Marking for deletion Pod ns/goes"
@@ -122,7 +123,8 @@ def test_stale_taint_on_a_recovered_node_evicts_no_pods() -> None:
 
 
 def test_evictions_from_unreachable_nodes_wait_after_a_control_plane_outage() -> None:
-    later, due = NOW + timedelta(seconds=8), pod("due", **{UNREACHABLE: 5})
+    later = NOW + timedelta(seconds=8)
+    due = pod("due", **{UNREACHABLE: 5})
     observed = Observed(
         node(UNREACHABLE, added_s=999), (due,), {}, frozenset(), NOW, not_before=later
     )
@@ -130,7 +132,8 @@ def test_evictions_from_unreachable_nodes_wait_after_a_control_plane_outage() ->
 
 
 def test_a_pod_without_controller_or_toleration_gets_the_longer_default() -> None:
-    standalone, owner = pod("bare"), OwnerReference(name="web", controller=True)
+    standalone = pod("bare")
+    owner = OwnerReference(name="web", controller=True)
     metadata = msgspec.structs.replace(standalone.metadata, uid="owned", owner_references=(owner,))
     both = (standalone, msgspec.structs.replace(standalone, metadata=metadata))
     observed = Observed(node(UNREACHABLE, added_s=0), both, {}, frozenset(), NOW, 300, 5)

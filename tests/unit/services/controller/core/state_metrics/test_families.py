@@ -285,7 +285,8 @@ def test_hpa_pdb_and_resource_quota_export_the_expected_series() -> None:
     ],
 )
 def test_phase_of_a_cluster_scoped_object_is_exported(kind: str, phases: tuple[str, ...]) -> None:
-    label, current = kind.lower(), phases[-1]
+    label = kind.lower()
+    current = phases[-1]
     assert series(kind, {label: "a"}, metadata={"name": "a"}, status={"phase": current}) == [
         f"kube_{label}_status_phase phase={each} {int(each == current)}" for each in phases
     ]

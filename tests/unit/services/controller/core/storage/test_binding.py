@@ -59,7 +59,8 @@ def events(actions: list[Any]) -> list[tuple[str, str]]:
 
 
 def test_binding_writes_the_pv_before_the_pvc() -> None:
-    pv, pvc = volume(), claim()
+    pv = volume()
+    pvc = claim()
     first, phase, second, status = reconcile_pvc(claims.Observed(pvc, candidates=(pv,)))
     assert first.obj is pv
     assert first.is_versioned
@@ -118,7 +119,8 @@ def test_smallest_matching_pv_is_chosen_unless_one_is_prebound(
 
 
 def test_concurrent_pvcs_spread_over_equal_pvs() -> None:
-    existing, pvc = [volume(f"pv-{number}") for number in range(20)], claim()
+    existing = [volume(f"pv-{number}") for number in range(20)]
+    pvc = claim()
     chosen_pvs = set()
     for number in range(20):
         meta = msgspec.structs.replace(pvc.metadata, uid=f"c{number}")

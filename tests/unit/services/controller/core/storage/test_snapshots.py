@@ -27,7 +27,8 @@ OURS = local_volumes.PROVISIONER
 
 
 def local(size: str = "1Gi") -> PersistentVolume:
-    labels, annotations = {local_volumes.NODE: "node-1"}, {volumes.PROVISIONED_BY: OURS}
+    labels = {local_volumes.NODE: "node-1"}
+    annotations = {volumes.PROVISIONED_BY: OURS}
     found: PersistentVolume = volume(
         "source", size, labels=labels, annotations=annotations, local={"path": "/data/source"}
     )
@@ -92,7 +93,8 @@ def content(driver: str, **fields: Any) -> VolumeSnapshotContent:
 
 
 def test_snapshots_of_other_drivers_are_left_alone() -> None:
-    classes, foreign = (snapshot_class("csi", "a.io"),), content("a.io")
+    classes = (snapshot_class("csi", "a.io"),)
+    foreign = content("a.io")
     for observed in (
         snapshots.Observed(snapshot(), NOW, source=volume()),
         snapshots.Observed(snapshot(), NOW, source=claim(), provisioner="a.io"),

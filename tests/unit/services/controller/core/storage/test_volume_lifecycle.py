@@ -139,7 +139,8 @@ def attached(node: str, name: str = "") -> VolumeAttachment:
 
 
 def test_csi_volume_is_attached_only_to_nodes_that_use_it() -> None:
-    disk, consumer = volume(csi=DISK, accessModes=["ReadWriteOnce"]), pod(node="a")
+    disk = volume(csi=DISK, accessModes=["ReadWriteOnce"])
+    consumer = pod(node="a")
     disk = msgspec.structs.replace(disk, status=PersistentVolumeStatus(phase="Bound"))
 
     def actions(*existing: VolumeAttachment, **inputs: Any) -> list[Any]:

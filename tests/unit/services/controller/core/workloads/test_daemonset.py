@@ -233,7 +233,8 @@ def test_rolling_update_deletes_unavailable_old_pods_first(bounds: Any, deleted:
 def test_max_surge_creates_the_new_pod_before_deleting_the_old() -> None:
     owner = agent("v2", updateStrategy=SURGE)
     revisions = [revision(), revision("v2", 2)]
-    first, second = pod("a", "n0"), pod("b", "n1")
+    first = pod("a", "n0")
+    second = pod("b", "n1")
     assert changes(actions(owner, nodes(2), first, second, revisions=revisions)) == ([], ["n0"])
     starting = pod("c", "n0", "v2", ready_s=None)
     result = actions(owner, nodes(2), first, second, starting, revisions=revisions)

@@ -346,7 +346,8 @@ def test_only_another_notation_of_a_quantity_starts_no_rollout(place: str, size:
 
 def test_an_earlier_rollout_to_another_notation_is_not_undone() -> None:
     owner = sized(deployment(), "2048")
-    old, new = sized(owned(owner, "v1", 0, 1), "2Ki"), sized(owned(owner, "v1", 3, 2), "2048")
+    old = sized(owned(owner, "v1", 0, 1), "2Ki")
+    new = sized(owned(owner, "v1", 3, 2), "2048")
     assert split_sets(owner, [old, new]).new is new
 
 

@@ -31,7 +31,8 @@ def revision(kind: Any, number: int, image: str = "v1") -> ControllerRevision:
 
 @pytest.mark.parametrize("kind", [StatefulSet, DaemonSet])
 def test_revision_stores_its_template_and_is_found_by_it(kind: Any) -> None:
-    first, second = revision(kind, 1), revision(kind, 2, "v2")
+    first = revision(kind, 1)
+    second = revision(kind, 2, "v2")
     assert history.template_of(first) == owner(kind).spec.template
     assert history.find([first, second], owner(kind).spec.template) == first
     assert history.find([second], owner(kind).spec.template) is None

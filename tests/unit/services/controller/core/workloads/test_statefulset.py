@@ -54,7 +54,8 @@ def revision(image: str, number: int, **metadata: Any) -> ControllerRevision:
     )
 
 
-OLD, NEW = revision("v1", 1), revision("v2", 2)
+OLD = revision("v1", 1)
+NEW = revision("v2", 2)
 
 
 def pod(
@@ -221,7 +222,8 @@ def test_rollback_of_a_broken_update_waits_for_a_manual_pod_deletion() -> None:
 
 
 def test_parallel_update_replaces_an_unavailable_pod_at_max_unavailable() -> None:
-    owner, broken = db(**PARALLEL, **rolling(0, 1)), pod(0, "v1", ready_for_s=None)
+    owner = db(**PARALLEL, **rolling(0, 1))
+    broken = pod(0, "v1", ready_for_s=None)
     assert steps(owner, broken, pod(1, "v1"), pod(2, "v1")) == ["-db-0"]
     all_broken = [pod(ordinal, "v1", ready_for_s=None) for ordinal in range(3)]
     assert steps(owner, *all_broken) == ["-db-2"]

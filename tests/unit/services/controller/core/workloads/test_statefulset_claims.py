@@ -75,7 +75,8 @@ def test_foreign_owner_references_are_preserved() -> None:
 
 
 def test_pvc_with_another_controller_ignores_the_retention_policy() -> None:
-    owner, other = db(deleted="Delete"), CONFIG | {"controller": True}
+    owner = db(deleted="Delete")
+    other = CONFIG | {"controller": True}
     assert owners(owner, [other]) is None
     assert owners(owner, [other, SET | CONTROLS]) == [other]
     pod = msgspec.convert({"metadata": {"name": "db-1", "uid": "pod"}}, Pod)

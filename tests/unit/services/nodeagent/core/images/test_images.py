@@ -154,7 +154,8 @@ def test_invalid_manifest_raises_a_descriptive_error(document: Any, message: str
 
 
 def test_layer_name_is_derived_from_its_chain_id() -> None:
-    one, two = f"sha256:{'1' * 64}", f"sha256:{'2' * 64}"
+    one = f"sha256:{'1' * 64}"
+    two = f"sha256:{'2' * 64}"
     both = manifests.layer_names([one, two])
     assert both[0] == manifests.layer_names([one])[0] == "1" * 24
     assert both[1] not in manifests.layer_names([two, one])
@@ -197,7 +198,9 @@ def test_pull_secret_credentials_are_tried_longest_path_first() -> None:
             old,
         ]
     )
-    one, two, team = Login("one", "1"), Login("two", "2"), Login("a", "b")
+    one = Login("one", "1")
+    two = Login("two", "2")
+    team = Login("a", "b")
     assert matching(parse("quay.io/team/app"), logins) == (team, one, two)
     assert matching(parse("quay.io/other/app"), logins) == (one, two)
     assert matching(parse("r.example.com:5000/app"), logins) == (Login("u", "", "t"),)
@@ -206,7 +209,8 @@ def test_pull_secret_credentials_are_tried_longest_path_first() -> None:
 
 
 def test_long_registry_patterns_of_pull_secrets_are_not_kept() -> None:
-    image, padding = parse("quay.io/app"), "x" * 20_000
+    image = parse("quay.io/app")
+    padding = "x" * 20_000
     tracemalloc.start()
     try:
         for number in range(5):
@@ -217,7 +221,8 @@ def test_long_registry_patterns_of_pull_secrets_are_not_kept() -> None:
 
 
 def test_cached_image_requires_credentials_that_pulled_it() -> None:
-    ann, bob = Login("ann", "a"), Login("bob", "b")
+    ann = Login("ann", "a")
+    bob = Login("bob", "b")
     assert may_use([key_of(ann)], [bob, ann])
     assert not may_use([key_of(ann)], [bob])
     assert not may_use([key_of(ann)], [])

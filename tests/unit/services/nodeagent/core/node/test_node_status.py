@@ -106,10 +106,8 @@ def test_pressure_conditions_are_reported() -> None:
 
 
 def test_not_ready_condition_lists_the_faults() -> None:
-    one, two = (
-        ("container runtime is down",),
-        ("container runtime is down", "node is shutting down"),
-    )
+    one = ("container runtime is down",)
+    two = ("container runtime is down", "node is shutting down")
     for faults, message in ((one, one[0]), (two, f"[{two[0]}, {two[1]}]")):
         ready = conditions(Health(faults=faults), Node(), NOW)[-1]
         assert (ready["status"], ready["reason"]) == ("False", "KubeletNotReady")
@@ -135,7 +133,8 @@ def test_condition_transitions_produce_events() -> None:
 
 
 def test_unchanged_status_is_reported_only_once_a_minute() -> None:
-    node, host = reported(machine()), machine()
+    node = reported(machine())
+    host = machine()
     again = status_of(host, node), conditions_of(host, node)
     assert not report.needs_report(node, *again, NOW, NOW + timedelta(seconds=59))
     assert report.needs_report(node, *again, NOW, NOW + timedelta(seconds=60))
@@ -156,7 +155,8 @@ def test_unknown_conditions_trigger_an_immediate_report() -> None:
 
 
 def test_extended_resources_are_allocatable_until_they_are_removed() -> None:
-    host, tree = machine(), msgspec.to_builtins(reported(machine()))
+    host = machine()
+    tree = msgspec.to_builtins(reported(machine()))
     tree["status"]["capacity"]["example.com/dongle"] = "4"
     node = msgspec.convert(tree, Node)
     desired = status_of(host, node)

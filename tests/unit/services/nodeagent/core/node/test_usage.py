@@ -28,10 +28,8 @@ def test_process_tree_includes_all_descendants() -> None:
 
 
 def test_cpu_usage_is_averaged_between_readings() -> None:
-    previous, current = (
-        reading(10.0, node_cpu_s=100.0, web=1.0),
-        reading(20.0, node_cpu_s=105.0, web=3.5),
-    )
+    previous = reading(10.0, node_cpu_s=100.0, web=1.0)
+    current = reading(20.0, node_cpu_s=105.0, web=3.5)
     assert usage.nanocores(current, previous) == 500_000_000
     assert usage.nanocores(current, previous, RUN) == 250_000_000
 
@@ -72,6 +70,7 @@ def test_node_cpu_and_memory_and_process_memory_are_parsed() -> None:
 
 
 def test_accumulated_cpu_time_keeps_that_of_ended_runs() -> None:
-    ended, new = Run("uid", "ended", 0), Run("uid", "new", 0)
+    ended = Run("uid", "ended", 0)
+    new = Run("uid", "new", 0)
     previous = Reading(0.0, 10.0, {RUN: 3.0, ended: 7.0})
     assert usage.accumulated_cpu_s(previous, {RUN: 4.0, new: 0.5}) == 11.5

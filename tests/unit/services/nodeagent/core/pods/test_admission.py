@@ -83,7 +83,8 @@ def test_rejection_names_the_insufficient_resource() -> None:
 
 
 def test_node_pressure_rejects_pods_by_qos_class_and_priority() -> None:
-    memory_pressure, disk_pressure = frozenset({"MemoryPressure"}), frozenset({"DiskPressure"})
+    memory_pressure = frozenset({"MemoryPressure"})
+    disk_pressure = frozenset({"DiskPressure"})
     assert rejection(requesting("1m"), pressures=memory_pressure) == ""
     text = "Evicted: The node had condition: [MemoryPressure]. "
     assert rejection(requesting(), pressures=memory_pressure) == text
@@ -104,6 +105,7 @@ def test_pod_for_another_operating_system_is_rejected() -> None:
 
 
 def test_a_critical_pod_is_admitted_on_a_full_node_unless_it_could_never_fit() -> None:
-    others, priority = (requesting("600m"), requesting("400m")), 2_000_001_000
+    others = (requesting("600m"), requesting("400m"))
+    priority = 2_000_001_000
     assert rejection(requesting("500m", priority=priority), *others) == ""
     assert rejection(requesting("2", priority=priority), *others).startswith("OutOfcpu")

@@ -24,7 +24,8 @@ def condition(type_, tree, code=None, release=DEFAULT):
     phase = Phase.RUNNING if code is None else Phase.EXITED
     run = ContainerRun("main", 0, "x://main", "i", "i", phase, NOW, exit_code=code or 0)
     run = run if code is None else replace(run, finished_at=NOW + timedelta(seconds=1))
-    observed, health = Observed(Sandbox("10.0.0.2"), {"main": (run,)}), Health(True, True)
+    observed = Observed(Sandbox("10.0.0.2"), {"main": (run,)})
+    health = Health(True, True)
     inputs = Inputs(
         msgspec.convert(tree, Pod), observed, {"main": health}, {}, NOW, release=release
     )

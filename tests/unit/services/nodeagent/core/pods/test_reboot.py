@@ -26,8 +26,10 @@ class Node:
 
     def __init__(self, policy, **spec):
         tree = pod_tree(uid="u", phase="Pending", restartPolicy=policy, **spec)
-        self.pod, self.observed = msgspec.convert(tree, Pod), Observed()
-        self.now, self.started = datetime(2026, 1, 1, tzinfo=UTC), []
+        self.pod = msgspec.convert(tree, Pod)
+        self.observed = Observed()
+        self.now = datetime(2026, 1, 1, tzinfo=UTC)
+        self.started = []
 
     def settle(self):
         while True:
@@ -63,7 +65,8 @@ class Node:
             self.exit(name, 137 if end == "killed" else 0)
         marked = [run for run in reboot.completed(self.pod, self.observed) if run.name in names]
         runs = self.observed.with_runs(map(reboot.as_interrupted, marked)).runs
-        self.observed, self.started = Observed(None, {} if end == "records lost" else runs), []
+        self.observed = Observed(None, {} if end == "records lost" else runs)
+        self.started = []
         return self.settle()
 
 

@@ -40,7 +40,8 @@ from pybernetes.services.nodeagent.core.resources.oom import oom_score
 from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-OLD, NEW = {"limits": {"cpu": "100m"}}, {"limits": {"cpu": "200m"}}
+OLD = {"limits": {"cpu": "100m"}}
+NEW = {"limits": {"cpu": "200m"}}
 
 
 def run(name: str = "main", limits: Limits | None = None, *, ended: bool = False) -> ContainerRun:
@@ -218,7 +219,8 @@ def test_free_resources_go_to_one_resize_by_priority_then_age() -> None:
             if not deferral(each, [one for one in pods if one is not each], host, ["b", "a"])
         ]
 
-    a, b = growing("a"), growing("b")
+    a = growing("a")
+    b = growing("b")
     assert fitting(a, b, growing("new")) == ["b"]
     assert fitting(a, b, growing("urgent", priority=1)) == ["urgent"]
     assert fitting(granted(a), b) == ["a"]
@@ -228,7 +230,8 @@ def test_free_resources_go_to_one_resize_by_priority_then_age() -> None:
 def test_pod_status_shows_the_old_resources_until_the_resize_completes() -> None:
     old, new = ({"requests": each, "limits": each} for each in ({"cpu": "1"}, {"cpu": "2"}))
     tree = msgspec.to_builtins(pod({}))
-    tree["spec"]["resources"], tree["status"]["resources"] = new, old
+    tree["spec"]["resources"] = new
+    tree["status"]["resources"] = old
     resized = msgspec.convert(tree, Pod)
     during = status_of(inputs_of(resized, run(limits=Limits(1000, 0, 1000))))
     assert (during["resources"], during["allocatedResources"]) == (old, {"cpu": "2"})

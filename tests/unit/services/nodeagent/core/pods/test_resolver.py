@@ -96,7 +96,8 @@ def test_a_loopback_resolver_is_reached_through_cluster_dns(dns, host_network, e
 
 
 def test_systemd_resolved_stub_is_replaced_by_its_upstream_servers(tmp_path: Path) -> None:
-    config, upstream = tmp_path / "resolv.conf", tmp_path / "behind.conf"
+    config = tmp_path / "resolv.conf"
+    upstream = tmp_path / "behind.conf"
     config.write_text("nameserver 127.0.0.53\n")
     upstream.write_text("nameserver 192.0.2.1\n")
     assert resolv_conf.read(config, upstream).servers == ("192.0.2.1",)

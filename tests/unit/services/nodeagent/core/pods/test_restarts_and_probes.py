@@ -30,7 +30,8 @@ def exited_run(ran_s: float) -> ContainerRun:
 
 
 def test_backoff_doubles_from_ten_seconds_to_five_minutes() -> None:
-    backoff, delays = Backoff(), []
+    backoff = Backoff()
+    delays = []
     for _ in range(7):
         delays.append((backoff.until(exited_run(1)) - NOW).total_seconds())
         backoff = backoff.after(exited_run(1))
@@ -55,7 +56,8 @@ def test_backoff_resets_after_a_long_run() -> None:
 
 
 def test_restart_policy_decides_whether_a_container_restarts() -> None:
-    each, policies = Container(name="c"), ("Always", "OnFailure", "Never")
+    each = Container(name="c")
+    policies = ("Always", "OnFailure", "Never")
     assert [restarts(each, policy, 0) for policy in policies] == [True, False, False]
     assert [restarts(each, policy, 1) for policy in policies] == [True, True, False]
 

@@ -96,10 +96,12 @@ def test_a_container_that_is_being_replaced_is_not_shown_as_terminated() -> None
 
 
 async def test_a_completed_init_container_stays_terminated_while_it_runs_again() -> None:
-    api, ref = FakeObjects(), ObjectRef("", "pods", "default", "web")
+    api = FakeObjects()
+    ref = ObjectRef("", "pods", "default", "web")
     inits = [{"name": "init", "image": "i"}]
     api.put(Pod, pod_tree("web", uid="u", initContainers=inits, restartPolicy="OnFailure"))
-    boot, done = NOW + timedelta(hours=1), replace(run("init", code=0), finished_at=NOW)
+    boot = NOW + timedelta(hours=1)
+    done = replace(run("init", code=0), finished_at=NOW)
     again = replace(run("init"), attempt=1, started_at=boot)
     shown = []
     for at, runs in (
@@ -132,7 +134,8 @@ def test_a_terminal_status_stays_even_if_the_runtime_loses_the_containers(code: 
 
 @pytest.mark.parametrize("cached_phase", ["Pending", "Running"])
 async def test_a_late_status_patch_does_not_undo_a_terminal_phase(cached_phase: str) -> None:
-    api, ref = FakeObjects(), ObjectRef("", "pods", "default", "web")
+    api = FakeObjects()
+    ref = ObjectRef("", "pods", "default", "web")
     api.put(Pod, pod_tree("web", uid="u") | {"status": {"phase": cached_phase}})
     stale = api.get(Pod, "web", "default")
     late = guard_phase(stale, status_patch(stale, interim_status(stale, run("main", code=0))))
@@ -143,7 +146,8 @@ async def test_a_late_status_patch_does_not_undo_a_terminal_phase(cached_phase: 
 
 
 async def test_a_new_node_ip_replaces_the_old_one() -> None:
-    api, ref = FakeObjects(), ObjectRef("", "pods", "default", "web")
+    api = FakeObjects()
+    ref = ObjectRef("", "pods", "default", "web")
     old_status = {"hostIP": "10.0.0.9", "hostIPs": [{"ip": "10.0.0.9"}]}
     api.put(Pod, pod_tree("web", uid="u") | {"status": old_status})
     pod = api.get(Pod, "web", "default")
@@ -152,7 +156,8 @@ async def test_a_new_node_ip_replaces_the_old_one() -> None:
 
 
 async def test_a_status_patch_keeps_a_newer_condition_of_another_owner() -> None:
-    api, ref = FakeObjects(), ObjectRef("", "pods", "default", "web")
+    api = FakeObjects()
+    ref = ObjectRef("", "pods", "default", "web")
     gate = {"type": "example.com/gate", "status": "False"}
     api.put(Pod, pod_tree("web", uid="u") | {"status": {"conditions": [gate]}})
     stale = api.get(Pod, "web", "default")
@@ -164,7 +169,8 @@ async def test_a_status_patch_keeps_a_newer_condition_of_another_owner() -> None
 
 
 async def test_the_reason_and_message_of_one_phase_do_not_pass_to_the_next() -> None:
-    api, ref = FakeObjects(), ObjectRef("", "pods", "default", "web")
+    api = FakeObjects()
+    ref = ObjectRef("", "pods", "default", "web")
     old_status = {"phase": "Pending", "reason": "NodeLost", "message": "no heartbeat"}
     api.put(Pod, pod_tree("web", uid="u") | {"status": old_status})
     for runs, expected in (((), ("NodeLost", "no heartbeat")), ((run("main"),), ("", ""))):
@@ -179,7 +185,8 @@ def test_a_deleted_pod_ends_its_waiting_container_if_its_sidecar_had_started(has
     before = status_of(run("side"), health={"side": Health(has_started, has_started)})
     tree = pod_tree(uid="u", initContainers=[SIDECAR])
     tree["metadata"]["deletionTimestamp"] = NOW.isoformat()
-    pod, stopped = msgspec.convert(tree, Pod), run("side", code=0)
+    pod = msgspec.convert(tree, Pod)
+    stopped = run("side", code=0)
     interim = interim_status(msgspec.structs.replace(pod, status=before), stopped)
     pod = msgspec.structs.replace(pod, status=interim)
     inputs = Inputs(pod, Observed(None, {"side": (stopped,)}), {}, {}, NOW)
@@ -191,7 +198,8 @@ def test_a_container_keeps_its_waiting_reason_while_its_failed_pod_is_stopped() 
     waiting = {"waiting": {"reason": "CreateContainerConfigError"}}
     tree = pod_tree(uid="u", initContainers=[SIDECAR])
     tree["status"]["containerStatuses"] = [{"name": "main", "state": waiting}]
-    pod, observed = msgspec.convert(tree, Pod), Observed(None, {"side": (run("side"),)})
+    pod = msgspec.convert(tree, Pod)
+    observed = Observed(None, {"side": (run("side"),)})
     inputs = Inputs(pod, observed, {}, {}, NOW, ending=DEADLINE_EXCEEDED)
     plan = decide(inputs)
     interim = status(Report(inputs, plan.during(plan), "10.0.0.1"))

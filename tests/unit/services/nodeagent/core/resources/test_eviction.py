@@ -132,7 +132,8 @@ def test_memory_is_reclaimed_first() -> None:
 def test_pods_are_ranked_by_exceeded_requests_priority_and_usage() -> None:
     resources = {"requests": {"memory": "500Mi"}}
     modest = pod("modest", resources)
-    important, greedy = pod("important", priority=10), pod("greedy")
+    important = pod("important", priority=10)
+    greedy = pod("greedy")
     small = pod("small")
     usage = [stats("modest", 400), stats("important", 900), stats("greedy", 60), stats("small", 50)]
     remaining = [modest, important, small, greedy]

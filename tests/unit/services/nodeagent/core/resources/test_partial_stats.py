@@ -12,7 +12,8 @@ from .test_eviction import NOW, pod, stats
 
 
 def victim(signal, usage):
-    pods, due = [pod("layers"), pod("logs")], [Threshold(signal, Amount(1))]
+    pods = [pod("layers"), pod("logs")]
+    due = [Threshold(signal, Amount(1))]
     return for_pressure(due, {}, pods, usage, 0, has_image_fs=True).pod.metadata.name
 
 
@@ -24,7 +25,8 @@ def test_only_the_signals_that_have_statistics_are_observed():
 
 @pytest.mark.parametrize(("signal", "name"), [("imagefs", "layers"), ("nodefs", "logs")])
 def test_the_pod_that_fills_the_file_system_under_pressure_is_evicted(signal, name):
-    layers, logs = stats("layers", disk_mib=9), stats("logs", disk_mib=1)
+    layers = stats("layers", disk_mib=9)
+    logs = stats("logs", disk_mib=1)
     logs = replace(logs, containers=[replace(x, logs=x.rootfs) for x in logs.containers])
     assert victim(f"{signal}.available", {"layers": layers, "logs": logs}) == name
 

@@ -6,7 +6,8 @@ from pybernetes.services.nodeagent.core.simulated.addresses import PODS_MAX, Blo
 
 
 def test_a_node_gets_the_cidr_that_it_had_unless_it_is_foreign_or_taken():
-    blocks, wanted = Blocks(), ("127.32.7.0/24", "127.32.7.0/24", "10.0.0.0/24", "fd00::/64")
+    blocks = Blocks()
+    wanted = ("127.32.7.0/24", "127.32.7.0/24", "10.0.0.0/24", "fd00::/64")
     taken = [blocks.take(f"{number}", cidr).number for number, cidr in enumerate(wanted)]
     assert taken == [7, 0, 1, 2]
     for name in ("0", "unknown"):

@@ -25,7 +25,8 @@ def pod(**spec: object) -> Pod:
 
 def timeline(pod: Pod, behaviour: Behaviour, changes: int) -> list[tuple[float, PodState]]:
     """Return a pod's successive states, each with its time in seconds."""
-    now, states = NOW, []
+    now = NOW
+    states = []
     for _ in range(changes):
         state = advance(pod, behaviour, IPS, now)
         states.append(((now - NOW).total_seconds(), state))

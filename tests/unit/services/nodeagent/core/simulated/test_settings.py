@@ -121,7 +121,8 @@ def test_invalid_annotation_gives_create_container_config_error() -> None:
 
 def test_pods_share_the_load_of_their_rule() -> None:
     rules = settings_of({"pods": [{"load": 3}]}, 1).pods
-    sharing, other = PodUsage(("a",), load=0), PodUsage(("a",), cpu=0.5)
+    sharing = PodUsage(("a",), load=0)
+    other = PodUsage(("a",), cpu=0.5)
     loads = Loads(rules, {0: 2, None: 7})
     assert (loads.cpu(sharing), loads.cpu(other)) == (1.5, 0.5)
 

@@ -146,7 +146,9 @@ def test_seccomp_profile_semantics_match_runc() -> None:
         {"names": ["umask"], "action": "SCMP_ACT_ALLOW", "args": either},
     ]
     profile = json.dumps({"defaultAction": "SCMP_ACT_ERRNO", "syscalls": rules})
-    umask, getpid, clone3 = 95, 39, 435
+    umask = 95
+    getpid = 39
+    clone3 = 435
     calls = [f"{umask} 1", f"{umask} 2", f"{umask} 3", f"{getpid}", f"{clone3} 0 0"]
     command = [sys.executable, "-c", UNDER_PROFILE, compiled(profile, frozenset()).program, *calls]
     errors = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()

@@ -85,7 +85,8 @@ def test_storage_counts_the_logs_of_all_runs_but_only_the_newest_layer(tmp_path:
 def test_a_failed_run_quotes_what_the_tracer_has_refused(
     tmp_path: Path, code: int, create: Callable[[Path], object], quoted: str
 ) -> None:
-    run, now = PodFiles(tmp_path).run("main", 0), "2026-01-01T00:00:00+00:00"
+    run = PodFiles(tmp_path).run("main", 0)
+    now = "2026-01-01T00:00:00+00:00"
     (run.path / "scratch").mkdir(parents=True)
     run.write_spec(Spec(TRACED, labels={"traced_because": "of this"}))
     write_record(run.path / "state.json", Started(now)._asdict())

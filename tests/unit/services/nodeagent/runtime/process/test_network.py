@@ -14,7 +14,8 @@ from tests.support.own_network import own_network
 
 pytestmark = pytest.mark.needs("root")
 
-BRIDGE, NODE = "br0", IPv4Interface("10.0.1.1/16")
+BRIDGE = "br0"
+NODE = IPv4Interface("10.0.1.1/16")
 PODS = 20
 """Enough pods that the lowest of their MAC addresses is sure to change."""
 CONNECT_TIMEOUT_S = 5
@@ -108,7 +109,8 @@ def test_crash_during_removal_never_leaves_a_mounted_netns_without_its_link(
     """The next agent would mistake such a network namespace for a working sandbox and start
     containers in it.
     """
-    path, states = pods[0], set()
+    path = pods[0]
+    states = set()
     network.ensure_bridge(BRIDGE, NODE)
     make(path, "10.0.1.2")
 

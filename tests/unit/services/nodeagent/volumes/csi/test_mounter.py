@@ -51,7 +51,8 @@ class Bench:
         self.disks = directory / "disks"
         self.disks.mkdir()
         client = ObjectsClient(channel, field_manager="test", timeout_s=5)
-        self.client, clock = client, SystemClock()
+        self.client = client
+        clock = SystemClock()
         recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
         runtime = FakeRuntime(self.config, clock)
         self.volumes = PodVolumes(self.config, client, runtime, recorder)
@@ -221,7 +222,8 @@ async def test_volume_is_kept_until_its_driver_has_unpublished_it(bench: Bench) 
 
 def failing_once(driver: FolderDriver, method: str, code: grpc.StatusCode) -> None:
     """Make the first call of a method fail, after it has done its work."""
-    work, calls = getattr(driver, method), itertools.count()
+    work = getattr(driver, method)
+    calls = itertools.count()
 
     async def call(request: Any, context: Any) -> Any:
         reply = await work(request, context)
@@ -257,7 +259,8 @@ def grown(bench: Bench, **more_status: Any) -> References:
     bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": {"attachRequired": False}})
     (bench.disks / "disk").mkdir()
     before = bound_pvc()
-    [pvc], [volume] = before.claims.values(), before.persistent_volumes.values()
+    [pvc] = before.claims.values()
+    [volume] = before.persistent_volumes.values()
     assert pvc is not None
     assert volume is not None
     condition = {"type": "FileSystemResizePending", "status": "True"}

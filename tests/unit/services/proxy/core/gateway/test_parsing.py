@@ -52,7 +52,8 @@ def mutations(samples: Sequence[bytes], joined_max: int = 3) -> Iterator[tuple[b
     for _ in range(CASES):
         data = b"".join(rng.choices(samples, k=rng.randint(1, joined_max)))
         for _ in range(rng.randint(0, 3)):
-            at, new = rng.randrange(len(data)), rng.choice((*INSERTS, b"", rng.randbytes(1)))
+            at = rng.randrange(len(data))
+            new = rng.choice((*INSERTS, b"", rng.randbytes(1)))
             data = data[:at] + new + data[at + rng.choice((0, 0, 1, 2)) :]
         cuts = sorted(rng.sample(range(1, len(data)), min(rng.choice((1, 30)), len(data) - 1)))
         yield data, [data[a:b] for a, b in zip([0, *cuts], [*cuts, None], strict=True)]
@@ -62,20 +63,19 @@ def read(chunks: Sequence[bytes], *, is_request: bool = True) -> tuple[list[Any]
     """Return the complete messages as (head, body, trailers), and the status of an error."""
     reader: Any = RequestReader(NOT_FORWARDED) if is_request else ResponseReader(HOP_BY_HOP)
     messages: list[Any] = []
-    head, body = None, b""
+    head = None
+    body = b""
     try:
         for chunk in chunks:
             reader.pending += chunk
             while reader.pending:
                 if reader.is_complete:
-                    head, body = (
-                        (
-                            http1.read_request(reader)
-                            if is_request
-                            else http1.read_response(reader, b"GET")
-                        ),
-                        b"",
+                    head = (
+                        http1.read_request(reader)
+                        if is_request
+                        else http1.read_response(reader, b"GET")
                     )
+                    body = b""
                 else:
                     body += reader.read_body()
                 if head is not None and reader.is_complete:
@@ -140,7 +140,8 @@ def test_forwarded_requests_parse_identically_in_a_reference_parser() -> None:
             sent = http1.format_request(request, body, is_end=not trailers)
             other = h11.Connection(h11.SERVER)
             other.receive_data(sent + (format_last_chunk(trailers) if trailers else b""))
-            head, received = other.next_event(), b""
+            head = other.next_event()
+            received = b""
             while isinstance(event := other.next_event(), h11.Data):
                 received += event.data
             assert isinstance(head, h11.Request)
@@ -168,7 +169,8 @@ def test_path_normalization_is_idempotent_and_prevents_path_traversal() -> None:
 
 
 def hello(name: str | None) -> bytes:
-    context, outgoing = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    outgoing = ssl.MemoryBIO()
     context.check_hostname = False
     with suppress(ssl.SSLWantReadError):
         context.wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname=name).do_handshake()

@@ -24,7 +24,8 @@ from pybernetes.services.proxy.core.gateway.model import (
 )
 from pybernetes.services.proxy.core.gateway.routing import Router
 
-PLAIN, SECURE = Origin("10.0.0.1"), Origin("10.0.0.1", "shop")
+PLAIN = Origin("10.0.0.1")
+SECURE = Origin("10.0.0.1", "shop")
 
 
 def router(*hosts: VirtualHost) -> Router:
@@ -200,16 +201,15 @@ def test_percent_encoded_deny_rule_also_matches_the_decoded_path(kind: Any) -> N
 
 
 def test_path_and_regex_input_lengths_are_limited() -> None:
-    regex, full = (ValueMatch(name="a", value="x*", is_regex=True),), "x" * 8_192
+    regex = (ValueMatch(name="a", value="x*", is_regex=True),)
+    full = "x" * 8_192
     table = rules(header=Match(headers=regex), query=Match(query=regex), open=Match())
     assert owner(table, f"/{full[1:]}?b={full}x") == "open"
     assert owner(table, f"/{full}") == owner(table, "/" + "é" * 2_000) == 414
     assert (owner(table, a=full), owner(table, a=full + "x")) == ("header", 431)
     assert (owner(table, f"/?a={full}"), owner(table, f"/?a={full}x")) == ("query", 414)
-    change, match = (
-        PathChange(kind="template", value="/$1$1"),
-        Match(path="/(.*)", path_type="regex"),
-    )
+    change = PathChange(kind="template", value="/$1$1")
+    match = Match(path="/(.*)", path_type="regex")
     with pytest.raises(HttpError, match="too long"):
         filters.changed_target(change, match, "/" + full[:5_000], "")
 

@@ -12,7 +12,8 @@ def end(name, address, *peers):
     return End(name, "default", pod(name, address)[1].endpoint({}), policies)
 
 
-WEB, TEAM = end("web", "10.244.1.2"), {"namespaceSelector": {"matchLabels": {"team": "a"}}}
+WEB = end("web", "10.244.1.2")
+TEAM = {"namespaceSelector": {"matchLabels": {"team": "a"}}}
 DB = end("db", "10.244.1.3", {"podSelector": app("web")})
 
 

@@ -10,7 +10,10 @@ from pybernetes.services.proxy.policy.saved import SavedPolicies
 from tests.support import network_policies as given
 from tests.support.network_policies import DNS, NODE, app, pod, policy
 
-WEB, DB, OTHER, OUTSIDE = "10.244.1.2", "10.244.1.3", "10.244.1.4", "192.0.2.9"
+WEB = "10.244.1.2"
+DB = "10.244.1.3"
+OTHER = "10.244.1.4"
+OUTSIDE = "192.0.2.9"
 SYSTEM = {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}
 GATEWAY = {
     "namespaceSelector": SYSTEM,
@@ -108,7 +111,8 @@ def test_backend_pointing_at_a_proxy_port_cannot_bypass_policies():
 
 def test_unknown_pod_ip_is_denied_and_a_reused_ip_maps_to_the_newest_pod():
     state = cluster(policy("db", app("db"), ingress=[]))
-    address, (key, first) = "10.244.1.9", pod("open", "10.244.1.9")
+    address = "10.244.1.9"
+    key, first = pod("open", "10.244.1.9")
     assert clients(state, server=address) == [NODE]
     state.apply(Update(pods=[(key, first)]))
     assert clients(state, server=address) == [WEB, OTHER, OUTSIDE, NODE]
@@ -210,7 +214,8 @@ def test_nftables_chains_are_bounded_and_shrink(monkeypatch):
 
 def test_update_and_packet_costs_are_independent_of_the_policy_count():
     def costs(count):
-        state, everyone = given.state(), [{"from": [{"podSelector": {}}]}]
+        state = given.state()
+        everyone = [{"from": [{"podSelector": {}}]}]
         pods = [pod(f"p{i}", f"10.244.{1 + i // 200}.{2 + i % 200}") for i in range(count)]
         policies = [policy("shared", {}, ingress=everyone)]
         for i in range(count):
@@ -229,7 +234,8 @@ def test_update_and_packet_costs_are_independent_of_the_policy_count():
 
 
 def test_restored_policies_give_the_same_verdicts_and_skip_a_truncated_line(tmp_path):
-    path, state = tmp_path / "policies.json", cluster(policy("db", app("db"), ingress=[]))
+    path = tmp_path / "policies.json"
+    state = cluster(policy("db", app("db"), ingress=[]))
     saved = SavedPolicies(path)
     saved.save(state, Update())
     update = Update([policy("web", app("db"), ingress=[{"from": [{"podSelector": app("web")}]}])])

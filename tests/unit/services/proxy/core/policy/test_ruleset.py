@@ -27,7 +27,8 @@ def state():
 @pytest.mark.parametrize("bridge", ["", "pyb0"])
 def test_sets_are_defined_and_filled_before_the_table_filters(state, bridge):
     elements = state.compiler.elements.counts
-    defined, filled = set(), set()
+    defined = set()
+    filled = set()
     for kind, _, content in ruleset.creation("t", PODS, state.compiler.layout, elements, bridge):
         if kind == nft.NEW_SET:
             defined.add(content[2])

@@ -265,7 +265,8 @@ def test_invalid_backends_paths_and_secrets_are_reported_and_isolated() -> None:
         ingress_path("/c", "to-localhost"),
         resource,
     )
-    tls, nginx = [{"secretName": "gone"}], {"use-regex": "true"}
+    tls = [{"secretName": "gone"}]
+    nginx = {"use-regex": "true"}
     result = compiled(ingress("shop", "a", *paths, ingress_path("/\\Qa"), tls=tls, nginx=nginx))
     assert [x.over_https.targets[0].service for x in result.entries] == [
         WEB.service,
@@ -295,10 +296,8 @@ def classified(name: str | None, status_by: str = "") -> Ingress:
 
 
 def test_ingress_class_determines_which_ingresses_are_served() -> None:
-    traefik, alias = (
-        ingress_class("traefik", "t"),
-        ingress_class("nginx", ingress_annotations.CONTROLLER),
-    )
+    traefik = ingress_class("traefik", "t")
+    alias = ingress_class("nginx", ingress_annotations.CONTROLLER)
     assert is_managed(classified(None), [traefik])
     assert is_managed(classified(None, "pybernetes-gateway"), [traefik])
     assert is_managed(classified("pybernetes", "traefik"), [])

@@ -118,7 +118,8 @@ def test_a_path_that_two_differently_protected_routes_could_get_is_refused() -> 
 
 
 def test_a_default_backend_serves_unknown_hosts_unless_it_may_be_protected() -> None:
-    site, admin = at("site", "a", "/a", defaultBackend=FALLBACK), at("admin", "b", "/", PROTECTED)
+    site = at("site", "a", "/a", defaultBackend=FALLBACK)
+    admin = at("admin", "b", "/", PROTECTED)
     elsewhere = admin | {"metadata": admin["metadata"] | {"namespace": "other"}}
     assert Site(site, elsewhere).get("c/", "a/") == ["site", "site"]
     limited = Site(site, admin)
@@ -160,7 +161,8 @@ def test_tls_of_one_ingress_redirects_the_whole_host() -> None:
 
 def test_passthrough_takes_no_closed_host_and_no_protected_one_by_wildcard() -> None:
     passing = {"ssl-passthrough": "true"}
-    wildcard, admin = at("all", "*.org", "/", passing), at("admin", "a.org", "/", PROTECTED)
+    wildcard = at("all", "*.org", "/", passing)
+    admin = at("admin", "a.org", "/", PROTECTED)
     closer = at("closer", "b", "/x", {"auth-tls-secret": "ca"})
     https = Site(wildcard, admin, at("b", "b", "/", passing), closer).https
     assert [bool(https.for_handshake(x)[1]) for x in ("c.org", "a.org", "b")] == [
@@ -172,7 +174,8 @@ def test_passthrough_takes_no_closed_host_and_no_protected_one_by_wildcard() -> 
 
 
 def test_an_auth_request_stays_with_its_host() -> None:
-    app, login = at("app", "*.org", "/app", PROTECTED), at("login", "*.org", "/auth")
+    app = at("app", "*.org", "/app", PROTECTED)
+    login = at("login", "*.org", "/auth")
     site = Site(app, login, at("a", "a.org", "/auth"), at("any", "", "/"))
     urls = ("b.org/auth", "a.org/auth", "b.net/auth", "10.0.0.1/auth")
     assert site.get(*urls, auth=True) == ["login", 404, 404, 404]

@@ -40,7 +40,8 @@ ENDING = {"deletionTimestamp": NOW.isoformat()}
 
 
 def node(number: int, drained_s: int | None = None, **annotations: str) -> Node:
-    name, since = f"n-{number}", int(NOW.timestamp()) - (drained_s or 0)
+    name = f"n-{number}"
+    since = int(NOW.timestamp()) - (drained_s or 0)
     taints = [] if drained_s is None else [f"{TO_BE_DELETED}={since}:NoSchedule"]
     labels = {HOSTNAME: name, "zone": "ab"[(number - 1) % 2]}
     tree = node_tree(name, labels=labels, taints=taints, cpu="1")
@@ -76,7 +77,8 @@ class World:
     """A group with the minimum 1, whose nodes have one CPU."""
 
     def __init__(self, nodes: Sequence[Node], *pods: Pod, maximum: int = 9) -> None:
-        self.cluster, self.pdbs = Cluster(), PdbIndex()
+        self.cluster = Cluster()
+        self.pdbs = PdbIndex()
         for each in nodes:
             self.cluster.set_node(each)
         for one in pods:
@@ -143,7 +145,8 @@ def test_pending_pods_are_packed_largest_first_and_use_existing_room() -> None:
 
 
 def test_daemon_set_pods_take_room_on_new_nodes() -> None:
-    world, pods = World([node(1)], pod("full", "1", 1)), [pod("a", "500m"), pod("b", "500m")]
+    world = World([node(1)], pod("full", "1", 1))
+    pods = [pod("a", "500m"), pod("b", "500m")]
     assert world.up(*pods).added == {"n": {2}}
     assert world.up(*pods, daemon_cpu="100m").added == {"n": {2, 3}}
 
@@ -235,7 +238,8 @@ def test_an_unready_pod_keeps_no_node_if_its_pdb_always_allows_its_eviction() ->
 
 
 def test_a_drain_evicts_the_workload_then_the_daemons_then_removes_the_node() -> None:
-    nodes, daemon = [node(1), node(2, 5)], pod("agent", "1m", 2, owner="DaemonSet")
+    nodes = [node(1), node(2, 5)]
+    daemon = pod("agent", "1m", 2, owner="DaemonSet")
     ending = pod("a", "1m", 2, meta=ENDING)
     steps = [[pod("a", "1m", 2), daemon], [ending, daemon], [daemon], []]
     results = [World(nodes, *pods).down(0) for pods in steps]
@@ -248,7 +252,8 @@ def test_a_drain_evicts_the_workload_then_the_daemons_then_removes_the_node() ->
 
 
 def test_a_replacement_that_waits_for_the_drained_node_to_go_gets_no_node() -> None:
-    nodes, stays = [node(1), node(2, 5)], pod("a", "1m", 1, **SPREAD)
+    nodes = [node(1), node(2, 5)]
+    stays = pod("a", "1m", 1, **SPREAD)
     assert names(World(nodes, stays, pod("b", "1m", 2, **SPREAD)).down().evict) == ["b"]
     result = World(nodes, stays).up(pod("c", "1m", **SPREAD))
     assert (result.added, result.awaited) == ({}, {"n-1"})
@@ -287,7 +292,8 @@ def test_an_empty_node_stays_if_a_pending_pod_would_get_it_again() -> None:
 
 
 def test_a_pod_is_evicted_once_the_previous_one_has_been_replaced() -> None:
-    nodes, pods = [node(1), node(2, 5)], [pod("a", "2m", 2), pod("b", "1m", 2)]
+    nodes = [node(1), node(2, 5)]
+    pods = [pod("a", "2m", 2), pod("b", "1m", 2)]
     world = World(nodes, *pods)
     assert names(world.down().evict) == ["a"]
     assert world.down(up=world.up(pod("new", "1m", meta=CREATED))).evict == []

@@ -291,11 +291,9 @@ def test_extended_resources_are_backed_by_a_device_class() -> None:
     web = PodInfo.of(
         builders.pod("web", uid="u", initContainers=init, containers=[container("main", 1)])
     )
-    fit, plugin, local = (
-        NodeResourcesFit(devices=devices.extended),
-        DynamicResources(devices),
-        node_info(),
-    )
+    fit = NodeResourcesFit(devices=devices.extended)
+    plugin = DynamicResources(devices)
+    local = node_info()
     assert fit.filter(web, local) is None
     assert plugin.prefilter(web) is None
     assert plugin.filter(web, local) is None

@@ -77,7 +77,8 @@ def test_a_device_without_an_attribute_matches_no_other(other, expected):
 
 
 def test_an_extended_resource_falls_back_to_another_class_when_its_own_is_deleted():
-    devices, spec = inventory(), {"extendedResourceName": "example.com/gpu"}
+    devices = inventory()
+    spec = {"extendedResourceName": "example.com/gpu"}
     classes = [msgspec.convert({"metadata": {"name": x}, "spec": spec}, DeviceClass) for x in "ab"]
     for each in classes:
         devices.extended.set(None, each)

@@ -134,7 +134,8 @@ def test_allocated_claim_restricts_the_pod_to_its_nodes() -> None:
 
 
 def test_forgetting_a_pod_frees_only_unwritten_allocations() -> None:
-    consumer, other = pod(NAMED), claim(name="other", uid="other")
+    consumer = pod(NAMED)
+    other = claim(name="other", uid="other")
     devices = inventory(claim(), other)
     devices.set_slice(gpu_on("a"))
     assert decide(consumer, devices, "b") == "cannot allocate all claims"
@@ -168,7 +169,8 @@ def test_node_that_satisfies_the_first_subrequest_scores_higher() -> None:
     devices = inventory(msgspec.convert(tree, ResourceClaim))
     devices.set_slice(gpu_on("a"))
     devices.set_slice(msgspec.convert(best, ResourceSlice))
-    plugin, consumer = DynamicResources(devices), pod(NAMED)
+    plugin = DynamicResources(devices)
+    consumer = pod(NAMED)
     assert plugin.prefilter(consumer) is None
     nodes = [node for node in map(node_info, "abc") if plugin.filter(consumer, node) is None]
     scores = {node.name: plugin.score(consumer, node) for node in nodes}
@@ -217,7 +219,8 @@ def test_devices_that_back_an_extended_resource_are_scored_like_allocatable_ones
 
 
 def test_a_failing_selector_fails_the_attempt_but_not_the_autoscalers_simulation():
-    cluster, info = Cluster(), pod(NAMED)
+    cluster = Cluster()
+    info = pod(NAMED)
     spec = {"selectors": [{"cel": {"expression": "device.attributes['x'].absent"}}]}
     cluster.devices.set_class(
         msgspec.convert({"metadata": {"name": "gpu"}, "spec": spec}, DeviceClass)

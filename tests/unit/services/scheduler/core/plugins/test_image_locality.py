@@ -23,12 +23,15 @@ def cluster(**images: dict[str, int]) -> Cluster:
 
 
 def scores(cache: Cluster) -> dict[str, int]:
-    plugin, info, nodes = ImageLocality(cache.images), PodInfo.of(pod()), cache.snapshot()
+    plugin = ImageLocality(cache.images)
+    info = PodInfo.of(pod())
+    nodes = cache.snapshot()
     return {each.name: plugin.score(info, each) for each in nodes}
 
 
 def test_large_images_score_by_the_share_of_nodes_that_have_them() -> None:
-    large, small = {"app:latest": 1000}, {"app:latest": 20}
+    large = {"app:latest": 1000}
+    small = {"app:latest": 20}
     cache = cluster(a=large, b=large, c={}, d={"other:1": 900})
     assert scores(cache) == {"a": 48, "b": 48, "c": 0, "d": 0}
     assert scores(cluster(a=small, b=small)) == {"a": 0, "b": 0}

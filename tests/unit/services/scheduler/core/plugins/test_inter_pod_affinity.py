@@ -7,7 +7,8 @@ from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.plugins.inter_pod_affinity import InterPodAffinity
 from tests.support.builders import node, pod
 
-ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
+HOST = "kubernetes.io/hostname"
 AFFINITY = "node(s) didn't match pod affinity rules"
 ANTI_AFFINITY = "node(s) didn't match pod anti-affinity rules"
 EXISTING_ANTI_AFFINITY = "node(s) didn't satisfy existing pods anti-affinity rules"
@@ -49,7 +50,8 @@ def pod_with_terms(name: str = "new", app: str = "new", **fields: Any) -> Any:
 
 
 def reasons(cache: Cluster, incoming: Any) -> dict[str, str]:
-    plugin, info = InterPodAffinity(cache.counts), PodInfo.of(incoming)
+    plugin = InterPodAffinity(cache.counts)
+    info = PodInfo.of(incoming)
     by_node = {each.name: plugin.filter(info, each) for each in cache.snapshot()}
     return {
         name: rejection.reasons[0] for name, rejection in by_node.items() if rejection is not None
@@ -57,7 +59,8 @@ def reasons(cache: Cluster, incoming: Any) -> dict[str, str]:
 
 
 def scores(cache: Cluster, incoming: Any) -> dict[str, int]:
-    plugin, info = InterPodAffinity(cache.counts), PodInfo.of(incoming)
+    plugin = InterPodAffinity(cache.counts)
+    info = PodInfo.of(incoming)
     return dict(
         plugin.normalise({each.name: plugin.score(info, each) for each in cache.snapshot()})
     )
@@ -108,7 +111,8 @@ def test_anti_affinity_is_symmetric() -> None:
 def test_terms_default_to_the_pods_namespace_unless_others_are_selected() -> None:
     cache = cluster(pod("db", labels={"app": "db"}, namespace="data", node="a1"))
     cache.counts.set_namespace("data", {"team": "x"})
-    own_namespace, explicit = term("db"), term("db", namespaces=["data"])
+    own_namespace = term("db")
+    explicit = term("db", namespaces=["data"])
     selected = term("db", namespaceSelector={"matchLabels": {"team": "x"}})
     everywhere = term("db", namespaceSelector={})
 

@@ -74,7 +74,8 @@ def test_preferred_term_weights_are_summed() -> None:
         {"weight": 50, "preference": expression("disk", "Exists")},
     ]
     affinity = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}
-    plugin, info = NodeAffinity(), PodInfo.of(pod(affinity=affinity))
+    plugin = NodeAffinity()
+    info = PodInfo.of(pod(affinity=affinity))
     assert plugin.filter(info, NODE) is None
     assert plugin.score(info, NODE) == 40
     assert plugin.normalise({"a": 40, "b": 10, "c": 0}) == {"a": 100, "b": 25, "c": 0}

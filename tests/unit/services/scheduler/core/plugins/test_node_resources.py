@@ -76,7 +76,8 @@ def test_pod_level_requests_override_container_requests() -> None:
 
 def test_less_allocated_node_scores_higher_even_without_requests() -> None:
     plugin = NodeResourcesFit()
-    empty, used = node_with(), node_with(pod_requesting("other"))
+    empty = node_with()
+    used = node_with(pod_requesting("other"))
     assert plugin.score(pod_requesting(), empty) > plugin.score(pod_requesting(), used)
     assert plugin.score(pod_requesting(cpu="2", memory="4Gi"), empty) == 50
 

@@ -10,7 +10,8 @@ from pybernetes.services.scheduler.core.framework import PluginError
 from pybernetes.services.scheduler.core.plugins.out_of_tree import OutOfTreePlugin
 from tests.support.builders import pod
 
-WEB, NODE = PodInfo.of(pod()), NodeInfo("a")
+WEB = PodInfo.of(pod())
+NODE = NodeInfo("a")
 
 
 class StubFilter:

@@ -18,7 +18,8 @@ from pybernetes.services.scheduler.core.plugins.pod_topology_spread import (
 )
 from tests.support.builders import node, pod
 
-ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
+HOST = "kubernetes.io/hostname"
 WEB = {"matchLabels": {"app": "web"}}
 
 
@@ -39,7 +40,8 @@ def web(*constraints: dict[str, Any], **fields: Any) -> Pod:
 
 
 def reasons(cache: Cluster, incoming: Pod) -> dict[str, str]:
-    plugin, info = PodTopologySpread(cache), PodInfo.of(incoming)
+    plugin = PodTopologySpread(cache)
+    info = PodInfo.of(incoming)
     by_node = {each.name: plugin.filter(info, each) for each in cache.snapshot()}
     return {
         name: rejection.reasons[0] for name, rejection in by_node.items() if rejection is not None
@@ -47,7 +49,9 @@ def reasons(cache: Cluster, incoming: Pod) -> dict[str, str]:
 
 
 def scores(cache: Cluster, incoming: Pod) -> dict[str, int]:
-    plugin, info, nodes = PodTopologySpread(cache), PodInfo.of(incoming), cache.snapshot()
+    plugin = PodTopologySpread(cache)
+    info = PodInfo.of(incoming)
+    nodes = cache.snapshot()
     plugin.prescore(info, nodes)
     return dict(plugin.normalise({each.name: plugin.score(info, each) for each in nodes}))
 
@@ -113,7 +117,8 @@ def test_schedule_anyway_constraint_scores_but_does_not_filter() -> None:
 
 @pytest.mark.parametrize("by", ["service", "apps/v1", "example.com/v1"])
 def test_default_constraints_spread_pods_of_a_service_or_controller(by: str) -> None:
-    cache, incoming = cluster("a1", "a1"), pod("new", labels={"app": "web"})
+    cache = cluster("a1", "a1")
+    incoming = pod("new", labels={"app": "web"})
     if by == "service":
         cache.owners.set_service("default", "web", {"app": "web"})
     else:

@@ -38,7 +38,8 @@ def test_untolerated_taint_is_rejected_with_the_kubernetes_message() -> None:
 
 
 def test_a_prefer_no_schedule_taint_only_lowers_the_score() -> None:
-    plugin, web = TaintToleration(), PodInfo.of(pod())
+    plugin = TaintToleration()
+    web = PodInfo.of(pod())
     avoid = tainted("a=b:PreferNoSchedule")
     assert plugin.filter(web, avoid) is None
     scores = {"avoid": plugin.score(web, avoid), "plain": plugin.score(web, tainted())}

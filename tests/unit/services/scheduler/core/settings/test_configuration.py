@@ -127,7 +127,8 @@ def test_inter_pod_affinity_args_weight_the_terms_of_existing_pods() -> None:
     term = {"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "zone"}
     rules = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
     cluster.set_pod(pod("cache", affinity={"podAffinity": rules}, node="a"))
-    incoming, (node_info,) = PodInfo.of(pod("web", labels={"app": "web"})), cluster.snapshot()
+    incoming = PodInfo.of(pod("web", labels={"app": "web"}))
+    (node_info,) = cluster.snapshot()
 
     def score(**args: Any) -> int:
         node_score: int = plugin(cluster, "InterPodAffinity", args).score(incoming, node_info)

@@ -7,9 +7,11 @@ import pytest
 from pybernetes.services.scheduler.core.settings.configuration import settings_of
 
 FILE = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
-BALANCED, ZONE = "NodeResourcesBalancedAllocation", {"topologyKey": "zone", "maxSkew": 1}
+BALANCED = "NodeResourcesBalancedAllocation"
+ZONE = {"topologyKey": "zone", "maxSkew": 1}
 SPREAD = ZONE | {"whenUnsatisfiable": "DoNotSchedule"}
-POINT, GPU = {"utilization": 1, "score": 1}, {"name": "example.com/gpu"}
+POINT = {"utilization": 1, "score": 1}
+GPU = {"name": "example.com/gpu"}
 NO_SORT = {"plugins": {"queueSort": {"disabled": [{"name": "*"}]}}}
 
 
