@@ -35,9 +35,15 @@ GATES = Path(__file__).with_name("upstream_gates.txt")
 REASONS = Path(__file__).with_name("release_differences.toml")
 KINDS = "x-kubernetes-group-version-kind"
 COMPARED = (
-    *("type", "format", "items", "additionalProperties", "x-kubernetes-list-type"),
-    *("x-kubernetes-list-map-keys", "x-kubernetes-patch-merge-key"),
-    *("x-kubernetes-patch-strategy", "x-kubernetes-map-type"),
+    "type",
+    "format",
+    "items",
+    "additionalProperties",
+    "x-kubernetes-list-type",
+    "x-kubernetes-list-map-keys",
+    "x-kubernetes-patch-merge-key",
+    "x-kubernetes-patch-strategy",
+    "x-kubernetes-map-type",
 )
 VERBS = {"post": "create", "put": "update", "global_list": "list", "global_watch": "watch"}
 STATES = {"": "unknown", "-": "off", "+": "on", "!": "locked"}

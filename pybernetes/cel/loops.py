@@ -12,8 +12,12 @@ from .equality import has_key
 from .errors import CostExceeded, EvaluationError
 
 FAULTS: Final = (
-    *(EvaluationError, TypeError, AttributeError),
-    *(ArithmeticError, LookupError, ValueError),
+    EvaluationError,
+    TypeError,
+    AttributeError,
+    ArithmeticError,
+    LookupError,
+    ValueError,
 )
 """The errors that `&&`, `||`, `all` and `exists` absorb. An unexpected null is a TypeError."""
 

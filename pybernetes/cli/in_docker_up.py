@@ -43,15 +43,40 @@ FIXED = {
 }
 FILES = ("scheduler_config", "simulated_config")
 SPEC_FIELDS = (
-    *("stores", "nodes", "simulated_nodes", "api_port", "pod_cidr", "service_cidr", "ingress"),
-    *("load_balancer", "load_balancer_cidr", "certificate_lifetime", "transport", "context"),
-    *("tls_sans", "cloud_provider", "provider_id", "controllers", *NODE_SIZE, *FILES),
-    *("apiserver_workers", *AUTOSCALING, *RELEASE),
+    "stores",
+    "nodes",
+    "simulated_nodes",
+    "api_port",
+    "pod_cidr",
+    "service_cidr",
+    "ingress",
+    "load_balancer",
+    "load_balancer_cidr",
+    "certificate_lifetime",
+    "transport",
+    "context",
+    "tls_sans",
+    "cloud_provider",
+    "provider_id",
+    "controllers",
+    *NODE_SIZE,
+    *FILES,
+    "apiserver_workers",
+    *AUTOSCALING,
+    *RELEASE,
 )
 """The fields of ClusterSpec that `up` passes to the container."""
 HANDLED = (
-    *("command", "name", "data_dir", "in_docker", "base_image", "full", "timeout", "archive"),
-    *("copy", "force"),
+    "command",
+    "name",
+    "data_dir",
+    "in_docker",
+    "base_image",
+    "full",
+    "timeout",
+    "archive",
+    "copy",
+    "force",
 )
 """All other arguments are rejected rather than silently ignored."""
 FLAG_NAMES = {"machine": "--machine-name", **external_etcd.FLAGS}

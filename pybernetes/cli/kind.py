@@ -37,8 +37,16 @@ IGNORED_VARIABLES = (
     "KIND_EXPERIMENTAL_CONTAINERD_SNAPSHOTTER",
 )
 VALUE_FLAGS = (
-    *("-n", "--name", "--kubeconfig", "--nodes", "--config", "--image", "--wait", "--type"),
-    *("-v", "--verbosity"),
+    "-n",
+    "--name",
+    "--kubeconfig",
+    "--nodes",
+    "--config",
+    "--image",
+    "--wait",
+    "--type",
+    "-v",
+    "--verbosity",
 )
 SWITCHES = ("-q", "--quiet", "--internal", "--retain", "-A", "--all", "--all-clusters")
 

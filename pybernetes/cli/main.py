@@ -41,8 +41,21 @@ EXAMPLES = (
 READ_ONLY = ("status", "why", "doctor", "logs", "console", "env", "kubeconfig", "images")
 """The commands that may take their cluster from the kubeconfig. All others never guess."""
 LINUX_ONLY = (
-    *("load", "images", "save", "monitoring", "chaos", "token", "join", "leave", "remove"),
-    *("build", "backup", "restore", "recover", "install", "uninstall"),
+    "load",
+    "images",
+    "save",
+    "monitoring",
+    "chaos",
+    "token",
+    "join",
+    "leave",
+    "remove",
+    "build",
+    "backup",
+    "restore",
+    "recover",
+    "install",
+    "uninstall",
 )
 """Elsewhere, these commands work only on a cluster in Docker."""
 ACTIVITIES = {

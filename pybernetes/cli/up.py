@@ -38,12 +38,38 @@ from .arguments import (
 from .backup import add_schedule_flags
 
 SPEC_FIELDS = (
-    *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
-    *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
-    *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
-    *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
-    *("cloud_provider", "provider_id", "controllers", *NODE_SIZE, *BACKUP_SCHEDULE),
-    *("apiserver_workers", "docker_login", *AUTOSCALING, *RELEASE),
+    "stores",
+    "nodes",
+    "runtime",
+    "cri_socket",
+    "images",
+    "api_address",
+    "api_port",
+    "pod_cidr",
+    "service_cidr",
+    "scheduler_config",
+    "simulated_nodes",
+    "simulated_config",
+    "certificate_lifetime",
+    "transport",
+    "context",
+    "no_masquerade",
+    "rootless_network",
+    "load_balancer",
+    "load_balancer_cidr",
+    "ingress",
+    "vxlan",
+    "tls_sans",
+    "etcd_servers",
+    "cloud_provider",
+    "provider_id",
+    "controllers",
+    *NODE_SIZE,
+    *BACKUP_SCHEDULE,
+    "apiserver_workers",
+    "docker_login",
+    *AUTOSCALING,
+    *RELEASE,
 )
 
 IS_UP = "The cluster is up"
@@ -51,8 +77,17 @@ FULL = {"rootless_network": ISOLATED, "images": "always"}
 """The fields that --full sets."""
 
 CONTROL_PLANE_ONLY = (
-    *("stores", "api_port", "scheduler_config", "certificate_lifetime", "context", "ingress"),
-    *("tls_sans", "etcd_servers", "controllers", "apiserver_workers", *BACKUP_SCHEDULE),
+    "stores",
+    "api_port",
+    "scheduler_config",
+    "certificate_lifetime",
+    "context",
+    "ingress",
+    "tls_sans",
+    "etcd_servers",
+    "controllers",
+    "apiserver_workers",
+    *BACKUP_SCHEDULE,
 )
 
 

@@ -33,8 +33,14 @@ NODE_SETTINGS = "pybernetes.io/node"
 _UNSUPPORTED = {
     "cluster": ("proxy-url", "insecure-skip-tls-verify"),
     "user": (
-        *("exec", "auth-provider", "username", "password"),
-        *("as", "as-uid", "as-groups", "as-user-extra"),
+        "exec",
+        "auth-provider",
+        "username",
+        "password",
+        "as",
+        "as-uid",
+        "as-groups",
+        "as-user-extra",
     ),
 }
 _CERTIFICATE = ("client-certificate", "client-certificate-data", "client-key", "client-key-data")

@@ -36,8 +36,11 @@ _MAY_BE_CRITICAL: Final = {
 _CONSTRAINTS: Final = {ExtensionOID.NAME_CONSTRAINTS, ExtensionOID.POLICY_CONSTRAINTS}
 """Differs: only OpenSSL evaluates these, so a certificate that has one is refused here."""
 _MALFORMED: Final = (
-    *(ValueError, UnsupportedAlgorithm),
-    *(x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType),
+    ValueError,
+    UnsupportedAlgorithm,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
 )
 
 

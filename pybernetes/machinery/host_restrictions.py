@@ -66,8 +66,12 @@ NAMESPACES_DENIED: Final = Restriction(
     "the kernel or a security policy forbids user namespaces", _USE_ROOT
 )
 NAMESPACES: Final = (
-    *(APPARMOR, USER_NAMESPACES_OFF, NAMESPACE_LIMIT),
-    *(UNPRIVILEGED_CONTAINER, SANDBOX, NAMESPACES_DENIED),
+    APPARMOR,
+    USER_NAMESPACES_OFF,
+    NAMESPACE_LIMIT,
+    UNPRIVILEGED_CONTAINER,
+    SANDBOX,
+    NAMESPACES_DENIED,
 )
 LIFTABLE: Final = (APPARMOR.cause, USER_NAMESPACES_OFF.cause, NAMESPACE_LIMIT.cause)
 """The causes whose fix is a command, after which the same cluster only needs a restart."""

@@ -18,9 +18,20 @@ from pybernetes.linux.files import replace_file
 from pybernetes.primitives.dataclass import dataclass
 
 WORKER_SETTINGS = (
-    *("pod_cidr", "service_cidr", "cluster_domain", "context", "certificate_lifetime", "images"),
-    *("no_masquerade", "load_balancer", "load_balancer_cidr", "cloud_provider", "epoch", "vxlan"),
-    *("cluster_id", *RELEASE),
+    "pod_cidr",
+    "service_cidr",
+    "cluster_domain",
+    "context",
+    "certificate_lifetime",
+    "images",
+    "no_masquerade",
+    "load_balancer",
+    "load_balancer_cidr",
+    "cloud_provider",
+    "epoch",
+    "vxlan",
+    "cluster_id",
+    *RELEASE,
 )
 """The fields of ClusterSpec that every machine inherits from the cluster."""
 SETTINGS = (

@@ -40,7 +40,10 @@ _DEVICES_MAX = 32
 _HUGE = "hugepages-"
 _POD_LEVEL = ("cpu", "memory")
 _SCOPED_SPEC = (
-    *("activeDeadlineSeconds", "affinity", "priorityClassName", "volumeAttributesClassName"),
+    "activeDeadlineSeconds",
+    "affinity",
+    "priorityClassName",
+    "volumeAttributesClassName",
 )
 _SCOPED_STATUS = ("qosClass", "currentVolumeAttributesClassName", "modifyVolumeStatus")
 _IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})

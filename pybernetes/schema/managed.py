@@ -32,8 +32,15 @@ _SYSTEM: Final[Fields] = {
         **{
             f"f:{name}": LEAF
             for name in (
-                *("name", "namespace", "creationTimestamp", "selfLink", "uid", "clusterName"),
-                *("generation", "managedFields", "resourceVersion"),
+                "name",
+                "namespace",
+                "creationTimestamp",
+                "selfLink",
+                "uid",
+                "clusterName",
+                "generation",
+                "managedFields",
+                "resourceVersion",
             )
         },
     },

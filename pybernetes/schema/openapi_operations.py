@@ -22,9 +22,17 @@ _PROXY_METHODS: Final = ("delete", "get", "head", "options", "patch", "post", "p
 _STREAM_METHODS: Final = ("get", "post")
 _RETURNED_ON_DELETE: Final = frozenset(
     (
-        *("persistentvolumeclaims", "persistentvolumes", "pods", "podtemplates"),
-        *("resourcequotas", "serviceaccounts", "services"),
-        *("csidrivers", "csinodes", "storageclasses", "volumeattachments"),
+        "persistentvolumeclaims",
+        "persistentvolumes",
+        "pods",
+        "podtemplates",
+        "resourcequotas",
+        "serviceaccounts",
+        "services",
+        "csidrivers",
+        "csinodes",
+        "storageclasses",
+        "volumeattachments",
         "volumeattributesclasses",
     )
 )
@@ -137,8 +145,11 @@ class _Resource:
             (self._collection, "List", self._scope, self._in_scope, "watchlist"),
             *([(plural, "ListForAllNamespaces", "", (), "watchlist")] if self._scope else []),
             (
-                *(self._collection + "/{name}", "", self._scope),
-                *((parameters.NAME, *self._in_scope), "watch"),
+                self._collection + "/{name}",
+                "",
+                self._scope,
+                (parameters.NAME, *self._in_scope),
+                "watch",
             ),
         ]
         for path, suffix, scope, common, action in watched:
@@ -282,13 +293,11 @@ _COLLECTION: Final[Mapping[str, _Verb]] = {
         "post", "post", "create{}", "Create{} one {}.", (200, 201, 202), parameters.CREATING
     ),
     "deletecollection": _Verb(
-        *(
-            "delete",
-            "deletecollection",
-            "delete{}Collection",
-            "Delete{} matching {} objects.",
-            (200,),
-        ),
+        "delete",
+        "deletecollection",
+        "delete{}Collection",
+        "Delete{} matching {} objects.",
+        (200,),
         parameters.DELETING_MANY,
     ),
 }

@@ -12,8 +12,12 @@ from pybernetes.logs import get_logger
 from .ca_bundles import CaBundle, trust
 
 _SETTINGS = (
-    *("check_hostname", "verify_mode", "verify_flags"),
-    *("minimum_version", "maximum_version", "options"),
+    "check_hostname",
+    "verify_mode",
+    "verify_flags",
+    "minimum_version",
+    "maximum_version",
+    "options",
 )
 
 log = get_logger("tls")

@@ -150,18 +150,40 @@ async def start(
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
     metrics = ApiServerMetrics(
-        *(recorder, watches, caches, etcd.timings, version_of(served.release), hooks.metrics),
-        *(flow_control, identity.callers, crds),
+        recorder,
+        watches,
+        caches,
+        etcd.timings,
+        version_of(served.release),
+        hooks.metrics,
+        flow_control,
+        identity.callers,
+        crds,
     )
     worker.own_metrics = Metrics(metrics.collect).text
     documents = _documents(config, served, caches, clock, worker)
     handler = Handler(
-        *(operations, documents, _openid(config, identity), streams, clock),
-        *(identity.callers, identity.authorizers, auditor, flow_control),
+        operations,
+        documents,
+        _openid(config, identity),
+        streams,
+        clock,
+        identity.callers,
+        identity.authorizers,
+        auditor,
+        flow_control,
     )
     http = HttpServer(
-        *(config.rest_addresses, tls, handler, recorder, tasks, clock),
-        *(rpc.accept, auditor, ids, gate.authenticate),
+        config.rest_addresses,
+        tls,
+        handler,
+        recorder,
+        tasks,
+        clock,
+        rpc.accept,
+        auditor,
+        ids,
+        gate.authenticate,
     )
     await _listen(rpc, http, worker, resources, rpc_binds=not config.shares_port)
     if tls is not None:

@@ -28,8 +28,15 @@ if TYPE_CHECKING:
 
 COMPONENT = "apiserver"
 _BUILD_LABELS = (
-    *("build_date", "compiler", "git_commit", "git_tree_state", "git_version"),
-    *("go_version", "major", "minor", "platform"),
+    "build_date",
+    "compiler",
+    "git_commit",
+    "git_tree_state",
+    "git_version",
+    "go_version",
+    "major",
+    "minor",
+    "platform",
 )
 
 

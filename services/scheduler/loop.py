@@ -52,8 +52,14 @@ from .report.explanations import Explainer
 
 FINISHED = ("Succeeded", "Failed")
 WATCHED_KINDS = (
-    *(Pod, *NODES, *VOLUMES, *STORAGE_CAPACITY),
-    *(*DEVICES, *OWNERS, *ATTACHMENTS, PodDisruptionBudget),
+    Pod,
+    *NODES,
+    *VOLUMES,
+    *STORAGE_CAPACITY,
+    *DEVICES,
+    *OWNERS,
+    *ATTACHMENTS,
+    PodDisruptionBudget,
 )
 
 BATCH = 8

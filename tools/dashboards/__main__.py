@@ -11,8 +11,13 @@ from grafana_foundation_sdk.cog.encoder import JSONEncoder
 
 OUTPUT = Path(__file__).resolve().parents[2] / "pybernetes/operations/monitoring/dashboards"
 DASHBOARDS = (
-    *(resources.cluster, resources.workloads, resources.nodes),
-    *(control_plane.apiserver, control_plane.store, control_plane.scheduler, control_plane.proxy),
+    resources.cluster,
+    resources.workloads,
+    resources.nodes,
+    control_plane.apiserver,
+    control_plane.store,
+    control_plane.scheduler,
+    control_plane.proxy,
 )
 
 

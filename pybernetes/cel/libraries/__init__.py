@@ -14,7 +14,16 @@ from .url_functions import URLS
 from .versions import VERSIONS
 
 KUBERNETES: Final = (
-    *(URLS, PATTERNS, LISTS, AUTHORIZERS, QUANTITIES, STRINGS, SETS, IPS, CIDRS, FORMATS),
+    URLS,
+    PATTERNS,
+    LISTS,
+    AUTHORIZERS,
+    QUANTITIES,
+    STRINGS,
+    SETS,
+    IPS,
+    CIDRS,
+    FORMATS,
     VERSIONS,
 )
 """The libraries available to every expression in Kubernetes 1.36."""

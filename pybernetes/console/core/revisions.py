@@ -23,9 +23,12 @@ STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 _NOT_ROLLED_BACK = (
-    *(well_known.LAST_APPLIED, "deprecated.deployment.rollback.to"),
-    *(well_known.REVISION, well_known.REVISION_HISTORY),
-    *(well_known.DESIRED_REPLICAS, well_known.MAX_REPLICAS),
+    well_known.LAST_APPLIED,
+    "deprecated.deployment.rollback.to",
+    well_known.REVISION,
+    well_known.REVISION_HISTORY,
+    well_known.DESIRED_REPLICAS,
+    well_known.MAX_REPLICAS,
 )
 
 

@@ -17,8 +17,12 @@ _PODS = Resource("metrics.k8s.io", "v1beta1", "PodMetrics", "pods", namespaced=T
 LISTED = {"pods": _PODS, "nodes": _NODES}
 """The resources whose lists have columns for CPU and memory, and their metrics."""
 _WORKLOADS = (
-    *("deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps"),
-    *("jobs.batch", "replicationcontrollers"),
+    "deployments.apps",
+    "replicasets.apps",
+    "statefulsets.apps",
+    "daemonsets.apps",
+    "jobs.batch",
+    "replicationcontrollers",
 )
 
 

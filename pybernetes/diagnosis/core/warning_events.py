@@ -32,17 +32,33 @@ SPAN_MIN: Final = timedelta(seconds=30)
 _KINDS_WITH_RULES: Final = ("HorizontalPodAutoscaler", "PersistentVolumeClaim", "Job")
 _REASONS_WITH_RULES: Final = frozenset(
     {
-        *("BackOff", "Failed", "FailedCreate", "FailedScheduling", "FailedCreatePodSandBox"),
-        *("FailedMount", "Unhealthy", "NodeNotReady", "PolicyTooLarge", "SyncLoadBalancerFailed"),
-        *("NotTriggerScaleUp", "ScaleDownFailed", "TracerLimit"),
+        "BackOff",
+        "Failed",
+        "FailedCreate",
+        "FailedScheduling",
+        "FailedCreatePodSandBox",
+        "FailedMount",
+        "Unhealthy",
+        "NodeNotReady",
+        "PolicyTooLarge",
+        "SyncLoadBalancerFailed",
+        "NotTriggerScaleUp",
+        "ScaleDownFailed",
+        "TracerLimit",
         "ImageArchitectureMismatch",
     }
 )
 _HARMLESS: Final = ("DNSConfigForming", "NoMountPropagation", "ProbeWarning", "UnsupportedSchedule")
 _RECORDED_ONCE: Final = frozenset(
     {
-        *("FailedListen", "InconsistentService", "NotRouted", "SelectingAll"),
-        *("InvalidSchedule", "UnparseableSchedule", "UnknownTimeZone", "ForbiddenAddress"),
+        "FailedListen",
+        "InconsistentService",
+        "NotRouted",
+        "SelectingAll",
+        "InvalidSchedule",
+        "UnparseableSchedule",
+        "UnknownTimeZone",
+        "ForbiddenAddress",
     }
 )
 """Our components record these when a problem begins, and at most every five minutes after."""

@@ -32,7 +32,10 @@ from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 FORMAT = 1
 FORMAT_WITH_PARTS = 2
 MANIFEST, CONTROL_PLANE, LEASES, SUMS = (
-    *("manifest.json", "control-plane.json", "leases.json", "SHA256SUMS"),
+    "manifest.json",
+    "control-plane.json",
+    "leases.json",
+    "SHA256SUMS",
 )
 FILE_BYTES_MAX = 64 << 20
 """The limit for one file in the archive: the size of the largest gRPC message."""

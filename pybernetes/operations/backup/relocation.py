@@ -32,8 +32,14 @@ SECRETS: Final = b"/registry/secrets/"
 CONFIG_MAPS: Final = b"/registry/configmaps/"
 EVENTS: Final = b"/registry/events/"
 ASSIGNED: Final = (
-    *(PODS, SERVICES, NODES, EVENTS, b"/registry/endpoints/", b"/registry/ranges/"),
-    *(b"/registry/discovery.k8s.io/", b"/registry/networking.k8s.io/ipaddresses/"),
+    PODS,
+    SERVICES,
+    NODES,
+    EVENTS,
+    b"/registry/endpoints/",
+    b"/registry/ranges/",
+    b"/registry/discovery.k8s.io/",
+    b"/registry/networking.k8s.io/ipaddresses/",
     b"/registry/networking.k8s.io/servicecidrs/",
 )
 """The objects in which the cluster itself records addresses."""

@@ -43,8 +43,15 @@ from .progress import Progress
 
 ETCD_PKI = f"pki/{EXTERNAL_ETCD}/"
 REPLACED = (
-    *("pki", COPIES, "kubeconfig", f"run/{launch.FILE}", history.FILE, retention.ID_FILE),
-    *(local.ROSTER, local.JOINING, local.REMOVED),
+    "pki",
+    COPIES,
+    "kubeconfig",
+    f"run/{launch.FILE}",
+    history.FILE,
+    retention.ID_FILE,
+    local.ROSTER,
+    local.JOINING,
+    local.REMOVED,
 )
 """Entries that are moved aside with the store.
 

@@ -11,8 +11,16 @@ from ..machines import core
 from ..machines.core import Machine, Machines
 
 MACHINE_FIELDS = (
-    *("name", "ports", "api_address", "api_port", "runtime", "cri_socket", "transport"),
-    *("provider_id", "docker_login", *BACKUP_SCHEDULE),
+    "name",
+    "ports",
+    "api_address",
+    "api_port",
+    "runtime",
+    "cri_socket",
+    "transport",
+    "provider_id",
+    "docker_login",
+    *BACKUP_SCHEDULE,
 )
 """The fields of a stopped cluster's spec that describe its machine, and that a restore keeps."""
 

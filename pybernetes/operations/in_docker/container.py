@@ -90,15 +90,25 @@ class Container:
         # In the environment, so that the process list does not show it.
         os.environ[tunnel.TOKEN_VARIABLE] = secrets.token_hex(tunnel.TOKEN_BYTES)
         arguments = (
-            *(f"--name={self.name}", "--hostname=pybernetes", "--init", "--tmpfs=/run"),
-            *("--privileged", "--userns=host", "--cgroupns=private", "--no-healthcheck"),
+            f"--name={self.name}",
+            "--hostname=pybernetes",
+            "--init",
+            "--tmpfs=/run",
+            "--privileged",
+            "--userns=host",
+            "--cgroupns=private",
+            "--no-healthcheck",
             f"--stop-timeout={STOP_TIMEOUT_S}",
             *(f"--add-host={each}:host-gateway" for each in HOST_NAMES),
             f"--volume={self.name}:{VOLUME}",
             f"--publish={LOOPBACK}::{tunnel.PORT}",
-            *(f"--env={data_dirs.VARIABLE}={DATA}", f"--env={tunnel.TOKEN_VARIABLE}"),
+            f"--env={data_dirs.VARIABLE}={DATA}",
+            f"--env={tunnel.TOKEN_VARIABLE}",
             f"--env={IMAGE_STORE}=private",
-            *("--entrypoint=python3", image_name, "-m", f"{__package__}.agent"),
+            "--entrypoint=python3",
+            image_name,
+            "-m",
+            f"{__package__}.agent",
         )
         if engine.attempt("create", MODULES, *arguments).returncode != 0:
             self._run_privileged("create", *arguments)

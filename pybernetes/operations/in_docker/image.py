@@ -101,9 +101,13 @@ def build(image: str, context: dict[str, bytes], values: list[str]) -> None:
             (entry := tarfile.TarInfo(name)).size = len(content)
             archive.addfile(entry, io.BytesIO(content))
     command = (
-        *("docker", "build", "--force-rm", f"--tag={image}"),
+        "docker",
+        "build",
+        "--force-rm",
+        f"--tag={image}",
         *(f"--build-arg={each}" for each in values),
-        *(f"--file={BUILD_FILES[0]}", "-"),
+        f"--file={BUILD_FILES[0]}",
+        "-",
     )
     # No timeout: the build downloads a few hundred megabytes.
     result = subprocess.run(

@@ -23,8 +23,13 @@ TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
 NODE_NAME_MAX = 63
 """The limit of the label kubernetes.io/hostname, in kind too."""
 NODE_FILES = (
-    *("/etc/containerd", "/etc/kubernetes/manifests", "/etc/ssl/certs", "/var/lib/containerd"),
-    *("/usr/local/share/ca-certificates", "/var/lib/etcd", "/var/lib/kubelet/config.json"),
+    "/etc/containerd",
+    "/etc/kubernetes/manifests",
+    "/etc/ssl/certs",
+    "/var/lib/containerd",
+    "/usr/local/share/ca-certificates",
+    "/var/lib/etcd",
+    "/var/lib/kubelet/config.json",
     "/var/local-path-provisioner",
 )
 """Paths that configs mount for the programs of kind's node image."""

@@ -27,11 +27,28 @@ UNITS: Final = Path("/etc/systemd/system")
 ENVIRONMENT: Final = "systemd-environment.json"
 """The service's environment file, kept in the data directory because the unit is world-readable."""
 HOST_VARIABLES: Final = (
-    *("PATH", "HOME", "SUDO_USER", "SUDO_UID", "XDG_STATE_HOME", "XDG_CACHE_HOME", "TMPDIR"),
-    *("XDG_DATA_HOME", "PYBERNETES_IMAGE_STORE"),
-    *("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "DOCKER_CERT_PATH", "DOCKER_TLS_VERIFY"),
-    *("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy"),
-    *("SSL_CERT_FILE", "SSL_CERT_DIR"),
+    "PATH",
+    "HOME",
+    "SUDO_USER",
+    "SUDO_UID",
+    "XDG_STATE_HOME",
+    "XDG_CACHE_HOME",
+    "TMPDIR",
+    "XDG_DATA_HOME",
+    "PYBERNETES_IMAGE_STORE",
+    "DOCKER_HOST",
+    "DOCKER_CONTEXT",
+    "DOCKER_CONFIG",
+    "DOCKER_CERT_PATH",
+    "DOCKER_TLS_VERIFY",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "NO_PROXY",
+    "http_proxy",
+    "https_proxy",
+    "no_proxy",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
 )
 """The variables that services read besides their PYBERNETES_* settings."""
 

@@ -50,8 +50,14 @@ _RESOURCE: Final = re.compile(r"\*|[a-z0-9][-a-z0-9.]*(/[a-z]+)?")
 _ERRORS: Final = {
     each.http_code: each
     for each in (
-        *(errors.Forbidden, errors.NotFound, errors.Conflict, errors.Gone),
-        *(errors.TooManyRequests, errors.Internal, errors.Unavailable, errors.Timeout),
+        errors.Forbidden,
+        errors.NotFound,
+        errors.Conflict,
+        errors.Gone,
+        errors.TooManyRequests,
+        errors.Internal,
+        errors.Unavailable,
+        errors.Timeout,
     )
 }
 RETRY_AFTER_S: Final = 1

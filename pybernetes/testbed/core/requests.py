@@ -14,8 +14,18 @@ VERBS: Final = ("get", "list", "watch", *WRITE_VERBS)
 STREAMS: Final = ("exec", "attach", "portforward")
 """The subresources that need the verb `create`, whatever the HTTP method."""
 SUBRESOURCES: Final = (
-    *("status", "scale", "finalize", "eviction", "binding", "resize", "ephemeralcontainers"),
-    *("approval", "token", "log", "proxy", *STREAMS),
+    "status",
+    "scale",
+    "finalize",
+    "eviction",
+    "binding",
+    "resize",
+    "ephemeralcontainers",
+    "approval",
+    "token",
+    "log",
+    "proxy",
+    *STREAMS,
 )
 
 RANDOM: Final = "?????"

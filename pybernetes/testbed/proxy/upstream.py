@@ -25,8 +25,16 @@ IDLE_MAX: Final = 16
 
 _PER_HOP: Final = frozenset(
     {
-        *("connection", "keep-alive", "upgrade", "te", "transfer-encoding", "content-length"),
-        *("host", "date", "expect", "authorization"),
+        "connection",
+        "keep-alive",
+        "upgrade",
+        "te",
+        "transfer-encoding",
+        "content-length",
+        "host",
+        "date",
+        "expect",
+        "authorization",
         "accept-encoding",  # the proxy reads the responses
     }
 )

@@ -203,9 +203,16 @@ class Member:
         if self.kind is Kind.OURS:
             cluster = ",".join(f"{name}={peer}" for name, peer in self.cluster.items())
             return (
-                *(sys.executable, "-c", OURS, "small" if self.is_small else "usual", self.sabotage),
-                *(f"--name={self.name}", f"--data-dir={data}", f"--listen={self.client}"),
-                *(f"--peer-listen={self.peer}", f"--initial-cluster={cluster}"),
+                sys.executable,
+                "-c",
+                OURS,
+                "small" if self.is_small else "usual",
+                self.sabotage,
+                f"--name={self.name}",
+                f"--data-dir={data}",
+                f"--listen={self.client}",
+                f"--peer-listen={self.peer}",
+                f"--initial-cluster={cluster}",
                 f"--initial-cluster-state={state}",
                 "--watch-progress-notify-interval=500ms",
             )
@@ -213,15 +220,17 @@ class Member:
         client = f"http://{self.client}"
         peer = f"http://{self.peer}"
         return (
-            *(
-                "etcd",
-                f"--name={self.name}",
-                f"--data-dir={data}",
-                f"--initial-cluster-state={state}",
-            ),
-            *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
-            *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
-            *(f"--initial-cluster={cluster}", "--logger=zap", "--log-outputs=stderr"),
+            "etcd",
+            f"--name={self.name}",
+            f"--data-dir={data}",
+            f"--initial-cluster-state={state}",
+            f"--listen-client-urls={client}",
+            f"--advertise-client-urls={client}",
+            f"--listen-peer-urls={peer}",
+            f"--initial-advertise-peer-urls={peer}",
+            f"--initial-cluster={cluster}",
+            "--logger=zap",
+            "--log-outputs=stderr",
             *(("--snapshot-count=150",) if self.is_small else ()),
         )
 

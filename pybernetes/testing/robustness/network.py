@@ -85,17 +85,41 @@ class MemberNetwork:
         for other in self._names:
             if other != name:
                 self._firewall(
-                    *(name, "-A", "INPUT", "-s", self.address(other)),
-                    *("-m", "statistic", "--mode", "random", "--probability", f"{share:.2f}"),
-                    *("-j", "DROP"),
+                    name,
+                    "-A",
+                    "INPUT",
+                    "-s",
+                    self.address(other),
+                    "-m",
+                    "statistic",
+                    "--mode",
+                    "random",
+                    "--probability",
+                    f"{share:.2f}",
+                    "-j",
+                    "DROP",
                 )
 
     def slow(self, name: str, kilobits_per_s: int) -> None:
         """Limit a member's outgoing bandwidth."""
         _run_checked(
-            *("ip", "netns", "exec", self._namespace(name), "tc", "qdisc", "replace"),
-            *("dev", "eth0", "root", "tbf", "rate", f"{kilobits_per_s}kbit"),
-            *("burst", "4k", "latency", "400ms"),
+            "ip",
+            "netns",
+            "exec",
+            self._namespace(name),
+            "tc",
+            "qdisc",
+            "replace",
+            "dev",
+            "eth0",
+            "root",
+            "tbf",
+            "rate",
+            f"{kilobits_per_s}kbit",
+            "burst",
+            "4k",
+            "latency",
+            "400ms",
         )
 
     def heal(self) -> None:

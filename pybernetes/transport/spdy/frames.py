@@ -14,8 +14,14 @@ from .dictionary import DICTIONARY
 
 VERSION: Final = 3
 SYN_STREAM, SYN_REPLY, RST_STREAM, SETTINGS, PING, GOAWAY, HEADERS, WINDOW_UPDATE = (
-    *(1, 2, 3, 4),
-    *(6, 7, 8, 9),
+    1,
+    2,
+    3,
+    4,
+    6,
+    7,
+    8,
+    9,
 )
 FIN: Final = 1
 """Flag: the sender ends its half of the stream."""

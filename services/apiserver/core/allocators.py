@@ -40,7 +40,9 @@ class ClusterIps:
             raise ValueError(f"expected a service CIDR with room for services, got {cidr}")
         self._static = static_band(
             self.network.num_addresses,
-            *(_BAND_ADDRESSES_MIN, _BAND_ADDRESSES_MAX, _BAND_ADDRESSES_STEP),
+            _BAND_ADDRESSES_MIN,
+            _BAND_ADDRESSES_MAX,
+            _BAND_ADDRESSES_STEP,
         )
 
     def allocate(

@@ -79,7 +79,11 @@ class Context:
 
 
 OBJECT_METADATA: Final = (
-    *("labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"),
+    "labels",
+    "annotations",
+    "finalizers",
+    "ownerReferences",
+    "deletionTimestamp",
 )
 """Metadata that newer kinds do not allow to change through the status subresource."""
 

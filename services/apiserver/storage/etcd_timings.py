@@ -5,8 +5,29 @@ from collections.abc import Callable, Collection, Mapping
 from pybernetes.component.metrics import Histogram
 
 DURATIONS_S = (
-    *(0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0),
-    *(6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0, 60.0),
+    0.005,
+    0.025,
+    0.05,
+    0.1,
+    0.2,
+    0.4,
+    0.6,
+    0.8,
+    1.0,
+    1.25,
+    1.5,
+    2.0,
+    3.0,
+    4.0,
+    5.0,
+    6.0,
+    8.0,
+    10.0,
+    15.0,
+    20.0,
+    30.0,
+    45.0,
+    60.0,
 )
 
 Owner = Callable[[str], tuple[str, str] | None]

@@ -36,7 +36,12 @@ def encode(
         raw = key.encode()
         size = varint(len(raw))
         compare = b"%b%b%b%b%b%b" % (
-            *(_TARGET_MOD, _COMPARED_KEY, size, raw, _MOD_REVISION, varint(revision)),
+            _TARGET_MOD,
+            _COMPARED_KEY,
+            size,
+            raw,
+            _MOD_REVISION,
+            varint(revision),
         )
         parts += (_COMPARE, varint(len(compare)), compare)
         read = b"%b%b%b" % (_KEY, size, raw)

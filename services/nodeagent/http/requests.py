@@ -24,9 +24,23 @@ Source: kubelet, server.go, where `portforward` also never matches the path `por
 """
 PATHS: Final = frozenset(
     (
-        *("attach", "checkpoint", "configz", "containerLogs", "debug", "exec", "healthz", "logs"),
-        *("metrics", "metrics/cadvisor", "metrics/probes", "metrics/resource", "pods"),
-        *("portForward", "run", "runningpods", "stats"),
+        "attach",
+        "checkpoint",
+        "configz",
+        "containerLogs",
+        "debug",
+        "exec",
+        "healthz",
+        "logs",
+        "metrics",
+        "metrics/cadvisor",
+        "metrics/probes",
+        "metrics/resource",
+        "pods",
+        "portForward",
+        "run",
+        "runningpods",
+        "stats",
     )
 )
 """Paths with their own label value; the rest are counted as `other`."""

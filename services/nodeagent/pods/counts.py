@@ -36,8 +36,31 @@ OPERATIONS: Final = {
 
 OPERATIONS_S: Final = tuple(0.005 * 2.5**power for power in range(14))
 STARTS_S: Final = (
-    *(0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60),
-    *(120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600),
+    0.5,
+    1,
+    2,
+    3,
+    4,
+    5,
+    6,
+    8,
+    10,
+    20,
+    30,
+    45,
+    60,
+    120,
+    180,
+    240,
+    300,
+    360,
+    480,
+    600,
+    900,
+    1200,
+    1800,
+    2700,
+    3600,
 )
 PROBE: Final = ("probe_type", "container", "pod", "namespace")
 SUCCESSFUL = "successful"

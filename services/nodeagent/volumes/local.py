@@ -150,7 +150,11 @@ class LocalVolumes:
     async def _run_copy(self, source: Path, target: Path) -> None:
         """Run `file_worker.py`; its duration depends on the volume's size. Raises OSError."""
         process = await asyncio.create_subprocess_exec(
-            *(*container_files.PROGRAM, "copy", source, _partial(target), target),
+            *container_files.PROGRAM,
+            "copy",
+            source,
+            _partial(target),
+            target,
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.PIPE,

@@ -28,8 +28,13 @@ class _Iovec(Structure):
 
 class _Msghdr(Structure):
     _fields_ = (
-        *(("name", c_void_p), ("namelen", c_uint), ("iov", POINTER(_Iovec)), ("iovlen", c_size_t)),
-        *(("control", c_void_p), ("controllen", c_size_t), ("flags", c_int)),
+        ("name", c_void_p),
+        ("namelen", c_uint),
+        ("iov", POINTER(_Iovec)),
+        ("iovlen", c_size_t),
+        ("control", c_void_p),
+        ("controllen", c_size_t),
+        ("flags", c_int),
     )
 
 

@@ -159,21 +159,32 @@ def _program(table: int, refused: int) -> bytes:
 
     def if_listed(descriptor: int, body: list[bytes]) -> list[bytes]:
         return [
-            *(op(load_wide, 1, map_descriptor, value=descriptor), op(0)),
-            *(op(move, 2, stack), op(add, 2, value=-8), op(call, value=map_lookup)),
-            *(op(skip_if_equal, 0, offset=len(body)), *body),
+            op(load_wide, 1, map_descriptor, value=descriptor),
+            op(0),
+            op(move, 2, stack),
+            op(add, 2, value=-8),
+            op(call, value=map_lookup),
+            op(skip_if_equal, 0, offset=len(body)),
+            *body,
         ]
 
     def result(value: int) -> list[bytes]:
         return [op(move_value, 0, value=value), op(leave)]
 
     assign = [
-        *(op(move, 7, 0), op(move, 1, context), op(move, 2, 7), op(move_value, 3)),
-        *(op(call, value=sk_assign), op(move, 1, 7), op(call, value=sk_release)),
+        op(move, 7, 0),
+        op(move, 1, context),
+        op(move, 2, 7),
+        op(move_value, 3),
+        op(call, value=sk_assign),
+        op(move, 1, 7),
+        op(call, value=sk_release),
     ]
     look_up = [
-        *(op(load, 2, context, local_ip4), op(store, stack, 2, -8)),
-        *(op(load, 2, context, local_port), op(store, stack, 2, -4)),
+        op(load, 2, context, local_ip4),
+        op(store, stack, 2, -8),
+        op(load, 2, context, local_port),
+        op(store, stack, 2, -4),
         *if_listed(table, assign + result(sk_pass)),
         *if_listed(refused, result(sk_drop)),
     ]

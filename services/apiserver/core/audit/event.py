@@ -179,8 +179,14 @@ def user_info(user: AuditedUser) -> Json:
 
 
 _REFERENCE = (
-    *("resource", "namespace", "name", "uid", "apiGroup", "apiVersion"),
-    *("resourceVersion", "subresource"),
+    "resource",
+    "namespace",
+    "name",
+    "uid",
+    "apiGroup",
+    "apiVersion",
+    "resourceVersion",
+    "subresource",
 )
 
 

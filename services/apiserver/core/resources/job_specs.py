@@ -19,8 +19,13 @@ from .podspec import validate_template
 INDEXED = "Indexed"
 
 _NUMBERS = (
-    *("parallelism", "completions", "activeDeadlineSeconds", "backoffLimit"),
-    *("ttlSecondsAfterFinished", "backoffLimitPerIndex", "maxFailedIndexes"),
+    "parallelism",
+    "completions",
+    "activeDeadlineSeconds",
+    "backoffLimit",
+    "ttlSecondsAfterFinished",
+    "backoffLimitPerIndex",
+    "maxFailedIndexes",
 )
 _MODES = ("NonIndexed", INDEXED)
 _INDEXES_MAX = 100_000

@@ -26,7 +26,11 @@ _OLD_NAME_LABEL = "job-name"
 _CONCURRENCY = ("Allow", "Forbid", "Replace")
 _ZONE_PART = re.compile(r"(?!-)[A-Za-z._0-9+-]{1,14}")
 _IMMUTABLE = (
-    *("completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"),
+    "completionMode",
+    "podFailurePolicy",
+    "backoffLimitPerIndex",
+    "managedBy",
+    "successPolicy",
 )
 _BACKOFF_LIMIT = 6
 _NO_LIMIT = 2**31 - 1

@@ -21,10 +21,28 @@ from .scheduling import validate_node_selector
 from .volumeclaims import validate_access_modes, validate_class, validate_volume_mode
 
 KINDS: Final = (
-    *("hostPath", "gcePersistentDisk", "awsElasticBlockStore", "glusterfs", "flocker", "nfs"),
-    *("rbd", "quobyte", "cephfs", "iscsi", "cinder", "fc", "flexVolume", "azureFile"),
-    *("vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "scaleIO", "local"),
-    *("storageos", "csi"),
+    "hostPath",
+    "gcePersistentDisk",
+    "awsElasticBlockStore",
+    "glusterfs",
+    "flocker",
+    "nfs",
+    "rbd",
+    "quobyte",
+    "cephfs",
+    "iscsi",
+    "cinder",
+    "fc",
+    "flexVolume",
+    "azureFile",
+    "vsphereVolume",
+    "photonPersistentDisk",
+    "portworxVolume",
+    "azureDisk",
+    "scaleIO",
+    "local",
+    "storageos",
+    "csi",
 )
 """Volume sources in validation order; the first one that is set is used."""
 
@@ -34,8 +52,10 @@ _SECRET_KEYS: Final[Mapping[str, tuple[str, ...]]] = {
     "storageos": ("name", "namespace"),
 }
 _SECRETS: Final = (
-    *("controllerPublishSecretRef", "controllerExpandSecretRef"),
-    *("nodePublishSecretRef", "nodeExpandSecretRef"),
+    "controllerPublishSecretRef",
+    "controllerExpandSecretRef",
+    "nodePublishSecretRef",
+    "nodeExpandSecretRef",
 )
 _POLICIES = ("Delete", "Recycle", "Retain")
 _ATTRIBUTES = "volumeAttributesClassName"

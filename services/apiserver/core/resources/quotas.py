@@ -26,7 +26,9 @@ _STANDARD = (
     _COMPUTE
     | COUNTED
     | {
-        *("ephemeral-storage", "requests.ephemeral-storage", "limits.ephemeral-storage"),
+        "ephemeral-storage",
+        "requests.ephemeral-storage",
+        "limits.ephemeral-storage",
         "requests.storage",
     }
 )
@@ -46,7 +48,10 @@ _MIN_VALUE = "min value {} is greater than "
 _DEFAULT_REQUEST = "default request value {} is greater than "
 _HUGE_PAGES = ("hugepages-", "requests.hugepages-")
 _EXISTS_ONLY_SCOPES = (
-    *("BestEffort", "NotBestEffort", "Terminating", "NotTerminating"),
+    "BestEffort",
+    "NotBestEffort",
+    "Terminating",
+    "NotTerminating",
     "CrossNamespacePodAffinity",
 )
 _EXISTS_ONLY = (

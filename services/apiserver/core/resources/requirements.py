@@ -21,8 +21,15 @@ from .security import CONTAINER_LISTS
 HUGEPAGES = "hugepages-"
 COUNTED = frozenset(
     {
-        *("pods", "services", "replicationcontrollers", "resourcequotas", "secrets"),
-        *("configmaps", "persistentvolumeclaims", "services.nodeports", "services.loadbalancers"),
+        "pods",
+        "services",
+        "replicationcontrollers",
+        "resourcequotas",
+        "secrets",
+        "configmaps",
+        "persistentvolumeclaims",
+        "services.nodeports",
+        "services.loadbalancers",
     }
 )
 """Object count resources, whose quantities must be integers."""

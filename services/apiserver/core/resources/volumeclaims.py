@@ -27,8 +27,11 @@ _SIZE = "spec.resources.requests.storage"
 _ATTRIBUTES = "volumeAttributesClassName"
 _RESIZES = "status.allocatedResourceStatuses"
 _RESIZE_STATES = (
-    *("ControllerResizeInProgress", "ControllerResizeInfeasible"),
-    *("NodeResizeInProgress", "NodeResizeInfeasible", "NodeResizePending"),
+    "ControllerResizeInProgress",
+    "ControllerResizeInfeasible",
+    "NodeResizeInProgress",
+    "NodeResizeInfeasible",
+    "NodeResizePending",
 )
 _IMMUTABLE_SPEC = (
     "spec is immutable after creation except resources.requests and volumeAttributesClassName for "

@@ -20,7 +20,10 @@ from .podspec import validate_template
 UNMATCHED = "`selector` does not match template `labels`"
 _PERCENT_MAX = 100
 _OTHER_COUNTS = (
-    *("unavailableReplicas", "terminatingReplicas", "observedGeneration", "collisionCount"),
+    "unavailableReplicas",
+    "terminatingReplicas",
+    "observedGeneration",
+    "collisionCount",
 )
 
 

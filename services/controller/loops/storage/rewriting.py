@@ -29,7 +29,10 @@ BACKOFF_INITIAL_S = 0.1
 BACKOFF_MAX_S = 10.0
 
 _TRANSIENT = (
-    *(errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Internal),
+    errors.Unavailable,
+    errors.Timeout,
+    errors.TooManyRequests,
+    errors.Internal,
     errors.Unexplained,
     errors.Gone,  # the list's resourceVersion was compacted
     errors.NotFound,  # the CRD has changed; discovery tells how

@@ -122,15 +122,29 @@ def settings_v2(values: Values) -> Iterator[Setting]:
 IO_BYTES_V1: Final = "blkio.throttle.io_service_bytes_recursive"
 IO_OPERATIONS_V1: Final = "blkio.throttle.io_serviced_recursive"
 READ_V1: Final = (
-    *(("blkio", IO_BYTES_V1), ("blkio", IO_OPERATIONS_V1)),
-    *(("cpuacct", "cpuacct.usage"), ("cpuacct", "cpuacct.stat"), ("cpu", "cpu.stat")),
-    *(("memory", "memory.stat"), ("memory", "memory.usage_in_bytes")),
-    *(("memory", "memory.max_usage_in_bytes"), ("memory", "memory.limit_in_bytes")),
-    *(("memory", "memory.failcnt"), ("memory", "memory.oom_control"), ("pids", "pids.current")),
+    ("blkio", IO_BYTES_V1),
+    ("blkio", IO_OPERATIONS_V1),
+    ("cpuacct", "cpuacct.usage"),
+    ("cpuacct", "cpuacct.stat"),
+    ("cpu", "cpu.stat"),
+    ("memory", "memory.stat"),
+    ("memory", "memory.usage_in_bytes"),
+    ("memory", "memory.max_usage_in_bytes"),
+    ("memory", "memory.limit_in_bytes"),
+    ("memory", "memory.failcnt"),
+    ("memory", "memory.oom_control"),
+    ("pids", "pids.current"),
 )
 READ_V2: Final = (
-    *("cpu.stat", "memory.stat", "memory.current", "memory.peak", "memory.max"),
-    *("memory.events", "memory.swap.current", "pids.current", "io.stat"),
+    "cpu.stat",
+    "memory.stat",
+    "memory.current",
+    "memory.peak",
+    "memory.max",
+    "memory.events",
+    "memory.swap.current",
+    "pids.current",
+    "io.stat",
 )
 TOTALS: Final = frozenset(
     ("cpuacct.usage", "memory.stat", "memory.usage_in_bytes", "cpu.stat", "memory.current")

@@ -21,8 +21,15 @@ CONTAINER_DISK: Final = "containerfs.available"
 CONTAINER_INODES: Final = "containerfs.inodesFree"
 
 SIGNALS: Final = (
-    *(MEMORY, PODS_MEMORY, PIDS, NODE_DISK, NODE_INODES, IMAGE_DISK, IMAGE_INODES),
-    *(CONTAINER_DISK, CONTAINER_INODES),
+    MEMORY,
+    PODS_MEMORY,
+    PIDS,
+    NODE_DISK,
+    NODE_INODES,
+    IMAGE_DISK,
+    IMAGE_INODES,
+    CONTAINER_DISK,
+    CONTAINER_INODES,
 )
 DEFAULT_HARD: Final[Mapping[str, str]] = {
     MEMORY: "100Mi",

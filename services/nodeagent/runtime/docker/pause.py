@@ -33,9 +33,14 @@ _CODE = {
         struct.pack(
             "<16I",
             *(0xD2800020, 0xA9BE7FE0, 0xA9017FFF),  # store 1, 0, 0, 0: SIG_IGN, no flags
-            *(0xD2800220, 0x910003E1, 0xD2800002),
+            0xD2800220,
+            0x910003E1,
+            0xD2800002,
             *(0xD2800103, 0xD28010C8, 0xD4000001),  # rt_sigaction(SIGCHLD, act, 0, 8)
-            *(0xD2800000, 0xD2800001, 0xD2800002, 0xD2800003),
+            0xD2800000,
+            0xD2800001,
+            0xD2800002,
+            0xD2800003,
             *(0xD2800928, 0xD4000001, 0x17FFFFFA),  # ppoll(0, 0, 0, 0); branch back
         ),
     ),
@@ -49,8 +54,19 @@ def executable(machine: str) -> bytes:
     head = b"\x7fELF" + bytes([2, 1, 1]) + bytes(9)
     head += struct.pack(
         "<HHIQQQIHHHHHH",
-        *(2, number, 1, _BASE + _HEAD_BYTES, 64, 0, 0),
-        *(64, 56, 1, 0, 0, 0),
+        2,
+        number,
+        1,
+        _BASE + _HEAD_BYTES,
+        64,
+        0,
+        0,
+        64,
+        56,
+        1,
+        0,
+        0,
+        0,
     )
     segment = struct.pack("<IIQQQQQQ", 1, 5, 0, _BASE, _BASE, size, size, 0x1000)
     return head + segment + code

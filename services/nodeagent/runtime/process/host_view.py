@@ -32,15 +32,37 @@ RUN: Final = Path("/run")
 HOMES = Path("/home")
 ROOT_HOME = Path("/root")
 CREDENTIALS: Final = (
-    *(".aws", ".azure", ".config/gcloud", ".docker", ".gnupg", ".kube", ".pybernetes", ".ssh"),
+    ".aws",
+    ".azure",
+    ".config/gcloud",
+    ".docker",
+    ".gnupg",
+    ".kube",
+    ".pybernetes",
+    ".ssh",
     ".local/share/pybernetes",
 )
 """Directories of a home that are masked even where the home is visible."""
 TOOLCHAINS: Final = (
-    *(".asdf", ".cache/pypoetry/virtualenvs", ".cargo/bin", ".conda/envs", ".local/bin"),
-    *(".local/lib", ".local/pipx", ".local/share/hatch", ".local/share/mise", ".local/share/pipx"),
-    *(".local/share/uv/python", ".local/share/uv/tools", ".local/share/virtualenvs", ".nvm"),
-    *(".pyenv", ".rustup", ".venv", ".venvs", ".virtualenvs"),
+    ".asdf",
+    ".cache/pypoetry/virtualenvs",
+    ".cargo/bin",
+    ".conda/envs",
+    ".local/bin",
+    ".local/lib",
+    ".local/pipx",
+    ".local/share/hatch",
+    ".local/share/mise",
+    ".local/share/pipx",
+    ".local/share/uv/python",
+    ".local/share/uv/tools",
+    ".local/share/virtualenvs",
+    ".nvm",
+    ".pyenv",
+    ".rustup",
+    ".venv",
+    ".venvs",
+    ".virtualenvs",
 )
 """The only dot directories of a home that a pod can request; others tend to hold credentials."""
 SCRIPTS: Final = (".py", ".pyz", ".sh", ".js", ".rb", ".pl", ".jar")

@@ -25,8 +25,11 @@ class DynamicResources:
     name = "DynamicResources"
     wakes_on = frozenset(
         {
-            *(Change.DEVICES, Change.DEVICE_CLASS, Change.NODE_ADDED),
-            *(Change.NODE_LABELS, Change.NODE_ALLOCATABLE),
+            Change.DEVICES,
+            Change.DEVICE_CLASS,
+            Change.NODE_ADDED,
+            Change.NODE_LABELS,
+            Change.NODE_ALLOCATABLE,
         }
     )
 

@@ -55,8 +55,12 @@ class InterPodAffinity:
     name = NAME
     wakes_on = frozenset(
         {
-            *(Change.NODE_ADDED, Change.NODE_LABELS, Change.NAMESPACE_LABELS),
-            *(Change.POD_ADDED, Change.POD_CHANGED, Change.POD_REMOVED),
+            Change.NODE_ADDED,
+            Change.NODE_LABELS,
+            Change.NAMESPACE_LABELS,
+            Change.POD_ADDED,
+            Change.POD_CHANGED,
+            Change.POD_REMOVED,
         }
     )
 

@@ -17,8 +17,11 @@ class NodeVolumeLimits:
     name = "NodeVolumeLimits"
     wakes_on = frozenset(
         {
-            *(Change.CLAIM, Change.VOLUME, Change.ATTACHMENTS),
-            *(Change.NODE_ADDED, Change.POD_REMOVED),
+            Change.CLAIM,
+            Change.VOLUME,
+            Change.ATTACHMENTS,
+            Change.NODE_ADDED,
+            Change.POD_REMOVED,
         }
     )
 

@@ -118,8 +118,13 @@ class PodTopologySpread:
     name = NAME
     wakes_on = frozenset(
         {
-            *(Change.NODE_ADDED, Change.NODE_REMOVED, Change.NODE_LABELS, Change.NODE_TAINTS),
-            *(Change.POD_ADDED, Change.POD_CHANGED, Change.POD_REMOVED),
+            Change.NODE_ADDED,
+            Change.NODE_REMOVED,
+            Change.NODE_LABELS,
+            Change.NODE_TAINTS,
+            Change.POD_ADDED,
+            Change.POD_CHANGED,
+            Change.POD_REMOVED,
         }
     )
 

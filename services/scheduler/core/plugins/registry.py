@@ -35,12 +35,25 @@ from .volume_zone import VolumeZone
 DEFAULTS: Final = tuple(
     PluginRef(name, weight)
     for name, weight in (
-        *(("SchedulingGates", 0), ("PrioritySort", 0), ("NodeUnschedulable", 0), ("NodeName", 0)),
-        *(("TaintToleration", 3), ("NodeAffinity", 2), ("NodePorts", 0), ("NodeResourcesFit", 1)),
-        *(("VolumeRestrictions", 0), ("NodeVolumeLimits", 0), ("VolumeBinding", 0)),
-        *(("VolumeZone", 0), ("PodTopologySpread", 2), ("InterPodAffinity", 2)),
-        *(("DynamicResources", 2), ("DefaultPreemption", 0)),
-        *(("NodeResourcesBalancedAllocation", 1), ("ImageLocality", 1), ("DefaultBinder", 0)),
+        ("SchedulingGates", 0),
+        ("PrioritySort", 0),
+        ("NodeUnschedulable", 0),
+        ("NodeName", 0),
+        ("TaintToleration", 3),
+        ("NodeAffinity", 2),
+        ("NodePorts", 0),
+        ("NodeResourcesFit", 1),
+        ("VolumeRestrictions", 0),
+        ("NodeVolumeLimits", 0),
+        ("VolumeBinding", 0),
+        ("VolumeZone", 0),
+        ("PodTopologySpread", 2),
+        ("InterPodAffinity", 2),
+        ("DynamicResources", 2),
+        ("DefaultPreemption", 0),
+        ("NodeResourcesBalancedAllocation", 1),
+        ("ImageLocality", 1),
+        ("DefaultBinder", 0),
         ("NodeDeclaredFeatures", 0),
     )
 )
@@ -160,7 +173,11 @@ def _built_in(
     args_of = settings.args_of
     devices = cluster.devices
     plugins = (
-        *(SchedulingGates(), NodeUnschedulable(), NodeName(), NodePorts(), TaintToleration()),
+        SchedulingGates(),
+        NodeUnschedulable(),
+        NodeName(),
+        NodePorts(),
+        TaintToleration(),
         NodeAffinity(args_of(args.NodeAffinityArgs)),
         NodeResourcesFit(
             args_of(args.NodeResourcesFitArgs), ignored, devices.extended, devices.count

@@ -21,8 +21,12 @@ class VolumeBinding:
     name = NAME
     wakes_on = frozenset(
         {
-            *(Change.CLAIM, Change.VOLUME, Change.STORAGE_CLASS, Change.STORAGE_CAPACITY),
-            *(Change.NODE_ADDED, Change.NODE_LABELS),
+            Change.CLAIM,
+            Change.VOLUME,
+            Change.STORAGE_CLASS,
+            Change.STORAGE_CAPACITY,
+            Change.NODE_ADDED,
+            Change.NODE_LABELS,
         }
     )
 

@@ -289,8 +289,13 @@ class DynamicResourcesArgs(Arguments, frozen=True):
 ARGUMENTS: Final[Mapping[str, type[Arguments]]] = {
     type_.__name__.removesuffix("Args"): type_
     for type_ in (
-        *(DefaultPreemptionArgs, DynamicResourcesArgs, InterPodAffinityArgs, NodeAffinityArgs),
-        *(NodeResourcesBalancedAllocationArgs, NodeResourcesFitArgs, PodTopologySpreadArgs),
+        DefaultPreemptionArgs,
+        DynamicResourcesArgs,
+        InterPodAffinityArgs,
+        NodeAffinityArgs,
+        NodeResourcesBalancedAllocationArgs,
+        NodeResourcesFitArgs,
+        PodTopologySpreadArgs,
         VolumeBindingArgs,
     )
 }

@@ -22,8 +22,13 @@ from .plugins import REMOVED, Plugins
 
 _WITHOUT_EFFECT: Final = frozenset(
     {
-        *("clientConnection", "leaderElection", "parallelism", "percentageOfNodesToScore"),
-        *("enableProfiling", "enableContentionProfiling", "delayCacheUntilActive"),
+        "clientConnection",
+        "leaderElection",
+        "parallelism",
+        "percentageOfNodesToScore",
+        "enableProfiling",
+        "enableContentionProfiling",
+        "delayCacheUntilActive",
     }
 )
 
