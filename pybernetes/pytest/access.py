@@ -8,14 +8,21 @@ from typing import Any
 import orjson
 
 from pybernetes.client.connection import Connection, open_connection
+from pybernetes.machinery.errors import qualified
 from pybernetes.machinery.resource import Resource
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.testbed.accounts import FIELD_MANAGER
 
 READ_S = 300.0
 EXEC_PROTOCOL = "v5.channel.k8s.io"
-STDIN, STDOUT, STDERR, STATUS, CLOSE = 0, 1, 2, 3, 255
-"""The channel numbers in the first byte of a message. Source: KEP-4006."""
+DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+
+# The channel numbers in the first byte of an exec message. Source: KEP-4006.
+STDIN = 0
+STDOUT = 1
+STDERR = 2
+STATUS = 3
+CLOSE = 255
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +51,21 @@ class Access:
     async def resource(self, name: str, api_version: str = "") -> Resource:
         """Resolve a kind, a plural or a short name to a resource. Raises LookupError."""
         return await self.connection.resources.resolve(name, api_version)
+
+    async def resources_in_category(self, category: str) -> list[str]:
+        """Return the names, such as `deployments.apps`, of the resources in a category."""
+        names = []
+        for path in ("/api", "/apis"):
+            response = await self.connection.rest.request("GET", path, accept=DISCOVERY)
+            for group in orjson.loads(response.body)["items"]:
+                group_name = group["metadata"].get("name", "")
+                names += [
+                    qualified(group_name, entry["resource"])
+                    for version in group["versions"]
+                    for entry in version.get("resources", ())
+                    if category in entry.get("categories", ())
+                ]
+        return names
 
     def forget_resources(self) -> None:
         """Invalidate the discovery cache: a CRD may have changed the scope or names of a kind."""

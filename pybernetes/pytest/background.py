@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 import uvloop
 
+from pybernetes.cluster.errors import ClusterError
 from pybernetes.logs import NullOutput, write_to
 
 T = TypeVar("T")
@@ -40,7 +41,7 @@ class Background:
     def submit(self, work: Coroutine[Any, Any, T]) -> "Future[T]":
         """Start a coroutine on the thread."""
         context = Context()  # do not inherit the test's context variables
-        context.run(write_to, NullOutput())
+        context.run(write_to, NullOutput())  # our logs stay out of the test's output
         return context.run(asyncio.run_coroutine_threadsafe, work, self._loop)
 
     def close(self) -> None:
@@ -54,6 +55,21 @@ class Background:
         asyncio.set_event_loop(self._loop)
         self._loop.run_forever()
         self._loop.close()
+
+
+async def run_while_alive(work: Coroutine[Any, Any, T], life: "asyncio.Task[None]") -> T:
+    """Await `work`; cancel it and raise if `life`, an in-process cluster's task, ends first."""
+    task = asyncio.get_running_loop().create_task(work)
+    try:
+        await asyncio.wait((task, life), return_when=asyncio.FIRST_COMPLETED)
+        if task.done():
+            return task.result()
+    finally:
+        if not task.done():
+            task.cancel()
+            await asyncio.wait((task,))
+    life.result()  # raises the error with which the cluster has crashed
+    raise ClusterError("this cluster has been closed")
 
 
 def _shutdown_executor(loop: asyncio.AbstractEventLoop) -> Coroutine[Any, Any, None]:

@@ -25,10 +25,11 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
     """Save the artifacts; return the report text, omitting events already in `error_text`."""
     reports = []
     outputs = {}
-    for number, each in enumerate(pyb.cluster.operators, 1):
-        report = each.operator.report() if each.operator.pid else ""
-        reports += [] if report in error_text else [report]
-        outputs[f"operator-{number}.log"] = each.operator.output
+    for number, started in enumerate(pyb.cluster.operators, 1):
+        report = started.operator.report() if started.operator.pid else ""
+        if report not in error_text:
+            reports.append(report)
+        outputs[f"operator-{number}.log"] = started.operator.output
     reports += _exits(pyb.cluster.spec)
     try:
         files = outputs | pyb.cluster.run(_collect(pyb._operations))
@@ -38,7 +39,9 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
     except (ApiError, ClusterError, OSError) as error:
         problem = f"Cannot save diagnostics of namespace {pyb.namespace}: {error}"
         return "\n".join((*reports, problem))
-    lines = reports + ([] if files[EVENTS] in error_text else ["Events:", files[EVENTS]])
+    lines = list(reports)
+    if files[EVENTS] not in error_text:
+        lines += ["Events:", files[EVENTS]]
     lines.append(f"Objects, events and logs: {directory}")
     if pyb.cluster.spec is not None:
         lines.append(f"Logs of the cluster components: {pyb.cluster.spec.logs}")
@@ -52,7 +55,9 @@ def _exits(spec: ClusterSpec | None) -> list[str]:
     observed = None if spec is None else status.observe(spec)
     processes = observed["processes"] if observed else []
     return [
-        f"Last exit of {each['name']}: {each['detail']}" for each in processes if each["detail"]
+        f"Last exit of {process['name']}: {process['detail']}"
+        for process in processes
+        if process["detail"]
     ]
 
 
@@ -63,9 +68,9 @@ async def _collect(namespace: "Namespace[Any]") -> dict[str, str]:
     for entry in await client.preferred_resources():
         resource = entry.resource
         if resource.namespaced and "list" in entry.verbs and resource.plural not in OMITTED:
-            for each in await client.list_raw(resource, namespace.name):
-                each["metadata"].pop("managedFields", None)
-                objects.append({"apiVersion": resource.api_version, "kind": resource.kind} | each)
+            for obj in await client.list_raw(resource, namespace.name):
+                obj["metadata"].pop("managedFields", None)
+                objects.append({"apiVersion": resource.api_version, "kind": resource.kind} | obj)
     files = {
         EVENTS: await events_of(client, namespace.name),
         "objects.yaml": yaml.safe_dump_all(objects, sort_keys=False),
@@ -79,7 +84,8 @@ async def _collect(namespace: "Namespace[Any]") -> dict[str, str]:
 
 
 def _containers(objects: list[Json]) -> Iterator[tuple[str, str]]:
-    for each in objects:
-        if each["kind"] == "Pod" and each["spec"].get("nodeName"):
-            for container in (*each["spec"].get("initContainers", ()), *each["spec"]["containers"]):
-                yield each["metadata"]["name"], container["name"]
+    """Yield the pod's and the container's name for each container of a scheduled pod."""
+    for obj in objects:
+        if obj["kind"] == "Pod" and obj["spec"].get("nodeName"):
+            for container in (*obj["spec"].get("initContainers", ()), *obj["spec"]["containers"]):
+                yield obj["metadata"]["name"], container["name"]

@@ -1,4 +1,8 @@
-"""`pyb.explore`: runs a scenario function once for each single fault."""
+"""`pyb.explore`: runs a scenario function once for each single fault.
+
+`testbed/explore` does the exploring. This module adapts the user's blocking function to it. pyb.py
+turns `explore` into a method, which is why its first parameter is `self`.
+"""
 
 import asyncio
 import inspect
@@ -27,6 +31,7 @@ Function = Callable[[Any], object]
 """A scenario: a function, or a generator function, of a `Pyb`."""
 
 END = Step("the end of the scenario", "next(steps, None)")
+"""The last step of a generator: its name, and the code that runs it in a generated test."""
 
 
 async def explore(
@@ -83,26 +88,27 @@ async def explore(
         plans=plans,
         shard=shard,
     )
-    report = await _report(self, scenario, command, options)
+    report = await _run_exploration(self, scenario, command, options)
     if check and (report.findings or not report.is_complete):
         raise AssertionError(report.text)
-    if check and (report.notes or any(e.outcome is not Outcome.PASSED for e in report.results)):
+    have_all_passed = all(result.outcome is Outcome.PASSED for result in report.results)
+    if check and (report.notes or not have_all_passed):
         warnings.warn(pytest.PytestWarning(report.text), stacklevel=1)
     return report
 
 
-async def _report(
-    test: Namespace[Any], function: Function, command: Command, options: Options
+async def _run_exploration(
+    namespace: Namespace[Any], function: Function, command: Command, options: Options
 ) -> Report:
     from pybernetes.testbed.explore import engine  # slow to import
 
     def replay(plan: str) -> str:
-        return f"pyb.explore(..., plans={literal([plan], test.name)})"
+        return f"pyb.explore(..., plans={literal([plan], namespace.name)})"
 
-    if any(each.operator.is_running for each in test.cluster.operators):
+    if any(started.operator.is_running for started in namespace.cluster.operators):
         raise ValueError("explore: starts the operator itself; stop that of pyb.operator first")
-    snapshot = await test.cluster.snapshot_in(test.name, verb="explore")
-    scenario = _scenario(test.cluster, function)
+    snapshot = await namespace.cluster.snapshot_in(namespace.name, verb="explore")
+    scenario = _scenario(namespace.cluster, function)
     try:
         return await engine.explore(scenario, command, options, snapshot, replay=replay)
     except ExploreError as error:
@@ -117,21 +123,25 @@ def _scenario(cluster: Any, function: Function) -> Scenario:
         raise ValueError("scenario: must be a function of a Pyb, and not an async one")
     name = getattr(function, "__name__", "scenario")
     if inspect.isgeneratorfunction(function):
-        return Scenario(partial(_steps, cluster, function, END), code=(f"steps = {name}(pyb)",))
-    return Scenario(partial(_steps, cluster, function, Step(name, f"{name}(pyb)")))
+        return Scenario(partial(_run_steps, cluster, function, END), code=(f"steps = {name}(pyb)",))
+    return Scenario(partial(_run_steps, cluster, function, Step(name, f"{name}(pyb)")))
 
 
-async def _steps(
+async def _run_steps(
     parent: Any, scenario: Function, last: Step, target: Target
 ) -> AsyncGenerator[Step, None]:
-    """Run a scenario in one copy of a cluster, one step at a time."""
+    """Run a scenario in `target`, a copy of the cluster `parent`; yield each finished step.
+
+    The scenario blocks, and its calls need this event loop, so it runs in a thread of its own.
+    """
 
     async def settled(timeout_s: float, *, ignore_blocked: bool = False) -> None:
         await target.settle()
 
     def all_steps(cluster: Any) -> Iterator[Step]:
         pyb = cluster.in_namespace(target.namespace)
-        if inspect.isgenerator(result := scenario(pyb)):
+        result = scenario(pyb)
+        if inspect.isgenerator(result):
             for name in result:
                 line = result.gi_frame.f_lineno if result.gi_frame else 0
                 yield Step(str(name or f"up to line {line}"), "next(steps)")
@@ -145,9 +155,12 @@ async def _steps(
     with temporary_directory(parent=parent.directory) as directory:
         spec = target.spec
         life = asyncio.ensure_future(live())
+        # The scenario needs a `Cluster` for the copy. Importing that class would be circular.
         cluster = type(parent)(spec.kubeconfig, directory, parent._background, spec=spec, life=life)
-        cluster._access = Access(target.connection)  # whose deadline outlasts a webhook's
-        cluster.settled = settled  # which also waits for this run's operator
+        # This connection waits longer than a webhook may take.
+        cluster._access = Access(target.connection)
+        # Settling must also wait for the operator of this run, which only `target` knows.
+        cluster.settled = settled
         steps = all_steps(cluster)
         thread = ThreadPoolExecutor(1, "scenario")
         try:
@@ -158,7 +171,7 @@ async def _steps(
                 finally:
                     step.cancel()
                 if (error := step.exception()) is not None:
-                    raise ExploreError(_failure(error, scenario)) from error
+                    raise ExploreError(_describe_failure(error, scenario)) from error
                 if (result := step.result()) is None:
                     return
                 yield result
@@ -169,7 +182,7 @@ async def _steps(
             await cluster._close()
 
 
-def _failure(error: BaseException, scenario: object) -> str:
+def _describe_failure(error: BaseException, scenario: object) -> str:
     """Describe an exception with the line of the scenario that raised it."""
     frames = traceback.walk_tb(error.__traceback__)
     code = getattr(scenario, "__code__", None)

@@ -1,4 +1,8 @@
-"""`pyb.faults` and `pyb.requests`: what happens to an operator's requests, and what they were."""
+"""`pyb.faults` and `pyb.requests`: what happens to an operator's requests, and what they were.
+
+An operator of `pyb.operator` reaches the API server through a proxy, which logs each request and
+injects the faults. These classes give a test blocking access to that proxy's state.
+"""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
@@ -12,7 +16,7 @@ from pybernetes.testbed.core.faults import ANY, Fault, SetFault
 from pybernetes.testbed.core.requests import SUBRESOURCES, Request, RequestLog
 
 from .access import Access
-from .teardown import Started
+from .teardown import StartedOperator
 
 R = TypeVar("R")
 
@@ -27,7 +31,7 @@ def faults_and_log(namespace: object) -> tuple[core.Faults, RequestLog]:
 
 
 class _Cluster(Protocol):
-    operators: list[Started]
+    operators: list[StartedOperator]
 
     def run(self, work: Coroutine[Any, Any, R]) -> R: ...
     async def access(self) -> Access: ...
@@ -55,19 +59,23 @@ class _View:
         return self._cluster.run(call())
 
     async def _target(self, resource: str, *, may_come_later: bool) -> str:
-        """Turn a name that kubectl accepts into a `Request.target`. Raises LookupError."""
-        if resource == ANY or any(each.target == resource for each in self._log.requests):
+        """Turn a name that kubectl accepts into `PLURAL.GROUP[/SUBRESOURCE]`, as in the log.
+
+        Raises LookupError for an unknown name. With `may_come_later`, a name that has a group is
+        accepted anyway, because the operator may install its CRD.
+        """
+        if resource == ANY or any(request.target == resource for request in self._log.requests):
             return resource
         name, slash, subresource = resource.partition("/")
         if slash and subresource not in SUBRESOURCES and not may_come_later:
             raise LookupError(f'{resource}: no subresource "{subresource}" is known')
         try:
-            found = await (await self._cluster.access()).resource(name)
+            resolved = await (await self._cluster.access()).resource(name)
         except LookupError:
             if may_come_later and "." in name:
                 return resource
             raise
-        return qualified(found.group, found.plural) + slash + subresource
+        return qualified(resolved.group, resolved.plural) + slash + subresource
 
 
 class ActiveFault(_View):
@@ -79,11 +87,11 @@ class ActiveFault(_View):
 
     @property
     def hits(self) -> int:
-        """How many requests, watches or watch events it has hit."""
+        """How many requests, watches or watch events the fault has hit."""
         return self._state.hits
 
     def wait(self, timeout_s: float = WAIT_S) -> None:
-        """Wait until it has fired. Raises AssertionError."""
+        """Wait until the fault has fired. Raises AssertionError."""
         __tracebackhide__ = True
         self._cluster.run(self._wait(timeout_s))
 
@@ -102,7 +110,10 @@ class ActiveFault(_View):
             self._faults.listeners.remove(changed.set)
 
     def remove(self) -> None:
-        """Remove it and release what it holds back. Raises AssertionError if it never fired."""
+        """Remove the fault, and release what it holds back.
+
+        Raises AssertionError if it never fired.
+        """
         __tracebackhide__ = True
         self.discard()
         state = self._state
@@ -149,7 +160,7 @@ class Faults(_View):
     ) -> ActiveFault:
         """Refuse a request with an HTTP status; it does not reach the API server."""
         __tracebackhide__ = True
-        return self._set("fail", verb, resource, name, namespace, occurrence, times, code)
+        return self._set("fail", verb, resource, name, namespace, occurrence, times, code=code)
 
     def lose_response(
         self,
@@ -178,8 +189,9 @@ class Faults(_View):
     ) -> ActiveFault:
         """Hold a request back for `seconds`, or else until the fault is removed."""
         __tracebackhide__ = True
-        selector = (verb, resource, name, namespace, occurrence, times)
-        return self._set("delay", *selector, seconds=seconds)
+        return self._set(
+            "delay", verb, resource, name, namespace, occurrence, times, seconds=seconds
+        )
 
     def kill_before(
         self, verb: str, resource: str, *, name: str = "", namespace: str = "", occurrence: int = 1
@@ -200,17 +212,17 @@ class Faults(_View):
     ) -> ActiveFault:
         """Deliver each watch event `seconds` late, or else when the fault is removed."""
         __tracebackhide__ = True
-        return self._set("delay_watch", ANY, resource, "", namespace, seconds=seconds)
+        return self._set("delay_watch", ANY, resource, namespace=namespace, seconds=seconds)
 
     def end_watch(self, resource: str, *, namespace: str = "") -> ActiveFault:
         """End the open watches of a resource; if there is none, the next one."""
         __tracebackhide__ = True
-        return self._set("end_watch", ANY, resource, "", namespace)
+        return self._set("end_watch", ANY, resource, namespace=namespace)
 
     def expire_watch(self, resource: str, *, namespace: str = "") -> ActiveFault:
         """Like `end_watch`, with the error 410 Expired, after which a client must list again."""
         __tracebackhide__ = True
-        return self._set("expire_watch", ANY, resource, "", namespace)
+        return self._set("expire_watch", ANY, resource, namespace=namespace)
 
     def stale_list(
         self, resource: str, *, namespace: str = "", seconds: float | None = None
@@ -220,18 +232,22 @@ class Faults(_View):
         The watch then catches up after `seconds`, or else when the fault is removed.
         """
         __tracebackhide__ = True
-        return self._set("stale_list", ANY, resource, "", namespace, seconds=seconds)
+        return self._set("stale_list", ANY, resource, namespace=namespace, seconds=seconds)
 
     def _set(
         self, action: core.Action, verb: str, resource: str, *rest: Any, **options: Any
     ) -> ActiveFault:
+        """Add a fault.
+
+        The arguments are those of `Fault`, with the resource as the user named it.
+        """
         __tracebackhide__ = True
 
         async def add() -> SetFault:
             target = await self._target(resource, may_come_later=True)
             fault = Fault(action, verb, target, *rest, **options)
             revision = 0
-            if action == "stale_list":
+            if action == "stale_list":  # any list tells the cluster's current revision
                 rest_client = (await self._cluster.access()).connection.rest
                 listed = await rest_client.get("/api/v1/namespaces", {"limit": "1"})
                 revision = int(listed["metadata"]["resourceVersion"])
@@ -254,7 +270,7 @@ class Requests(_View):
     def _check_owner(self) -> None:
         """Refuse to give an empty result for an operator that a module's fixture has started."""
         __tracebackhide__ = True
-        owners = [each.namespace for each in self._cluster.operators]
+        owners = [started.namespace for started in self._cluster.operators]
         if owners and self._namespace not in owners:
             raise ValueError("requests: use those of the Pyb that started the operator")
 
@@ -266,12 +282,12 @@ class Requests(_View):
         target = self._cluster.run(self._target(resource, may_come_later=False))
         if problem := core.selector_problem(verb, target):
             raise ValueError(problem)
-        return [each for each in self if core.matches(each, verb, target, name, namespace)]
+        return [request for request in self if core.matches(request, verb, target, name, namespace)]
 
     def writes(self) -> list[Request]:
         """Return the writes, also refused ones and no-ops, except those of leader election."""
         __tracebackhide__ = True
-        return [each for each in self if each.is_write and not each.is_heartbeat]
+        return [request for request in self if request.is_write and not request.is_heartbeat]
 
     def rules(self) -> list[Json]:
         """Return the RBAC rules that allow these requests, as in a Role."""

@@ -1,6 +1,6 @@
 """Reads the fixtures' arguments in the forms that a kubectl user writes. Pure.
 
-Any other form raises ValueError with the right one.
+Any other form raises a ValueError that shows how to write the argument.
 """
 
 import inspect
@@ -27,13 +27,16 @@ Selector = str | Mapping[str, Any] | LabelSelector
 
 _FREE_NAMES = ("rbac.authorization.k8s.io", "certificates.k8s.io")
 """The groups in which a name may look like a flag or a selector."""
-_FIELD = re.compile(r"(^|,)(metadata\.name|spec\.nodeName|status\.phase)!?=")
-_OBJECT = re.compile(r"(po|pod|deploy|deployment|sts|statefulset|ds|daemonset|job)s?/[^=, ]+")
+# Two mistakes that would also be valid label selectors, and would silently select nothing.
+_FIELD_SELECTOR = re.compile(r"(^|,)(metadata\.name|spec\.nodeName|status\.phase)!?=")
+_KIND_AND_NAME = re.compile(
+    r"(po|pod|deploy|deployment|sts|statefulset|ds|daemonset|job)s?/[^=, ]+"
+)
 
 
-def invalid(argument: str, value: object, right: str) -> ValueError:
-    """Return the error for an argument, which ends with the right form."""
-    return ValueError(f"{argument}: Invalid value: {value!r}: {right}")
+def invalid(argument: str, value: object, advice: str) -> ValueError:
+    """Return the error for an argument. The `advice` says how to write it."""
+    return ValueError(f"{argument}: Invalid value: {value!r}: {advice}")
 
 
 def kind_of(kind: Any) -> Resource | str:
@@ -42,8 +45,8 @@ def kind_of(kind: Any) -> Resource | str:
         resource: Resource = kind.resource
         return resource
     if not isinstance(kind, str) or not re.fullmatch(r"\w[\w.-]*", kind):
-        right = 'must be a class or a name, as in get("deploy", "web") or list("pods,svc", "a=b")'
-        raise invalid("kind", kind, right)
+        advice = 'must be a class or a name, as in get("deploy", "web") or list("pods,svc", "a=b")'
+        raise invalid("kind", kind, advice)
     return kind
 
 
@@ -70,25 +73,26 @@ def name_of(resource: Resource, name: Any) -> str:
 
 def selector_of(selector: Selector | None) -> str:
     """Return the text of a label selector, a dict of labels, or a workload's `spec.selector`."""
-    right = 'must select labels, such as "app=web,tier!=db" or {"app": "web"}'
+    advice = 'must select labels, such as "app=web,tier!=db" or {"app": "web"}'
     try:
         text = _selector_text(selector)
         labels.parse(text or "")
     except BadRequest as error:
-        raise invalid("selector", selector, f"{right}: {error.message}") from None
-    if text is None or _OBJECT.fullmatch(text):
-        raise invalid("selector", selector, right)
-    if _FIELD.search(text):
+        raise invalid("selector", selector, f"{advice}: {error.message}") from None
+    if text is None or _KIND_AND_NAME.fullmatch(text):
+        raise invalid("selector", selector, advice)
+    if _FIELD_SELECTOR.search(text):
         fields = f'pyb.kubectl("get", kind, "--field-selector={text}")'
-        raise invalid("selector", selector, f"{right}; for fields, use {fields}")
+        raise invalid("selector", selector, f"{advice}; for fields, use {fields}")
     return text
 
 
 def _selector_text(selector: object) -> str | None:
+    """Return a selector of any supported type as text, or None for an unsupported one."""
     if selector is None or isinstance(selector, str):
         return selector or ""
     if isinstance(selector, Mapping) and selector.keys() - {"matchLabels", "matchExpressions"}:
-        if all(_is_word(each) and "," not in f"{key}{each}" for key, each in selector.items()):
+        if all(_is_word(value) and "," not in f"{key}{value}" for key, value in selector.items()):
             return str(labels.from_map(selector))
     elif isinstance(selector, Mapping | LabelSelector):
         with suppress(TypeError, AttributeError):  # its fields have other types
@@ -101,28 +105,37 @@ def _is_word(value: object) -> bool:
 
 
 def words(method: str, arguments: Sequence[Word], stdin: object) -> list[str]:
-    """Return the arguments of a command as text, after checking its input too."""
+    """Return a command's arguments as strings. `method` is the caller's name, for errors.
+
+    Raises ValueError also if `stdin` is not text.
+    """
     if not isinstance(stdin, str | None):
         raise invalid("stdin", stdin, "must be text, such as path.read_text() or json.dumps(obj)")
-    for each in arguments:
-        if not _is_word(each):
-            right = "each argument must be a string, a number or a path; unpack a list with *"
-            raise invalid(method, each, right)
-    found = [os.fspath(each) if isinstance(each, os.PathLike) else str(each) for each in arguments]
-    if found and re.match(r"\w[\w.-]*\s", found[0]):
-        split = found[0].split()
+    for argument in arguments:
+        if not _is_word(argument):
+            advice = "each argument must be a string, a number or a path; unpack a list with *"
+            raise invalid(method, argument, advice)
+    texts = [
+        os.fspath(argument) if isinstance(argument, os.PathLike) else str(argument)
+        for argument in arguments
+    ]
+    if texts and re.match(r"\w[\w.-]*\s", texts[0]):  # as in kubectl("get pods")
+        split = texts[0].split()
         with suppress(ValueError):  # an unclosed quote
-            split = shlex.split(found[0])
-        raise invalid(method, found[0], f"pass each word as an argument: {repr(split)[1:-1]}")
-    return found
+            split = shlex.split(texts[0])
+        example = ", ".join(map(repr, split))
+        raise invalid(method, texts[0], f"pass each word as an argument: {example}")
+    return texts
 
 
 def command_of(arguments: Sequence[Word], stdin: object) -> list[str]:
     """Return the command of `exec`, which may follow `--`."""
-    command = words("exec", arguments[1:] if arguments[:1] == ("--",) else arguments, stdin)
+    if arguments[:1] == ("--",):
+        arguments = arguments[1:]
+    command = words("exec", arguments, stdin)
     if not command or command[0].startswith("-"):
-        right = 'must start with a program, as in exec("web", "ls", "-l", container="main")'
-        raise invalid("exec", command, right)
+        advice = 'must start with a program, as in exec("web", "ls", "-l", container="main")'
+        raise invalid("exec", command, advice)
     return command
 
 
@@ -138,13 +151,13 @@ def seconds(timeout: object) -> float:
 
 def patch_of(patch: Any) -> Any:
     """Return a patch, which may be JSON or YAML text."""
-    right = 'must be a dict such as {"spec": {"replicas": 2}}, a list, or the JSON text of one'
+    advice = 'must be a dict such as {"spec": {"replicas": 2}}, a list, or the JSON text of one'
     try:
         tree = yaml_text.parse(patch) if isinstance(patch, str) else patch
     except ValueError as error:
-        raise invalid("patch", patch, f"{right}: {error}") from None
+        raise invalid("patch", patch, f"{advice}: {error}") from None
     if not isinstance(tree, dict | list):
-        raise invalid("patch", patch, right)
+        raise invalid("patch", patch, advice)
     return tree
 
 
@@ -152,15 +165,14 @@ def manifest_of(manifest: Any) -> Manifest:
     """Return an argument of `apply`; one line of JSON becomes text instead of a path."""
     is_text = isinstance(manifest, str)
     if is_text and manifest.startswith("{"):
-        return f"{manifest}\n"
-    if not isinstance(manifest, Mapping | msgspec.Struct | str | os.PathLike) or (
-        is_text and re.fullmatch(r"(-|https?://).*", str(manifest))
-    ):
-        right = (
+        return f"{manifest}\n"  # only a string with a line break counts as text
+    is_flag_or_url = is_text and re.fullmatch(r"(-|https?://).*", manifest)
+    if is_flag_or_url or not isinstance(manifest, Mapping | msgspec.Struct | str | os.PathLike):
+        advice = (
             'must be a path, YAML text or a dict, as in apply("web.yaml", *others); for flags and'
             ' URLs, use pyb.kubectl("apply", ...)'
         )
-        raise invalid("apply", manifest, right)
+        raise invalid("apply", manifest, advice)
     return manifest
 
 
@@ -173,22 +185,21 @@ def with_usage(cls: C) -> C:
 
 
 def _with_usage(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
-    def checked(*args: Any, **kwargs: Any) -> Any:
+    def call(*args: Any, **kwargs: Any) -> Any:
         __tracebackhide__ = True
         signature = inspect.signature(method)
         try:
             signature.bind(*args, **kwargs)
         except TypeError as error:
-            _, *bare = (
-                each.replace(annotation=each.empty) for each in signature.parameters.values()
-            )
+            _self, *parameters = signature.parameters.values()
+            bare = [parameter.replace(annotation=parameter.empty) for parameter in parameters]
             owner = "pyb.cluster.in_namespace(name)." if "namespace" in kwargs else ""
             usage = f"{owner}{name}{inspect.Signature(bare)}"
             raise TypeError(f"{name}: {error}; use {usage}") from None
         return method(*args, **kwargs)
 
-    async def awaited(*args: Any, **kwargs: Any) -> Any:
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
         __tracebackhide__ = True
-        return await checked(*args, **kwargs)
+        return await call(*args, **kwargs)
 
-    return wraps(method)(awaited if inspect.iscoroutinefunction(method) else checked)
+    return wraps(method)(call_async if inspect.iscoroutinefunction(method) else call)

@@ -9,6 +9,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 
 CREATING = frozenset({"install", "upgrade", "rollback", "test"})
+"""The helm commands that may create objects."""
 
 
 def namespace_in(arguments: Sequence[str]) -> str:
@@ -20,14 +21,14 @@ def namespace_in(arguments: Sequence[str]) -> str:
 
 async def inventory(client: ObjectsClient) -> dict[str, tuple[Resource, Json]]:
     """Return the resource and the metadata of every object, by UID."""
-    found = {}
+    objects = {}
     for entry in await client.preferred_resources():
         resource = entry.resource
         if {"list", "delete"} <= set(entry.verbs) and resource.plural != "events":
             with suppress(ApiError):  # a conversion webhook or an aggregated API may be down
                 for obj in await client.list_raw(resource):
-                    found[obj["metadata"]["uid"]] = (resource, obj["metadata"])
-    return found
+                    objects[obj["metadata"]["uid"]] = (resource, obj["metadata"])
+    return objects
 
 
 def is_of_release(metadata: Json, namespace: str) -> bool:
@@ -35,6 +36,7 @@ def is_of_release(metadata: Json, namespace: str) -> bool:
 
     CRDs, hooks and the release's own Secret have no annotation that names the release.
     """
-    managers = [each["manager"].lower() for each in metadata.get("managedFields", ())]
-    named = metadata.get("annotations", {}).get("meta.helm.sh/release-namespace")
-    return "helm" in managers and (named or metadata.get("namespace", namespace)) == namespace
+    managers = [entry["manager"].lower() for entry in metadata.get("managedFields", ())]
+    own_namespace = metadata.get("namespace", namespace)
+    release_namespace = metadata.get("annotations", {}).get("meta.helm.sh/release-namespace")
+    return "helm" in managers and (release_namespace or own_namespace) == namespace

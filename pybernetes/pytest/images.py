@@ -1,11 +1,14 @@
-"""`pyb.build` and `pyb.load`: they give a test's cluster an image, without a registry."""
+"""`pyb.build` and `pyb.load`: they give a test's cluster an image, without a registry.
+
+pyb.py turns both functions into methods, which is why their first parameter is `self`.
+"""
 
 import asyncio
 import hashlib
 import os
 import re
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from pybernetes.cluster.spec import ClusterError
@@ -13,8 +16,14 @@ from pybernetes.operations import faults
 
 from .namespace import Namespace
 
-_BUILDS: WeakKeyDictionary[object, dict[str, tuple[tuple[str, ...], str]]] = WeakKeyDictionary()
-"""For each cluster and tag, the arguments of the last build, and its error, if any."""
+
+class _Build(NamedTuple):
+    arguments: tuple[str, ...]
+    error: str = ""
+
+
+_BUILDS: WeakKeyDictionary[object, dict[str, _Build]] = WeakKeyDictionary()
+"""The last build for each cluster and tag."""
 
 
 async def build(
@@ -32,21 +41,22 @@ async def build(
     and the other arguments are the flags of `pybernetes build`. The test needs
     `pytest.mark.pybernetes(full=True)`. Raises ClusterError with the build's output.
     """
-    _require_images(cluster := self.cluster, "build")
-    words = _arguments(path, file, target, build_args or {})
-    name = "-".join(re.findall("[a-z0-9]+", os.path.basename(words[-1]).lower())) or "image"
-    tag = tag or f"{name}:{hashlib.sha256(ascii(words).encode()).hexdigest()[:12]}"
+    cluster = self.cluster
+    _require_images(cluster, "build")
+    context = os.path.abspath(path)  # noqa: ASYNC240
+    arguments = (*_flags(file, target, build_args or {}), context)
+    tag = tag or _default_tag(context, arguments)
     builds = _BUILDS.setdefault(cluster, {})
-    if builds.get(tag, (None,))[0] != words:
+    if tag not in builds or builds[tag].arguments != arguments:
         data_dir = cluster.kubeconfig.parent if cluster.container else cluster.spec.data_dir
-        command = ("build", f"--data-dir={data_dir}", f"--tag={tag}", *words)
+        command = ("build", f"--data-dir={data_dir}", f"--tag={tag}", *arguments)
         try:
             await asyncio.to_thread(faults.run, *command)
-            builds[tag] = words, ""
-        except ClusterError as error:
-            builds[tag] = words, str(error)
-    if failure := builds[tag][1]:
-        raise ClusterError(failure)
+            builds[tag] = _Build(arguments)
+        except ClusterError as error:  # later tests fail at once, without building again
+            builds[tag] = _Build(arguments, str(error))
+    if builds[tag].error:
+        raise ClusterError(builds[tag].error)
     return tag
 
 
@@ -67,12 +77,19 @@ async def load(self: Namespace[Any], image: str | os.PathLike[str]) -> None:
         await asyncio.to_thread(load_image, cluster.spec, source, "")
 
 
-def _arguments(
-    path: str | os.PathLike[str], file: str | os.PathLike[str], target: str, args: Mapping[str, str]
-) -> tuple[str, ...]:
-    flags = [f"--build-arg={name}={value}" for name, value in sorted(args.items())]
-    flags += [f"--file={os.path.abspath(file)}"] if file else []
-    return *flags, f"--target={target}", os.path.abspath(path)
+def _flags(file: str | os.PathLike[str], target: str, build_args: Mapping[str, str]) -> list[str]:
+    flags = [f"--build-arg={name}={value}" for name, value in sorted(build_args.items())]
+    if file:
+        flags.append(f"--file={os.path.abspath(file)}")
+    return [*flags, f"--target={target}"]
+
+
+def _default_tag(context: str, arguments: tuple[str, ...]) -> str:
+    """Name an image after its directory, with a tag that differs for other arguments."""
+    words = re.findall("[a-z0-9]+", os.path.basename(context).lower())
+    name = "-".join(words) or "image"
+    digest = hashlib.sha256(ascii(arguments).encode()).hexdigest()
+    return f"{name}:{digest[:12]}"
 
 
 def _require_images(cluster: Any, verb: str) -> None:

@@ -1,6 +1,7 @@
-"""Runs test helpers inside the container of a cluster in Docker.
+"""Lets a test settle a cluster in Docker, and reach its Services.
 
-The host reaches the API, but no Service, pod or node agent. `docker exec` runs this module.
+The host reaches only the API server of such a cluster. So `settle` and `forwarding` run this module
+as a program inside the container, with `docker exec`.
 """
 
 import os
@@ -51,6 +52,7 @@ def forwarding(container: str, host: str, port: int) -> Iterator[str]:
 
 
 def _relay(host: str, port: int) -> None:
+    """In the container: connect standard input and output to a TCP address."""
     connection = socket.create_connection((host, port))
 
     def send() -> None:
@@ -65,6 +67,7 @@ def _relay(host: str, port: int) -> None:
 
 
 async def _settle(timeout_s: float) -> None:
+    """In the container: wait until its cluster has no pending work."""
     from pybernetes.cluster import data_dirs
     from pybernetes.cluster.spec import load
 

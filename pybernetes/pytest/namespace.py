@@ -1,4 +1,7 @@
-"""The operations of a test in its namespace, as coroutines on the client's thread."""
+"""The operations of a test in its namespace, such as `apply` and `wait`.
+
+They are coroutines for the background thread. `Pyb` and `AsyncPyb` expose them to tests.
+"""
 
 import asyncio
 import os
@@ -18,14 +21,12 @@ from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.client.raw import JsonPatch
 from pybernetes.client.resources import UnknownResource
 from pybernetes.cluster import platforms
-from pybernetes.linux import high_ports, rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.testbed import accounts
 from pybernetes.testbed.manifests import Manifest, objects
-from pybernetes.testbed.operator import is_listening
 
-from . import forms, helm, in_docker, teardown, waiting
+from . import forms, helm, in_docker, service_address, teardown, waiting
 
 WAIT_S = 30.0
 SETTLE_S = 60.0
@@ -33,8 +34,6 @@ SETTLE_S = 60.0
 KUBECTL_S = 120.0
 HELM_S = 600.0
 """Twice the default of helm's own `--timeout`."""
-FIRST_UNPRIVILEGED_PORT = 1024
-DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 
 
@@ -72,9 +71,9 @@ class Namespace(Generic[C]):
         self.cluster = cluster
         self.name = name
         self.revision = revision
-        """The resourceVersion of its creation, if it was created for the test."""
-        self.created: list[teardown.Name] = []
-        """The objects outside it that are deleted with it."""
+        """The resourceVersion at which the namespace was created for the test; otherwise 0."""
+        self.created: list[teardown.ObjectRef] = []
+        """The objects that the test created outside the namespace, which are deleted with it."""
         self._listeners = ExitStack()
 
     async def apply(
@@ -88,37 +87,38 @@ class Namespace(Generic[C]):
         established when this returns. `force` takes over fields that others manage, and
         `subresource="status"` writes the status.
         """
+        checked_manifests = [forms.manifest_of(manifest) for manifest in manifests]
         stored = []
-        access = await self.cluster.access()
-        for manifest in [*map(forms.manifest_of, manifests)]:
+        for manifest in checked_manifests:
             for tree in objects(manifest):
-                resource = await access.resource(tree["kind"], tree["apiVersion"])
-                metadata = tree.get("metadata") or {}
-                namespace = self._namespace_for(resource, metadata.get("namespace", ""))
-                name = metadata.get("name", "")
-                if not name and not subresource:
-                    stored.append(await access.client.create_raw(resource, tree, namespace))
-                    continue
-                is_external = namespace != self.name and not subresource
-                if is_external and not await self._exists(resource, name, namespace):
-                    self.created.append((resource, name, namespace))
-                stored.append(
-                    await access.client.patch_raw(
-                        resource,
-                        name,
-                        tree,
-                        namespace,
-                        patch_type=PatchType.APPLY,
-                        subresource=subresource,
-                        force=force,
-                    )
-                )
-                if (resource.group, resource.plural) == CRDS:
-                    established = waiting.predicate_for("Established")
-                    await waiting.wait(
-                        access.client, resource, name, "", established, "Established", WAIT_S
-                    )
-                    access.forget_resources()
+                stored.append(await self._apply_object(tree, force=force, subresource=subresource))
+        return stored
+
+    async def _apply_object(self, tree: Json, *, force: bool, subresource: str) -> Json:
+        access = await self.cluster.access()
+        client = access.client
+        resource = await access.resource(tree["kind"], tree["apiVersion"])
+        metadata = tree.get("metadata") or {}
+        namespace = self._namespace_for(resource, metadata.get("namespace", ""))
+        name = metadata.get("name", "")
+        if not name and not subresource:  # server-side apply does not support generateName
+            return await client.create_raw(resource, tree, namespace)
+        is_external = namespace != self.name and not subresource
+        if is_external and not await self._exists(resource, name, namespace):
+            self.created.append(teardown.ObjectRef(resource, name, namespace))
+        stored = await client.patch_raw(
+            resource,
+            name,
+            tree,
+            namespace,
+            patch_type=PatchType.APPLY,
+            subresource=subresource,
+            force=force,
+        )
+        if (resource.group, resource.plural) == CRDS:
+            is_established = waiting.predicate_for("Established")
+            await waiting.wait(client, resource, name, "", is_established, "Established", WAIT_S)
+            access.forget_resources()
         return stored
 
     async def _exists(self, resource: Resource, name: str, namespace: str) -> bool:
@@ -129,42 +129,44 @@ class Namespace(Generic[C]):
             if not metadata.get("deletionTimestamp"):
                 return True
             is_deleted = waiting.predicate_for("delete")
-            description = "deleted (an earlier test left it; do finalizers block it?)"
-            await waiting.wait(client, resource, name, namespace, is_deleted, description, WAIT_S)
+            await waiting.wait(
+                client,
+                resource,
+                name,
+                namespace,
+                test=is_deleted,
+                description="deleted (an earlier test left it; do finalizers block it?)",
+                timeout_s=WAIT_S,
+            )
         return False
 
     async def get(self, kind: Any, name: str) -> Any:
         """Return an object. Raises NotFound."""
-        resource, name, client = await self._object(kind, name)
-        return _view(kind, await client.get_raw(resource, name, self._namespace_for(resource)))
+        resource, name, client = await self._resolve_object(kind, name)
+        return _as_kind(kind, await client.get_raw(resource, name, self._namespace_for(resource)))
 
     async def list(self, kind: Any, selector: forms.Selector = "") -> Any:
         """Return the objects of one or more kinds or categories that match a label selector."""
         text = forms.selector_of(selector)
         client = (await self.cluster.access()).client
         kinds = map(str.strip, kind.split(",")) if isinstance(kind, str) else [kind]
-        resources = [resource for each in kinds for resource in await self._resources(each)]
+        resources = [resource for name in kinds for resource in await self._resources(name)]
         return [
-            _view(kind, obj)
-            for each in dict.fromkeys(resources)
-            for obj in await client.list_raw(each, self._namespace_for(each), label_selector=text)
+            _as_kind(kind, obj)
+            for resource in dict.fromkeys(resources)
+            for obj in await client.list_raw(
+                resource, self._namespace_for(resource), label_selector=text
+            )
         ]
 
     async def _resources(self, kind: Any) -> Sequence[Resource]:
         """Return the resource of a kind, or those of a category such as `all`."""
         try:
-            return [(await self._find(kind))[0]]
+            resource, _ = await self._resolve_kind(kind)
+            return [resource]
         except UnknownResource:
             access = await self.cluster.access()
-            get = partial(access.connection.rest.request, "GET", accept=DISCOVERY)
-            names = [
-                f"{each['resource']}.{group['metadata'].get('name', '')}".rstrip(".")
-                for path in ("/api", "/apis")
-                for group in orjson.loads((await get(path)).body)["items"]
-                for version in group["versions"]
-                for each in version.get("resources", ())
-                if kind in each.get("categories", ())
-            ]
+            names = await access.resources_in_category(kind)
             if not names:
                 raise
         return [await access.resource(name) for name in names]
@@ -184,9 +186,9 @@ class Namespace(Generic[C]):
         `strategic`, the lists of a built-in kind are merged by key instead of replaced.
         `subresource="status"` writes the status.
         """
-        if patch is None and "/" in str(kind):
+        if patch is None and "/" in str(kind):  # called as patch("deploy/web", patch)
             name, patch = "", name
-        resource, name, client = await self._object(kind, name)
+        resource, name, client = await self._resolve_object(kind, name)
         tree = forms.patch_of(patch)
         patch_type = PatchType.STRATEGIC if strategic else PatchType.MERGE
         if isinstance(tree, list):
@@ -200,38 +202,37 @@ class Namespace(Generic[C]):
 
     async def delete(self, kind: type | str, name: str = "") -> None:
         """Delete an object; its dependents are deleted in the background. Raises NotFound."""
-        resource, name, client = await self._object(kind, name)
+        resource, name, client = await self._resolve_object(kind, name)
         await client.delete_raw(
             resource, name, self._namespace_for(resource), propagation="Background"
         )
 
     async def wait(self, kind: Any, name: Any, until: Any, timeout_s: float | str) -> Any:
         """Wait until an object meets a condition, and return it. Raises AssertionError."""
-        if until == "" and "/" in str(kind):
+        if until == "" and "/" in str(kind):  # called as wait("deploy/web", until)
             name, until = "", name
-        resource, name, client = await self._object(kind, name)
+        resource, name, client = await self._resolve_object(kind, name)
 
         def test(obj: Json | None) -> bool:
-            return obj is not None and bool(until(_view(kind, obj)))
+            return obj is not None and bool(until(_as_kind(kind, obj)))
 
         goal = (
             waiting.Goal("in the expected state", test)
             if callable(until)
             else waiting.goal_of(until)
         )
-        diagnose = partial(self._diagnose, resource, name)
         obj = await waiting.wait(
             client,
             resource,
             name,
             self._namespace_for(resource),
-            goal.test,
-            goal.description,
-            forms.seconds(timeout_s),
-            diagnose,
-            goal.instead,
+            test=goal.test,
+            description=goal.description,
+            timeout_s=forms.seconds(timeout_s),
+            diagnose=partial(self._diagnose, resource, name),
+            instead=goal.instead,
         )
-        return _view(kind, obj)
+        return _as_kind(kind, obj)
 
     async def _diagnose(self, resource: Resource, name: str) -> str:
         """Return the findings of `pybernetes why` for an object, or "" if there are none."""
@@ -279,14 +280,16 @@ class Namespace(Generic[C]):
         pod = await self.pod_name(pod)
         query = [("command", word) for word in words]
         query += [("stdout", "true"), ("stderr", "true"), ("container", container)]
-        query += [("stdin", "true")] if stdin is not None else []
+        if stdin is not None:
+            query.append(("stdin", "true"))
         stdin_bytes = None if stdin is None else stdin.encode()
         path = f"/api/v1/namespaces/{self.name}/pods/{pod}/exec"
         result = await access.execute(path, query, stdin_bytes)
-        stdout, stderr = (each.decode(errors="replace") for each in (result.stdout, result.stderr))
+        stdout = result.stdout.decode(errors="replace")
+        stderr = result.stderr.decode(errors="replace")
         if result.status.get("status") != "Success":
             causes = result.status.get("details", {}).get("causes", ())
-            codes = [int(each["message"]) for each in causes if each.get("reason") == "ExitCode"]
+            codes = [int(cause["message"]) for cause in causes if cause.get("reason") == "ExitCode"]
             message = stderr or str(result.status.get("message"))
             raise CommandError(" ".join(words), codes[0] if codes else -1, stdout, message)
         return stdout
@@ -311,16 +314,19 @@ class Namespace(Generic[C]):
             return await self._run("helm", words, stdin, HELM_S)
         client = (await self.cluster.access()).client
         namespace = helm.namespace_in(words) or self.name
+        # This waits for the release's namespace if an earlier test has left it terminating.
         await self._exists(teardown.NAMESPACES, namespace, "")
         before = await helm.inventory(client)
         try:
             return await self._run("helm", words, stdin, HELM_S)
         finally:
             for uid, (resource, metadata) in (await helm.inventory(client)).items():
-                where = metadata.get("namespace", "")
-                is_new_outside = uid not in before and where != self.name
+                its_namespace = metadata.get("namespace", "")
+                is_new_outside = uid not in before and its_namespace != self.name
                 if is_new_outside and helm.is_of_release(metadata, namespace):
-                    self.created.append((resource, metadata["name"], where))
+                    self.created.append(
+                        teardown.ObjectRef(resource, metadata["name"], its_namespace)
+                    )
 
     async def _run(
         self, program: str, arguments: Sequence[str], stdin: str, timeout_s: float
@@ -351,45 +357,33 @@ class Namespace(Generic[C]):
         rootless cluster, it returns another port or the address of an endpoint; for a cluster in
         Docker, a local port that is forwarded. Raises AssertionError if no endpoint becomes ready.
         """
-        service = await self._name("services", service)
+        service = await self._plain_name("services", service)
         spec = (await self.get("services", service))["spec"]
         ports = [
-            each for each in spec["ports"] if str(port) in ("", each.get("name"), str(each["port"]))
+            entry
+            for entry in spec["ports"]
+            if str(port) in ("", entry.get("name"), str(entry["port"]))
         ]
         if not ports or spec.get("clusterIP", "None") == "None":
             requirement = f"port {port}" if port else "a cluster IP"
             raise ValueError(f"service {service} does not have {requirement}")
         if self.cluster.spec and self.cluster.spec.is_loopback_only:
             platforms.require_linux("traffic to a Service")
-
-        def is_ready(endpoints: Json) -> bool:
-            return any(each.get("addresses") for each in endpoints.get("subsets") or ())
-
-        endpoints = await self.wait("endpoints", service, is_ready, WAIT_S)
+        endpoints = await self.wait("endpoints", service, service_address.ready_subsets, WAIT_S)
         container = self.cluster.container
         if self.cluster.spec is not None or container:
             await self.cluster.settled(WAIT_S)  # wait until the proxy has the endpoints
-        host = spec["clusterIP"]
-        number = ports[0]["port"]
         if container:
-            return self._listeners.enter_context(in_docker.forwarding(container, host, number))
-        cluster_spec = self.cluster.spec
-        run = cluster_spec.run if cluster_spec and cluster_spec.has_rootless_network else None
-        if (moved := high_ports.of(run)) and (real := moved.real(host, number)) != number:
-            return f"{host}:{real}"
-        if run and not rootless_network.failure(run):
-            return f"{host}:{rootless_network.port_on_host(number)}"
-        if number < FIRST_UNPRIVILEGED_PORT and not await is_listening(host, number):
-            subset = next(each for each in endpoints["subsets"] if each.get("addresses"))
-            name = ports[0].get("name")
-            number = next(each["port"] for each in subset["ports"] if each.get("name") == name)
-            host = subset["addresses"][0]["ip"]
-        return f"{host}:{number}"
+            forwarding = in_docker.forwarding(container, spec["clusterIP"], ports[0]["port"])
+            return self._listeners.enter_context(forwarding)
+        return await service_address.on_host(
+            self.cluster.spec, spec["clusterIP"], ports[0], endpoints
+        )
 
     async def kubeconfig_of(self, service_account: str) -> Path:
         """Return a kubeconfig for a ServiceAccount, which is created if it does not exist."""
-        resource, client = await self._find("serviceaccounts")
-        service_account = await self._name("serviceaccounts", service_account)
+        resource, client = await self._resolve_kind("serviceaccounts")
+        service_account = await self._plain_name("serviceaccounts", service_account)
         tree = {"metadata": {"name": service_account}}
         with suppress(errors.AlreadyExists):
             await client.create_raw(resource, tree, self.name)
@@ -418,7 +412,7 @@ class Namespace(Generic[C]):
 
     async def pod_name(self, pod: str) -> str:
         """Return the pod for `web`, `pod/web` or `deploy/web`; of several, the healthiest."""
-        resource, name, _ = await self._named("pods", pod)
+        resource, name, _ = await self._resolve_reference("pods", pod)
         if resource.kind == "Pod":
             return name
         selector = (await self.get(pod, "")).get("spec", {}).get("selector")
@@ -428,32 +422,41 @@ class Namespace(Generic[C]):
             raise LookupError(f"{pod} has no pods; pyb.settle() waits for their creation")
         return str(max(pods, key=_health)["metadata"]["name"])
 
-    async def _name(self, plural: str, given: str) -> str:
+    async def _plain_name(self, plural: str, reference: str) -> str:
         """Return the name in `web` or `svc/web`, which must be of this resource."""
-        resource, name, _ = await self._named(plural, given)
+        resource, name, _ = await self._resolve_reference(plural, reference)
         if resource.plural != plural:
-            raise forms.invalid("name", given, f'must be like "{name}" or "{plural}/{name}"')
+            raise forms.invalid("name", reference, f'must be like "{name}" or "{plural}/{name}"')
         return name
 
-    async def _named(self, default: str, given: object) -> tuple[Resource, str, ObjectsClient]:
-        has_kind = isinstance(given, str) and "/" in given and "=" not in given
-        return await (self._object(given, "") if has_kind else self._object(default, given))
+    async def _resolve_reference(
+        self, default_kind: str, reference: object
+    ) -> tuple[Resource, str, ObjectsClient]:
+        """Like `_resolve_object`, for one argument that is a name or `KIND/NAME`."""
+        has_kind = isinstance(reference, str) and "/" in reference and "=" not in reference
+        if has_kind:
+            return await self._resolve_object(reference, "")
+        return await self._resolve_object(default_kind, reference)
 
-    async def _object(self, kind: Any, name: Any) -> tuple[Resource, str, ObjectsClient]:
+    async def _resolve_object(self, kind: Any, name: Any) -> tuple[Resource, str, ObjectsClient]:
+        """Return the resource and name that a user's arguments mean, and the client to use."""
         kind, name = forms.target(kind, name)
-        resource, client = await self._find(kind)
+        resource, client = await self._resolve_kind(kind)
         return resource, forms.name_of(resource, name), client
 
-    async def _find(self, kind: Any) -> tuple[Resource, ObjectsClient]:
+    async def _resolve_kind(self, kind: Any) -> tuple[Resource, ObjectsClient]:
         access = await self.cluster.access()
-        found = forms.kind_of(kind)
-        return await access.resource(found) if isinstance(found, str) else found, access.client
+        resource = forms.kind_of(kind)
+        if isinstance(resource, str):
+            resource = await access.resource(resource)
+        return resource, access.client
 
     def _namespace_for(self, resource: Resource, namespace: str = "") -> str:
         return (namespace or self.name) if resource.namespaced else ""
 
 
 def _health(pod: Json) -> tuple[bool, ...]:
+    """Return a sort key by which a healthier pod is greater."""
     is_ready = waiting.predicate_for("Ready")(pod)
     phase = pod["status"].get("phase")
     return (
@@ -464,6 +467,6 @@ def _health(pod: Json) -> tuple[bool, ...]:
     )
 
 
-def _view(kind: Any, tree: Json) -> Any:
+def _as_kind(kind: Any, tree: Json) -> Any:
     """Return the object as a dict if `kind` is a string, or else as that Struct."""
     return tree if isinstance(kind, str) else msgspec.json.decode(orjson.dumps(tree), type=kind)

@@ -1,4 +1,7 @@
-"""`pyb.operator`: runs an operator on the host, for as long as the namespace of a test exists."""
+"""`pyb.operator`: runs an operator on the host, for as long as the namespace of a test exists.
+
+pyb.py turns the function `operator` into a method, which is why its first parameter is `self`.
+"""
 
 import asyncio
 import tempfile
@@ -14,7 +17,7 @@ from pybernetes.testbed.operator import CONNECT_S, QUIET_S, STOP_S, Command
 
 from .faults import faults_and_log
 from .namespace import Namespace
-from .teardown import Started
+from .teardown import StartedOperator
 
 if TYPE_CHECKING:
     from pybernetes.testbed.launch import Settings
@@ -23,7 +26,9 @@ P = ParamSpec("P")
 
 
 class _Handle:
-    def __init__(self, namespace: Namespace[Any], started: Started) -> None:
+    """What `Operator` and `AsyncOperator` share."""
+
+    def __init__(self, namespace: Namespace[Any], started: StartedOperator) -> None:
         self._namespace = namespace
         self._cluster = namespace.cluster
         self._started = started
@@ -31,18 +36,22 @@ class _Handle:
 
     async def _restart(self, timeout_s: float) -> None:
         await self._operator.kill()
-        has_rivals = any(each.operator.is_running for each in self._cluster.operators)
-        admin = None if has_rivals else (await self._cluster.access()).connection
+        # With an admin connection, `start` releases the leadership of the killed process. That is
+        # safe only if no other operator can be the leader.
+        is_another_running = any(other.operator.is_running for other in self._cluster.operators)
+        admin = None if is_another_running else (await self._cluster.access()).connection
         await self._operator.start(timeout_s, admin=admin)
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """What `deploy` has left out of the project's files, or has no effect."""
+        """Messages about the parts of the project's files that `deploy` skips, or that have no
+        effect.
+        """
         return tuple(self._operator.notes)
 
     @property
     def is_running(self) -> bool:
-        """False once it has exited, or was stopped or killed by the test or by a fault."""
+        """False once the operator has exited, or was stopped or killed by the test or a fault."""
         return self._operator.is_running
 
     @property
@@ -139,17 +148,24 @@ async def operator(
         )
     elif deployment:
         raise ValueError("deployment: needs deploy")
-    else:  # it may share files with the test
+    else:  # the operator gets the test's TMPDIR, because the two may share files
         env = {"TMPDIR": tempfile.gettempdir(), **(env or {})}
     directory = None if cwd is None else Path(cwd)
     settings = Settings(
-        project, service_account, env, directory, webhook_service, webhook_port, host_network
+        deploy=project,
+        service_account=service_account,
+        env=env,
+        cwd=directory,
+        webhook_service=webhook_service,
+        webhook_port=webhook_port,
+        host_network=host_network,
     )
     if settings.has_webhooks and cluster.spec is None:
         subject = "deploy: a webhook" if project else "webhook_service:"
         raise ValueError(f"{subject} needs a cluster on this machine, outside Docker")
-    started = await _launched(self, command, settings, quiet_s)
-    cluster.operators.append(started)  # also if it fails: for the report and the cleanup
+    started = await _prepare(self, command, settings, quiet_s)
+    # Registered before the start, so that the report and the teardown also see a failed one.
+    cluster.operators.append(started)
     started.held.callback(cluster.operators.remove, started)
     handle = Operator(self, started)
     try:
@@ -160,14 +176,15 @@ async def operator(
     return handle
 
 
-async def _launched(
+async def _prepare(
     namespace: Namespace[Any], command: Command, settings: "Settings", quiet_s: float
-) -> Started:
+) -> StartedOperator:
+    """Install the operator's objects, and set up its proxy and webhooks; do not start it yet."""
     from pybernetes.testbed.launch import launch
 
     cluster = namespace.cluster
     held = AsyncExitStack()
-    if settings.deploy:  # unlike `install`, this records what the teardown must delete
+    if settings.deploy:  # `apply` records what the teardown must delete
         await namespace.apply(*settings.deploy.objects, force=True)
     faults, log = faults_and_log(namespace)
     launching = launch(
@@ -184,7 +201,7 @@ async def _launched(
     program = await held.enter_async_context(launching)
     program.notes = settings.deploy.notes if settings.deploy else ()
     held.push_async_callback(program.stop)
-    return Started(namespace, program, held)
+    return StartedOperator(namespace, program, held)
 
 
 def _as_async(

@@ -1,4 +1,8 @@
-"""`pyb.pods`: decides when the pods of the fake runtime become ready, fail or exit."""
+"""`pyb.pods`: decides when the pods of the fake runtime become ready, fail or exit.
+
+The node agents read a list of rules from a ConfigMap in the pods' namespace. A rule selects
+containers and says how they behave. These methods edit that list, whose newest rule is first.
+"""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -23,6 +27,7 @@ from .namespace import WAIT_S, Namespace
 ATTEMPTS_MAX = 20
 """How often a change of the rules is tried while others change them too."""
 _TARGET = ("selector", "name", "uid", "container", "restarts")
+"""The fields of a rule that select containers. The others describe their behaviour."""
 
 
 @with_usage
@@ -35,17 +40,17 @@ class AsyncPods:
     async def set(self, selector: Selector = "", **fields: str | int) -> None:
         """Set fields of a rule, like `Pods.set`."""
         __tracebackhide__ = True
-        await self._namespace.cluster.arun(_set(self._namespace, selector, fields))
+        await self._namespace.cluster.arun(_set_rule(self._namespace, selector, fields))
 
     async def exit(self, pod: str, code: int = 0, *, container: str = "") -> None:
         """Make a pod's containers exit once, like `Pods.exit`."""
         __tracebackhide__ = True
-        await self._namespace.cluster.arun(_exit(self._namespace, pod, code, container))
+        await self._namespace.cluster.arun(_exit_containers(self._namespace, pod, code, container))
 
     async def reset(self) -> None:
         """Remove all rules, like `Pods.reset`."""
         __tracebackhide__ = True
-        await self._namespace.cluster.arun(_change(self._namespace, lambda _rules: []))
+        await self._namespace.cluster.arun(_change_rules(self._namespace, lambda _rules: []))
 
 
 @with_usage
@@ -63,7 +68,7 @@ class Pods:
         pods and container add up; otherwise the newest matching rule applies.
         """
         __tracebackhide__ = True
-        self._namespace.cluster.run(_set(self._namespace, selector, fields))
+        self._namespace.cluster.run(_set_rule(self._namespace, selector, fields))
 
     def exit(self, pod: str, code: int = 0, *, container: str = "") -> None:
         """Make a pod's running regular containers, or one `container` of any kind, exit once.
@@ -71,61 +76,69 @@ class Pods:
         Returns when the pod's status shows it. The pod's restart policy then applies.
         """
         __tracebackhide__ = True
-        self._namespace.cluster.run(_exit(self._namespace, pod, code, container))
+        self._namespace.cluster.run(_exit_containers(self._namespace, pod, code, container))
 
     def reset(self) -> None:
         """Remove all rules, so that the pods follow their annotations or the defaults."""
         __tracebackhide__ = True
-        self._namespace.cluster.run(_change(self._namespace, lambda _rules: []))
+        self._namespace.cluster.run(_change_rules(self._namespace, lambda _rules: []))
 
 
-async def _set(namespace: Namespace[Any], selector: Selector, fields: Json) -> None:
+async def _set_rule(namespace: Namespace[Any], selector: Selector, fields: Json) -> None:
     selector = selector_of(selector)
-    rule = {**({"selector": selector} if selector else {}), **fields}
+    rule = {"selector": selector, **fields} if selector else dict(fields)
     try:
         rules_of([rule])
     except ValueError as error:
-        raise ValueError(f"pods.set: {str(error).removeprefix('[0]').lstrip('.: ')}") from None
+        # The error's field path starts with the index in the list, which the user did not write.
+        problem = str(error).removeprefix("[0]").lstrip(".: ")
+        raise ValueError(f"pods.set: {problem}") from None
     if rule.keys() <= {*_TARGET}:
         raise ValueError('pods.set: needs a field to set, such as ready="never"')
 
     def with_rule(rules: list[Json]) -> list[Json]:
-        earlier = next((each for each in rules if _target(each) == _target(rule)), {})
-        return [earlier | rule, *(each for each in rules if each is not earlier)]
+        earlier = next((other for other in rules if _target(other) == _target(rule)), {})
+        return [earlier | rule, *(other for other in rules if other is not earlier)]
 
-    await _change(namespace, with_rule)
+    await _change_rules(namespace, with_rule)
 
 
-async def _exit(namespace: Namespace[Any], name: str, code: int, container: str) -> None:
+async def _exit_containers(namespace: Namespace[Any], name: str, code: int, container: str) -> None:
+    """Add a rule that ends the current instance of each container, until that has exited."""
     client = (await namespace.cluster.access()).client
     await _require_fake(client)
     name = await namespace.pod_name(name)
     pod = await client.get(Pod, name, namespace.name)
-    named = [each for each in _statuses(pod) if each.name == container]
+    named = [status for status in _statuses(pod) if status.name == container]
     candidates = named if container else pod.status.container_statuses
-    running = {each.name: each.restart_count for each in candidates if each.state.running}
+    running = {status.name: status.restart_count for status in candidates if status.state.running}
     if not running:
         raise ValueError(f"pods.exit: pod {name} has no running container {container}".rstrip())
     uid = pod.metadata.uid
     ending = {"lasts": "0s", "exits": code}
-    added = [{"uid": uid, "container": k, "restarts": v, **ending} for k, v in running.items()]
+    added = [
+        {"uid": uid, "container": container_name, "restarts": restarts, **ending}
+        for container_name, restarts in running.items()
+    ]
 
     def has_exited(obj: Json | None) -> bool:
         if obj is None or obj["metadata"]["uid"] != uid:
             return True
         return not any(
-            each.state.running and running.get(each.name) == each.restart_count
-            for each in _statuses(msgspec.convert(obj, Pod))
+            status.state.running and running.get(status.name) == status.restart_count
+            for status in _statuses(msgspec.convert(obj, Pod))
         )
 
-    await _change(namespace, lambda rules: [*added, *rules])
+    await _change_rules(namespace, lambda rules: [*added, *rules])
     try:
         await waiting.wait(client, Pod.resource, name, namespace.name, has_exited, "exited", WAIT_S)
     finally:
-        await _change(namespace, lambda rules: [each for each in rules if each not in added])
+        await _change_rules(namespace, lambda rules: [rule for rule in rules if rule not in added])
 
 
-async def _change(namespace: Namespace[Any], change: Callable[[list[Json]], list[Json]]) -> None:
+async def _change_rules(
+    namespace: Namespace[Any], change: Callable[[list[Json]], list[Json]]
+) -> None:
     """Replace the namespace's rules; without any, it has no ConfigMap."""
     client = (await namespace.cluster.access()).client
     await _require_fake(client)
@@ -145,11 +158,13 @@ async def _write(
     version = stored.metadata.resource_version
     before = yaml_text.parse(stored.data.get(KEY, "")) or []
     rules = change(before)
-    rules_of(rules)
+    rules_of(rules)  # raises ValueError for an invalid rule
     metadata = {"name": CONFIG_MAP, "resourceVersion": version}
     tree = {"metadata": metadata, "data": {KEY: orjson.dumps(rules).decode()}}
-    if rules:
-        await (client.update if version else client.create)(ConfigMap, tree, namespace)
+    if rules and version:
+        await client.update(ConfigMap, tree, namespace)
+    elif rules:
+        await client.create(ConfigMap, tree, namespace)
     elif version:
         await client.delete(ConfigMap, CONFIG_MAP, namespace, resource_version=version)
 
@@ -160,13 +175,14 @@ async def _require_fake(client: ObjectsClient) -> None:
         raise ValueError("pyb.pods: simulated nodes follow only simulated_config and annotations")
     runtimes = {node.status.node_info.container_runtime_version.split(":")[0] for node in nodes}
     if runtimes != {"fake"}:
-        found = f"runs its pods with {' and '.join(sorted(runtimes))}" if nodes else "has no nodes"
+        state = f"runs its pods with {' and '.join(sorted(runtimes))}" if nodes else "has no nodes"
         raise ValueError(
-            f'pyb.pods: needs @pytest.mark.pybernetes(runtime="fake"); this cluster {found}'
+            f'pyb.pods: needs @pytest.mark.pybernetes(runtime="fake"); this cluster {state}'
         )
 
 
 def _target(rule: Json) -> list[object]:
+    """Return what a rule selects, for a comparison; an empty field equals a missing one."""
     return [None if rule.get(key) == "" else rule.get(key) for key in _TARGET]
 
 

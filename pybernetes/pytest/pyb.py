@@ -1,4 +1,8 @@
-"""The fixtures' API: a `Cluster`, and its namespaces as `Pyb` (blocking) or `AsyncPyb`."""
+"""The fixtures' API: a `Cluster`, and its namespaces as `Pyb` (blocking) or `AsyncPyb`.
+
+All clients run on the event loop of a background thread, so that a test can block or have a loop
+of its own. `Pyb` and `AsyncPyb` only pass each call to a coroutine of `Namespace` on that thread.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -11,10 +15,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
 from pybernetes.client.kinds import T
-from pybernetes.cluster.spec import (
-    ClusterError,
-    ClusterSpec,
-)
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import clock as clocks
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Json
@@ -23,7 +24,7 @@ from pybernetes.testbed.operator import settle
 
 from . import explore, images, in_docker, operators, settling, teardown
 from .access import Access
-from .background import Background
+from .background import Background, run_while_alive
 from .clock import AsyncClock, Clock
 from .faults import Faults, Requests
 from .forms import Selector, seconds, with_usage
@@ -69,9 +70,7 @@ class Cluster:
         self.directory = directory
         """A scratch directory for generated kubeconfigs and failure artifacts."""
         self.spec = spec
-        """The cluster's ports, data and log directories; None if it does not run on this
-        machine.
-        """
+        """The cluster's ports and directories; None if it does not run on this machine."""
         self.container = container
         """For a cluster in Docker, the name of its container."""
         self._background = background
@@ -81,7 +80,7 @@ class Cluster:
         self._exit_stack = AsyncExitStack()
         self._access: Access | None = None
         self._components: Components | None = None
-        self.operators: list[teardown.Started] = []
+        self.operators: list[teardown.StartedOperator] = []
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
@@ -117,7 +116,7 @@ class Cluster:
 
     async def all_settled(self, timeout_s: float) -> None:
         """The coroutine behind `settle`; await it only through `run` or `arun`."""
-        await settle([each.operator for each in self.operators], self.settled, timeout_s)
+        await settle([started.operator for started in self.operators], self.settled, timeout_s)
 
     async def settled(self, timeout_s: float, *, ignore_blocked: bool = False) -> None:
         """Like `all_settled`, without the operators; await it only through `run` or `arun`."""
@@ -215,6 +214,7 @@ class Cluster:
             raise error.with_traceback(None) from None
 
     async def _while_alive(self, work: Coroutine[Any, Any, R]) -> R:
+        """Await `work`, but fail as soon as an in-process cluster stops."""
         if self._life is None:
             return await work
         if self.is_closed:  # it may be serving another test by now
@@ -222,17 +222,7 @@ class Cluster:
             raise ClusterError("this cluster has been closed")
         if self._clock is not None:
             clocks.use_cluster_clock(self._clock)  # for diagnoses and snapshots
-        task = asyncio.get_running_loop().create_task(work)
-        try:
-            await asyncio.wait((task, self._life), return_when=asyncio.FIRST_COMPLETED)
-            if task.done():
-                return task.result()
-        finally:
-            if not task.done():
-                task.cancel()
-                await asyncio.wait((task,))
-        self._life.result()
-        raise ClusterError("this cluster has been closed")
+        return await run_while_alive(work, self._life)
 
     def close(self) -> None:
         """Stop the cluster. Raises ClusterError if it had crashed."""
@@ -240,8 +230,8 @@ class Cluster:
 
     async def _close(self) -> None:
         self.is_closed = True
-        for each in self.operators:
-            self._exit_stack.push_async_callback(each.held.aclose)
+        for started in self.operators:
+            self._exit_stack.push_async_callback(started.held.aclose)
         await self._exit_stack.aclose()
         if self._end is not None:
             end = self._end
@@ -260,7 +250,9 @@ class Cluster:
         self.close()
 
 
-def _blocking(method: Method[P, R]) -> Callable[Concatenate["Pyb", P], R]:
+def _blocking_method(method: Method[P, R]) -> Callable[Concatenate["Pyb", P], R]:
+    """Turn a coroutine of `Namespace` into a method of `Pyb`."""
+
     @wraps(method)
     def call(self: "Pyb", /, *args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True
@@ -269,7 +261,9 @@ def _blocking(method: Method[P, R]) -> Callable[Concatenate["Pyb", P], R]:
     return call
 
 
-def _awaited(method: Method[P, R]) -> Callable[Concatenate["AsyncPyb", P], Awaitable[R]]:
+def _async_method(method: Method[P, R]) -> Callable[Concatenate["AsyncPyb", P], Awaitable[R]]:
+    """Turn a coroutine of `Namespace` into a method of `AsyncPyb`."""
+
     @wraps(method)
     async def call(self: "AsyncPyb", /, *args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True
@@ -369,20 +363,20 @@ class AsyncPyb(_Common):
         __tracebackhide__ = True
         return await self.cluster.arun(self.cluster.snapshot_in(self.namespace, volumes=volumes))
 
-    apply = _awaited(Namespace.apply)
-    patch = _awaited(Namespace.patch)
-    delete = _awaited(Namespace.delete)
-    settle = _awaited(Namespace.settle)
-    logs = _awaited(Namespace.logs)
-    exec = _awaited(Namespace.exec)
-    kubectl = _awaited(Namespace.kubectl)
-    helm = _awaited(Namespace.helm)
-    build = _awaited(images.build)
-    load = _awaited(images.load)
-    operator = _awaited(operators.async_operator)
-    explore = _awaited(explore.explore)
-    address = _awaited(Namespace.address)
-    kubeconfig_of = _awaited(Namespace.kubeconfig_of)
+    apply = _async_method(Namespace.apply)
+    patch = _async_method(Namespace.patch)
+    delete = _async_method(Namespace.delete)
+    settle = _async_method(Namespace.settle)
+    logs = _async_method(Namespace.logs)
+    exec = _async_method(Namespace.exec)
+    kubectl = _async_method(Namespace.kubectl)
+    helm = _async_method(Namespace.helm)
+    build = _async_method(images.build)
+    load = _async_method(images.load)
+    operator = _async_method(operators.async_operator)
+    explore = _async_method(explore.explore)
+    address = _async_method(Namespace.address)
+    kubeconfig_of = _async_method(Namespace.kubeconfig_of)
 
 
 @with_usage
@@ -467,21 +461,21 @@ class Pyb(_Common):
         __tracebackhide__ = True
         return self.cluster.run(self.cluster.snapshot_in(self.namespace, volumes=volumes))
 
-    apply = _blocking(Namespace.apply)
-    patch = _blocking(Namespace.patch)
-    delete = _blocking(Namespace.delete)
-    settle = _blocking(Namespace.settle)
-    logs = _blocking(Namespace.logs)
-    exec = _blocking(Namespace.exec)
-    kubectl = _blocking(Namespace.kubectl)
-    helm = _blocking(Namespace.helm)
-    build = _blocking(images.build)
-    load = _blocking(images.load)
-    operator = _blocking(operators.operator)
-    explore = _blocking(explore.explore)
-    address = _blocking(Namespace.address)
-    kubeconfig_of = _blocking(Namespace.kubeconfig_of)
-    close = _blocking(Namespace.close)
+    apply = _blocking_method(Namespace.apply)
+    patch = _blocking_method(Namespace.patch)
+    delete = _blocking_method(Namespace.delete)
+    settle = _blocking_method(Namespace.settle)
+    logs = _blocking_method(Namespace.logs)
+    exec = _blocking_method(Namespace.exec)
+    kubectl = _blocking_method(Namespace.kubectl)
+    helm = _blocking_method(Namespace.helm)
+    build = _blocking_method(images.build)
+    load = _blocking_method(images.load)
+    operator = _blocking_method(operators.operator)
+    explore = _blocking_method(explore.explore)
+    address = _blocking_method(Namespace.address)
+    kubeconfig_of = _blocking_method(Namespace.kubeconfig_of)
+    close = _blocking_method(Namespace.close)
 
     def __enter__(self) -> Self:
         return self

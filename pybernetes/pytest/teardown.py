@@ -1,10 +1,18 @@
-"""Deletes what a test has created, so that neither finalizers nor webhooks affect later tests."""
+"""Deletes what a test has created, so that neither finalizers nor webhooks affect later tests.
+
+The order matters, because an operator needs its RBAC rules and CRDs to finalize its objects:
+
+1. Delete the objects that have an operator's finalizer, and let the operators finalize them.
+2. Stop the operators, and delete their webhook configurations.
+3. Remove the finalizers that the operators have left.
+4. Delete the rest in reverse order of creation, and the namespace last.
+"""
 
 import asyncio
 import re
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
@@ -20,25 +28,29 @@ from .access import Access
 
 FINALIZE_S = 10.0
 """How long the operators of `pyb.operator` may work on finalizers."""
-OTHERS_S = 1.0
-"""How long any other program gets; whether one is running is not known."""
+OTHER_CONTROLLERS_S = 1.0
+"""How long to wait for a finalizer without `pyb.operator`: the test may run its own controller."""
 NAMESPACES = Resource("", "v1", "Namespace", "namespaces", namespaced=False)
 BUILT_IN_FINALIZER = re.compile(
     r"orphan|foregroundDeletion|customresourcecleanup\.apiextensions\.k8s\.io"
     r"|((batch|service|resource|networking|snapshot\.storage)\.)?(kubernetes|k8s)\.io/.*"
 )
 
-Name = tuple[Resource, str, str]
-"""An object's resource, name and namespace."""
+
+class ObjectRef(NamedTuple):
+    resource: Resource
+    name: str
+    namespace: str = ""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Started:
+class StartedOperator:
     """An operator, and what it holds until its namespace or cluster is closed."""
 
     namespace: object
     operator: Operator
     held: AsyncExitStack
+    """Closing this stack stops the operator and its proxy."""
 
 
 class Cluster(Protocol):
@@ -46,7 +58,7 @@ class Cluster(Protocol):
 
     spec: ClusterSpec | None
     container: str
-    operators: list[Started]
+    operators: list[StartedOperator]
 
     async def access(self) -> Access:
         """Return the administrator's connection."""
@@ -58,7 +70,7 @@ class Cluster(Protocol):
 class _Namespace(Protocol):
     name: str
     revision: int
-    created: list[Name]
+    created: list[ObjectRef]
 
     @property
     def cluster(self) -> Cluster: ...
@@ -71,12 +83,12 @@ async def close(namespace: _Namespace, *, keep_objects: bool = False) -> None:
     """
     teardown = _Teardown(namespace, (await namespace.cluster.access()).client)
     async with AsyncExitStack() as stack:
-        for each in teardown.operators:
-            stack.push_async_callback(each.held.aclose)
-            if each.operator.webhooks is not None:
-                stack.push_async_callback(each.operator.webhooks.restore)
-            for fault in each.operator.proxy.faults.all:
-                each.operator.proxy.faults.remove(fault)
+        for started in teardown.operators:
+            stack.push_async_callback(started.held.aclose)
+            if started.operator.webhooks is not None:
+                stack.push_async_callback(started.operator.webhooks.restore)
+            for fault in started.operator.proxy.faults.all:
+                started.operator.proxy.faults.remove(fault)
         if keep_objects:
             await teardown.stop_operators()
         else:
@@ -88,151 +100,168 @@ class _Teardown:
         self._namespace = namespace
         self._cluster = namespace.cluster
         self._client = client
-        self._owned: list[Name] = [*reversed(namespace.created), (NAMESPACES, namespace.name, "")]
+        self._owned = [*reversed(namespace.created), ObjectRef(NAMESPACES, namespace.name)]
         self._crds = {name for resource, name, _ in self._owned if resource == CRDS}
-        self.operators = [each for each in self._cluster.operators if each.namespace is namespace]
+        self.operators = [
+            started for started in self._cluster.operators if started.namespace is namespace
+        ]
 
     async def run(self) -> None:
-        # An operator needs its RBAC rules and its CRDs to finalize, so those are deleted last.
-        resources = await self._resources()
-        if blocked := await self._with_finalizers(resources):
-            for each in blocked:
+        """Take the steps that the module's docstring lists."""
+        resources = await self._resources_to_finalize()
+        if blocked := await self._list_blocked_objects(resources):
+            for ref in blocked:
                 with suppress(errors.ApiError):  # a webhook may refuse; it is removed next
-                    await self._delete(each)
+                    await self._delete(ref)
             await self._let_finalize(blocked)
         await self.stop_operators()
         if blocked or self.operators:
-            for each in self._owned:
-                if each[0] in ADMISSION:
-                    await self._delete(each)
-            for each in await self._with_finalizers(resources):
-                await self._delete(each)
-                await self._remove_finalizers(each)
-        blocked = [each for each in self._owned if _foreign_finalizers(await self._delete(each))]
+            for ref in self._owned:
+                if ref.resource in ADMISSION:
+                    await self._delete(ref)
+            for ref in await self._list_blocked_objects(resources):
+                await self._delete(ref)
+                await self._remove_finalizers(ref)
+        await self._delete_owned_objects()
+
+    async def _delete_owned_objects(self) -> None:
+        blocked = []
+        for ref in self._owned:
+            response = await self._delete(ref)
+            if _foreign_finalizers(response):
+                blocked.append(ref)
         if blocked:
             await self._let_finalize(blocked)
-            for each in blocked:
-                await self._remove_finalizers(each)
+            for ref in blocked:
+                await self._remove_finalizers(ref)
         with suppress(AssertionError):  # the next `apply` of the CRD reports it
-            await self._gone([(CRDS, name, "") for name in self._crds], FINALIZE_S)
+            await self._wait_until_deleted(
+                [ObjectRef(CRDS, name) for name in self._crds], FINALIZE_S
+            )
 
     async def stop_operators(self) -> None:
-        """Stop them, and remove what would wait for them: their webhooks and leader election."""
-        for each in self.operators:
-            await each.operator.stop()
-        for each in self.operators:
-            for name in await self._webhooks_of_this_test(each):
-                await self._delete(name)
-            if each.operator.webhooks is not None:
-                await each.operator.webhooks.suspend()
+        """Stop the operators, and remove what would wait for them: webhooks and leader election."""
+        for started in self.operators:
+            await started.operator.stop()
+        for started in self.operators:
+            for ref in await self._webhooks_of_this_test(started):
+                await self._delete(ref)
+            if started.operator.webhooks is not None:
+                await started.operator.webhooks.suspend()
         if self.operators and len(self.operators) == len(self._cluster.operators):
             connection = (await self._cluster.access()).connection
             await self.operators[0].operator.release_leadership(connection)
 
-    async def _webhooks_of_this_test(self, started: Started) -> list[Name]:
+    async def _webhooks_of_this_test(self, started: StartedOperator) -> list[ObjectRef]:
         """Return the admission configurations for an operator that are newer than the namespace."""
-        found = [
-            (resource, each.name, "")
-            for each in started.operator.proxy.log.claims.values()
+        # The proxy logs a claim for each such object that the operator writes itself.
+        refs = [
+            ObjectRef(resource, claim.name)
+            for claim in started.operator.proxy.log.claims.values()
             for resource in ADMISSION
-            if each.resource == resource.plural
+            if claim.resource == resource.plural
         ]
         if webhooks := started.operator.webhooks:
-            found += [(resource, name, "") for resource, name in webhooks.created]
+            refs += [ObjectRef(resource, name) for resource, name in webhooks.created]
             for resource, obj in webhooks.originals:
                 if resource in ADMISSION and _revision(obj) > self._namespace.revision > 0:
-                    found.append((resource, obj["metadata"]["name"], ""))
-        return found
+                    refs.append(ObjectRef(resource, obj["metadata"]["name"]))
+        return refs
 
-    async def _resources(self) -> list[Resource]:
+    async def _resources_to_finalize(self) -> list[Resource]:
         """Return the resources whose objects may wait for an operator that is about to stop."""
         if not self.operators and not self._crds:
             return []
         crds = await self._client.list_raw(CRDS)
         if not self.operators:
-            return [_stored(each) for each in crds if each["metadata"]["name"] in self._crds]
-        rules = self.operators[0].operator.proxy.log.rules()  # they share it
+            return [_resource_of_crd(crd) for crd in crds if crd["metadata"]["name"] in self._crds]
+        rules = self.operators[0].operator.proxy.log.rules()  # all operators share one log
         used = {(rule["apiGroups"][0], rule["resources"][0]) for rule in rules}
-        found = {
-            (resource.group, resource.plural): resource
-            for resource in (each.resource for each in await self._client.preferred_resources())
-            if (resource.group, resource.plural) in used
-            if resource not in (CRDS, NAMESPACES)  # deleted last
-        }
-        found |= {(each.group, each.plural): each for each in map(_stored, crds)}
-        return list(found.values())
+        resources = {}
+        for entry in await self._client.preferred_resources():
+            key = (entry.resource.group, entry.resource.plural)
+            if key in used and entry.resource not in (CRDS, NAMESPACES):  # those are deleted last
+                resources[key] = entry.resource
+        for resource in map(_resource_of_crd, crds):
+            resources[resource.group, resource.plural] = resource
+        return list(resources.values())
 
-    async def _with_finalizers(self, resources: Sequence[Resource]) -> list[Name]:
+    async def _list_blocked_objects(self, resources: Sequence[Resource]) -> list[ObjectRef]:
+        """Return the test's objects of these resources that have a foreign finalizer."""
         namespaces = {name for resource, name, _ in self._owned if resource == NAMESPACES}
         owned = {(resource.group, resource.plural, *rest) for resource, *rest in self._owned}
-        found = []
+        refs = []
         for resource in resources:
             is_owned_kind = f"{resource.plural}.{resource.group}" in self._crds
             with suppress(errors.ApiError):  # a deleted CRD, or an aggregated API that is down
                 for obj in filter(_foreign_finalizers, await self._client.list_raw(resource)):
-                    name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
+                    name = obj["metadata"]["name"]
+                    namespace = obj["metadata"].get("namespace", "")
                     key = (resource.group, resource.plural, name, namespace)
                     if is_owned_kind or namespace in namespaces or key in owned:
-                        found.append((resource, name, namespace))
-        return found
+                        refs.append(ObjectRef(resource, name, namespace))
+        return refs
 
-    async def _let_finalize(self, names: Sequence[Name]) -> None:
+    async def _let_finalize(self, refs: Sequence[ObjectRef]) -> None:
         """Wait until the objects are gone, or no operator is working on them."""
         with suppress(AssertionError):  # the remaining finalizers are removed instead
-            if any(each.operator.is_running for each in self._cluster.operators):
-                await first_of(self._gone(names, FINALIZE_S), self._operators_idle())
+            if any(started.operator.is_running for started in self._cluster.operators):
+                await first_of(self._wait_until_deleted(refs, FINALIZE_S), self._wait_until_idle())
             elif not self.operators:
-                await self._gone(names, OTHERS_S)
+                await self._wait_until_deleted(refs, OTHER_CONTROLLERS_S)
 
-    async def _operators_idle(self) -> None:
+    async def _wait_until_idle(self) -> None:
         if self._cluster.spec is None and not self._cluster.container:
             await asyncio.sleep(FINALIZE_S)  # a remote cluster cannot be settled
         else:
             await self._cluster.all_settled(FINALIZE_S)
 
-    async def _gone(self, names: Sequence[Name], timeout_s: float) -> None:
+    async def _wait_until_deleted(self, refs: Sequence[ObjectRef], timeout_s: float) -> None:
         loop = asyncio.get_running_loop()
         is_deleted = waiting.predicate_for("delete")
         deadline_s = loop.time() + timeout_s
-        for each in names:
+        for ref in refs:
             with suppress(errors.NotFound):  # its CRD is gone too
                 left_s = deadline_s - loop.time()
-                await waiting.wait(self._client, *each, is_deleted, "deleted", left_s)
+                await waiting.wait(self._client, *ref, is_deleted, "deleted", left_s)
 
-    async def _delete(self, name: Name) -> Json:
+    async def _delete(self, ref: ObjectRef) -> Json:
         try:
-            return await self._client.delete_raw(*name, propagation="Background")
+            return await self._client.delete_raw(*ref, propagation="Background")
         except errors.NotFound:  # already deleted by the test
             return {}
 
-    async def _remove_finalizers(self, name: Name) -> None:
-        resource, object_name, namespace = name
+    async def _remove_finalizers(self, ref: ObjectRef) -> None:
         with suppress(errors.NotFound):
-            obj = await self._client.get_raw(*name)
+            obj = await self._client.get_raw(*ref)
             if foreign := _foreign_finalizers(obj):
-                kept = [each for each in obj["metadata"]["finalizers"] if each not in foreign]
+                kept = [
+                    finalizer
+                    for finalizer in obj["metadata"]["finalizers"]
+                    if finalizer not in foreign
+                ]
                 patch = {"metadata": {"finalizers": kept}}
-                await self._client.patch_raw(resource, object_name, patch, namespace)
+                await self._client.patch_raw(ref.resource, ref.name, patch, ref.namespace)
 
 
 def _foreign_finalizers(obj: Json) -> list[str]:
     """Return the finalizers that no controller of the cluster removes."""
     finalizers = obj.get("metadata", {}).get("finalizers") or ()
-    return [each for each in finalizers if not BUILT_IN_FINALIZER.fullmatch(each)]
+    return [finalizer for finalizer in finalizers if not BUILT_IN_FINALIZER.fullmatch(finalizer)]
 
 
 def _revision(obj: Json) -> int:
     return int(obj["metadata"]["resourceVersion"])
 
 
-def _stored(crd: Json) -> Resource:
+def _resource_of_crd(crd: Json) -> Resource:
     """Return a CRD's storage version if it is served, or else its preferred version.
 
     The storage version needs no conversion webhook, and has every stored field.
     """
     spec = crd["spec"]
-    versions = sorted(spec["versions"], key=lambda each: rank(each["name"]))
-    version = max(versions, key=lambda each: (each["served"], each["storage"]))["name"]
+    versions = sorted(spec["versions"], key=lambda entry: rank(entry["name"]))
+    version = max(versions, key=lambda entry: (entry["served"], entry["storage"]))["name"]
     names = spec["names"]
     is_namespaced = spec["scope"] == "Namespaced"
     return Resource(spec["group"], version, names["kind"], names["plural"], is_namespaced)

@@ -1,4 +1,4 @@
-"""Waits for an object with a watch, and explains a timeout."""
+"""`pyb.wait`: parses what to wait for, watches the object, and explains a timeout."""
 
 import asyncio
 import re
@@ -29,9 +29,14 @@ FORMS = (
     '"Ready", "condition=Ready=False", "jsonpath={.status.phase}=Running", "create", "delete"'
     " or a function"
 )
-_CONDITION = re.compile(r"(?!(?:status|spec|metadata)\.|(?:phase|for)=)(\w[\w./-]*)(?:=([\w.-]*))?")
+_CONDITION = re.compile(
+    r"(?!(?:status|spec|metadata)\.|(?:phase|for)=)"  # these would be mistakes, not conditions
+    r"(?P<type>\w[\w./-]*)(?:=(?P<status>[\w.-]*))?"
+)
 _JSONPATH = re.compile(
-    r"""jsonpath=(['"]?)(?:\{([^{}]+)\}|((?:\[.*?\]|[^={}\['"])+))\1(?:=([^=].*))?"""
+    r"""jsonpath=(?P<quote>['"]?)"""
+    r"""(?:\{(?P<braced_path>[^{}]+)\}|(?P<bare_path>(?:\[.*?\]|[^={}\['"])+))"""
+    r"(?P=quote)(?:=(?P<value>[^=].*))?"
 )
 
 
@@ -41,7 +46,7 @@ class Goal(NamedTuple):
     description: str
     test: Predicate
     instead: Callable[[Json], str] | None = None
-    """Says what an object has instead."""
+    """Describes the state of an object that fails the test, for the message of a timeout."""
 
 
 def goal_of(until: object) -> Goal:
@@ -52,12 +57,15 @@ def goal_of(until: object) -> Goal:
     if text == "create":
         return Goal(text, lambda obj: obj is not None)
     if match := _JSONPATH.fullmatch(text):
-        return _jsonpath_goal(text, match[2] or match[3], match[4] and match[4].strip("'\""))
+        path = match["braced_path"] or match["bare_path"]
+        expected = match["value"].strip("'\"") if match["value"] else None
+        return _jsonpath_goal(text, path, expected)
     text = text.removeprefix("condition=")
-    if text.startswith("jsonpath") or not (match := _CONDITION.fullmatch(text)):
+    match = _CONDITION.fullmatch(text)
+    if not match or text.startswith("jsonpath"):
         raise invalid("until", until, f"must be like {FORMS}")
-    name = match[1]
-    status = match[2] or "True"
+    name = match["type"]
+    status = match["status"] or "True"
     return Goal(
         text,
         lambda obj: obj is not None and _has_condition(obj, name, status),
@@ -71,7 +79,7 @@ def predicate_for(until: str) -> Predicate:
 
 
 def _jsonpath_goal(until: str, text: str, expected: str | None) -> Goal:
-    """Return the goal that a field has a value, or without one that it exists."""
+    """Return the goal that a field has the `expected` value; with None, that the field exists."""
     from pybernetes.services.apiserver.core.custom import jsonpath
 
     try:
@@ -87,8 +95,10 @@ def _jsonpath_goal(until: str, text: str, expected: str | None) -> Goal:
         if expected is None or not values:
             return bool(values)
         if len(values) > 1 or isinstance(values[0], dict | list):
-            right = "must lead to one string, number or boolean, as {.status.podIPs[0].ip} does"
-            raise invalid("until", until, right)
+            requirement = (
+                "must lead to one string, number or boolean, as {.status.podIPs[0].ip} does"
+            )
+            raise invalid("until", until, requirement)
         value = values[0] if isinstance(values[0], str) else orjson.dumps(values[0]).decode()
         return value.strip() == expected.strip()
 
@@ -103,18 +113,27 @@ def _jsonpath_goal(until: str, text: str, expected: str | None) -> Goal:
 
 
 def _describe_condition(name: str, obj: Json) -> str:
+    """Return the status of a condition or, if there is none, what the user may have meant."""
     status = obj.get("status") or {}
-    found = {each.get("type", ""): each.get("status") for each in status.get("conditions") or ()}
-    for type_, value in found.items():
-        if type_.lower() == name.lower():
+    conditions = {
+        condition.get("type", ""): condition.get("status")
+        for condition in status.get("conditions") or ()
+    }
+    for condition_type, value in conditions.items():
+        if condition_type.lower() == name.lower():
             is_current = value is None or _has_condition(obj, name, str(value))
-            return f"{type_} is {value}{'' if is_current else ', for an older generation'}"
-    missing = f"it has no such condition{', only ' if found else ''}{', '.join(found)}"
-    verb = re.match("(create|delete)(?=d?$)", name.lower())
+            remark = "" if is_current else ", for an older generation"
+            return f"{condition_type} is {value}{remark}"
+    missing = "it has no such condition"
+    if conditions:
+        missing += f", only {', '.join(conditions)}"
     for field, value in status.items():
-        if str(value).lower() == name.lower():
+        if str(value).lower() == name.lower():  # such as the phase "Running"
             return f'{missing}; wait for "jsonpath={{.status.{field}}}={value}"'
-    return f'{missing}; wait for "{verb[0]}"' if verb else missing
+    verb = name.lower().removesuffix("d")
+    if verb in ("create", "delete"):
+        return f'{missing}; wait for "{verb}"'
+    return missing
 
 
 def _has_condition(obj: Json, name: str, status: str) -> bool:
@@ -122,19 +141,15 @@ def _has_condition(obj: Json, name: str, status: str) -> bool:
     object_status = obj.get("status", {})
     for condition in object_status.get("conditions", ()):
         if condition["type"].lower() == name.lower():
-            observed_generation = condition.get(
-                "observedGeneration", object_status.get("observedGeneration")
-            )
-            if observed_generation is not None and observed_generation < obj["metadata"].get(
-                "generation", 0
-            ):
+            observed = condition.get("observedGeneration", object_status.get("observedGeneration"))
+            if observed is not None and observed < obj["metadata"].get("generation", 0):
                 return False
             return str(condition["status"]).lower() == status.lower()
     return False
 
 
-class Attempts:
-    """A predicate that is false while a field that it reads is missing."""
+class TolerantPredicate:
+    """Wraps a predicate, so that it is false while a field that it reads is missing."""
 
     def __init__(self, test: Predicate) -> None:
         self._test = test
@@ -157,7 +172,7 @@ async def wait(
     name: str,
     namespace: str,
     test: Predicate,
-    described: str,
+    description: str,
     timeout_s: float,
     diagnose: Callable[[], Awaitable[str]] | None = None,
     instead: Callable[[Json], str] | None = None,
@@ -166,7 +181,7 @@ async def wait(
 
     Raises AssertionError with the timeout, the result of `diagnose`, the last state and the events.
     """
-    test = attempts = Attempts(test)
+    test = TolerantPredicate(test)
     selector = f"metadata.name={name}"
     last: Json | None = None
     final_state: Json = {}
@@ -194,24 +209,27 @@ async def wait(
                 except errors.Gone:
                     pass  # relist
     except TimeoutError:
-        pass
+        pass  # explained below
     async with TaskGroup() as tasks:
-        events_read = tasks.create_task(_bounded(events_of(client, namespace), "  Not read"))
-        diagnosis = await _bounded(diagnose(), "No diagnosis") if diagnose else ""
+        events_read = tasks.create_task(_text_or_reason(events_of(client, namespace), "  Not read"))
+        diagnosis = await _text_or_reason(diagnose(), "No diagnosis") if diagnose else ""
     where = f" in namespace {namespace}" if resource.namespaced else ""
-    found = f": {instead(last)}" if instead and last else ""
-    # The findings for a missing object or a custom resource are mostly about other objects.
-    is_own = last is not None and "." not in resource.group
+    actual_state = f": {instead(last)}" if instead and last else ""
+    details = [_describe_last(last), diagnosis]
+    # The diagnosis comes first for a built-in object. For a missing object or a custom resource,
+    # its findings are mostly about other objects.
+    if last is not None and "." not in resource.group:
+        details.reverse()
     parts = (
-        f"{resource.kind} {name}{where}: not {described} after {timeout_s:g} s{found}",
-        attempts.last_error,
-        *((diagnosis, _describe_last(last)) if is_own else (_describe_last(last), diagnosis)),
+        f"{resource.kind} {name}{where}: not {description} after {timeout_s:g} s{actual_state}",
+        test.last_error,
+        *details,
         f"Events in its namespace:\n{events_read.result()}",
     )
     raise AssertionError("\n\n".join(filter(None, parts)))
 
 
-async def _bounded(text: Awaitable[str], otherwise: str) -> str:
+async def _text_or_reason(text: Awaitable[str], otherwise: str) -> str:
     """Return a message part, or the reason it is missing; errors must not hide the timeout."""
     try:
         async with asyncio.timeout(EXPLAIN_S):
@@ -232,10 +250,10 @@ def _describe_last(last: Json | None) -> str:
 async def events_of(client: ObjectsClient, namespace: str) -> str:
     """Return the latest events of a namespace, one per line."""
     resource = Resource("", "v1", "Event", "events", namespaced=True)
-    return "\n".join(_lines(await client.list_raw(resource, namespace))) or "  none"
+    return "\n".join(_format_events(await client.list_raw(resource, namespace))) or "  none"
 
 
-def _lines(events: Iterable[Json]) -> list[str]:
+def _format_events(events: Iterable[Json]) -> list[str]:
     ordered = sorted(events, key=lambda event: int(event["metadata"]["resourceVersion"]))
     return [
         f"  {event.get('type')} {event.get('reason')} {event['involvedObject'].get('kind')}"

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.pytest.waiting import Attempts, goal_of
+from pybernetes.pytest.waiting import TolerantPredicate, goal_of
 
 CONDITIONS = [{"type": "Ready", "status": "True"}, {"type": "a.io/b", "status": "False"}]
 OBJECT = {
@@ -74,7 +74,7 @@ def is_ready(obj: Any) -> bool:
     ],
 )
 def test_a_missing_field_is_false_and_its_error_is_kept(obj: Any, error: str) -> None:
-    attempts = Attempts(is_ready)
+    attempts = TolerantPredicate(is_ready)
     assert not attempts(obj)
     assert attempts.last_error.startswith(f"The predicate last raised {error}")
     assert not attempts({"status": {"conditions": [{"count": 0}]}})
@@ -83,4 +83,4 @@ def test_a_missing_field_is_false_and_its_error_is_kept(obj: Any, error: str) ->
 
 def test_a_mistake_in_the_predicate_is_raised() -> None:
     with pytest.raises(TypeError, match="not supported between"):
-        Attempts(is_ready)({"status": {"conditions": [{"count": "1"}]}})
+        TolerantPredicate(is_ready)({"status": {"conditions": [{"count": "1"}]}})
