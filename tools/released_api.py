@@ -109,7 +109,8 @@ def python_entries() -> Entries:
 def pytest_entries() -> Entries:
     plugin = importlib.import_module("pybernetes.pytest.plugin")
     yield "pytest fixtures", [name for name in vars(plugin) if re.fullmatch(r"pyb(_.*)?", name)]
-    yield "pytest marker", re.findall(r'^\w+|\w+=[\w"*]+', plugin.MARKER.partition("):")[0])
+    usage = importlib.import_module("pybernetes.pytest.marker").usage()
+    yield "pytest marker", re.findall(r'^\w+|\w+=[\w"*]+', usage.partition("):")[0])
 
 
 def flag_entries(name: str, parser: argparse.ArgumentParser) -> Entries:

@@ -6,7 +6,7 @@
 import argparse
 import os
 import shlex
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
@@ -51,7 +51,10 @@ class Commands:
         return parser
 
     def add_for_cluster(self, name: str, run: Run, help: str, *, is_nested: bool = False) -> Parser:
-        """Add a command with --name and --data-dir. `is_nested`: its parent has them too."""
+        """Add a command that selects a cluster with --name or --data-dir.
+
+        A command `is_nested` if its parent has these flags too. It must not reset their values.
+        """
         parser = self.add(name, run, help)
         default = argparse.SUPPRESS if is_nested else None
         selection = parser.add_mutually_exclusive_group()
@@ -94,20 +97,22 @@ def seconds(text: str) -> float:
     raise argparse.ArgumentTypeError(f"must be a number of seconds, 0 or more: {text!r}")
 
 
-def add_docker_login(add: Add) -> None:
-    """Add the flag --docker-login, whose value defaults to the file that Docker uses."""
-    directory = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")
-    help = (
-        "let every pod on this machine pull with the logins of `docker login`; FILE defaults to"
-        " config.json in $DOCKER_CONFIG or ~/.docker; '' unsets it"
-    )
-    file = os.path.join(directory, "config.json")
-    add("--docker-login", nargs="?", const=file, metavar="FILE", type=absolute_path, help=help)
+def given_values(arguments: argparse.Namespace, names: Iterable[str]) -> dict[str, Any]:
+    """Return the values of those of the named arguments that are on the command line."""
+    values = {name: getattr(arguments, name) for name in names}
+    return {name: value for name, value in values.items() if value is not None}
 
 
 def absolute_path(text: str) -> str:
     """Parse a flag that names a file; empty stays empty."""
     return text and str(data_dirs.resolve(text))
+
+
+def cluster_name(arguments: argparse.Namespace) -> str:
+    """Return --name as the spec stores it: empty for the default cluster, and with --data-dir."""
+    if arguments.name == data_dirs.DEFAULT:
+        return ""
+    return arguments.name or ""
 
 
 def data_dir(arguments: argparse.Namespace) -> Path:
@@ -118,12 +123,13 @@ def data_dir(arguments: argparse.Namespace) -> Path:
 
 
 def follow_kubeconfig(arguments: argparse.Namespace) -> bool:
-    """Select kubectl's cluster if it is local, no flag selects one, and the default is not running.
+    """Select the cluster of kubectl's current context, and return whether that was done.
 
-    A stopped default cluster yields only to a running one. Return whether it was selected.
+    This happens only if that cluster is local, no flag selects one, and the default cluster is not
+    running. If both clusters exist and are stopped, the default cluster stays selected.
     """
     flags = ("name", "data_dir", "kubeconfig", "context")
-    if any(getattr(arguments, each, "") for each in flags) or _is_running(data_dirs.home()):
+    if any(getattr(arguments, flag, "") for flag in flags) or _is_running(data_dirs.home()):
         return False
     from pybernetes.cluster import current
 
@@ -154,7 +160,7 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
     if spec is None:
         raise NotRunningError(
             f"there is no cluster in {directory}; create one with `pybernetes up`"
-            + other_users_cluster(arguments)
+            + sudo_hint(arguments)
         )
     try:
         requested_pair()
@@ -177,7 +183,10 @@ def selected_or_none(arguments: argparse.Namespace) -> ClusterSpec | None:
 
 
 def own_clusters(arguments: argparse.Namespace, words: Sequence[str]) -> str:
-    """Return the command `words` for each running cluster of the user, or an empty string."""
+    """Return a hint that repeats the command `words` for each running cluster of the user.
+
+    The hint is empty if no cluster runs, or if the user has chosen a directory.
+    """
     if arguments.data_dir is not None:
         return ""
     commands = hints.for_running_clusters(shlex.join(without_selection(words)))
@@ -192,9 +201,11 @@ def without_selection(words: Sequence[str]) -> list[str]:
     return parser.parse_known_args(words)[1]
 
 
-def other_users_cluster(arguments: argparse.Namespace) -> str:
+def sudo_hint(arguments: argparse.Namespace) -> str:
     """Return a hint to use sudo if another user's cluster is running, or an empty string."""
-    for directory in sorted(run_dir.supervised()) if arguments.data_dir is None else ():
+    if arguments.data_dir is not None:
+        return ""
+    for directory in sorted(run_dir.supervised()):
         try:
             os.path.getsize(directory / "cluster.json")
         except PermissionError:
@@ -207,7 +218,7 @@ def other_users_cluster(arguments: argparse.Namespace) -> str:
 def control_plane(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster. Raises ClusterError if it is down, or on a worker."""
     require_control_plane(existing(arguments))
-    return running(arguments)
+    return running_cluster(arguments)
 
 
 def require_control_plane(spec: ClusterSpec) -> ClusterSpec:
@@ -217,7 +228,7 @@ def require_control_plane(spec: ClusterSpec) -> ClusterSpec:
     return spec
 
 
-def running(arguments: argparse.Namespace) -> ClusterSpec:
+def running_cluster(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster if it is up. Raises ClusterError."""
     spec = existing(arguments)
     if run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run):

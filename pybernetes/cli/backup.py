@@ -1,4 +1,4 @@
-"""The command `pybernetes backup`, and the flags of `up` for scheduled backups."""
+"""The command `pybernetes backup`."""
 
 import argparse
 import os
@@ -6,7 +6,7 @@ import os
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.operations.backup import locations
 
-from .arguments import Add, Commands, existing, require_control_plane
+from .arguments import Commands, existing, require_control_plane
 
 NO_VOLUMES = "The data of volumes is not in a backup."
 
@@ -22,18 +22,6 @@ def add_command(commands: Commands) -> None:
         help="directory, s3://BUCKET/PREFIX, or a name in either that ends in .tar.gz (default:"
         " the cluster's --backup-to, or the current directory)",
     )
-
-
-def add_schedule_flags(add: Add) -> None:
-    """Add the flags of `up` for scheduled backups."""
-    add(
-        "--backup-to",
-        metavar="DESTINATION",
-        type=locations.parse,
-        help="back up on a schedule to this directory or s3://BUCKET/PREFIX; '' unsets it",
-    )
-    add("--backup-interval", metavar="DURATION", help="time between backups (default 12h)")
-    add("--backup-keep", metavar="N", type=int, help="scheduled backups to keep (default 14)")
 
 
 def archive_location(spec: ClusterSpec, destination: str) -> tuple[str, str]:
@@ -55,13 +43,15 @@ def _backup(arguments: argparse.Namespace) -> int:
     location, name = archive_location(spec, requested)
     settings.default_to_saved_credentials(spec)
     target = destinations.destination(location, spec.data_dir)
-    replaced = saving.check_replaceable(target, name) if name in requested else ""
+    is_named_by_user = name in requested
+    replacement_note = saving.check_replaceable(target, name) if is_named_by_user else ""
+    # A store that does not run is read from its files.
     is_offline = spec.stores and (saving.is_down(spec) or spec.fenced_by)
     state = saving.read_offline(spec).state if is_offline else None
     saved = saving.save(spec, target, name, state)
     print(f"Saved {target.url(name)}")
-    if replaced:
-        print(replaced)
+    if replacement_note:
+        print(replacement_note)
     print(f"It has {saved.keys} keys at revision {saved.manifest.revision}", end="")
     print(f", in {saved.size_bytes / 1e6:.2f} MB. {NO_VOLUMES}")
     print("It has every Secret and the cluster's private keys: keep it private.")

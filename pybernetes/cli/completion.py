@@ -6,8 +6,8 @@ from contextlib import suppress
 from typing import Any
 
 from pybernetes.cluster import data_dirs
+from pybernetes.cluster.settings import SETTINGS
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.cluster.validation import CHOICES
 from pybernetes.operations import logs
 
 from .arguments import Commands, data_dir, follow_kubeconfig
@@ -57,4 +57,4 @@ def _values(
         if action.dest == "service":
             follow_kubeconfig(parsed_args)
             return logs.services(data_dir(parsed_args) / "logs")
-    return CHOICES.get(action.dest, ())
+    return SETTINGS[action.dest].choices if action.dest in SETTINGS else ()

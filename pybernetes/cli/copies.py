@@ -21,6 +21,7 @@ from pybernetes.operations.up import bring_up
 SETTLE_S = 5.0
 """How long a copy may take to route to its Ready pods. Its other work may never end."""
 NAMED_MAX = 10
+"""The most pods that a message lists by name."""
 DESCRIPTORS_MAX = 253
 """The most that Linux passes in one message."""
 
@@ -45,14 +46,19 @@ def start_copy(
 def _create(
     directory: Path, name: str, overrides: Mapping[str, Any], location: str
 ) -> tuple[list[tuple[str, str]], list[socket.socket]]:
-    """Like `copying.create`, in a fork, so that no service inherits the archive in memory."""
-    ours, theirs = socket.socketpair()
+    """Create the copy's data directory in a fork, so that no service inherits the archive in
+    memory.
+
+    Returns the pods that were Ready, as namespace and name, and the sockets that reserve the copy's
+    networks and ports. The fork sends the sockets first, and then the pickled pods or its error.
+    """
+    parent_end, child_end = socket.socketpair()
 
     def run() -> int:
         from pybernetes.operations.backup import copying, parts
 
-        ours.close()
-        parts.end_with_parent(theirs.fileno())
+        parent_end.close()
+        parts.end_with_parent(child_end.fileno())
         try:
             result: object
             result, reservations = copying.create(directory, name, overrides, location)
@@ -60,28 +66,32 @@ def _create(
             result = error
             reservations = []
         with suppress(BrokenPipeError):  # the parent was interrupted
-            socket.send_fds(theirs, [b"\0"], [each.fileno() for each in reservations])
-            theirs.sendall(pickle.dumps(result))
+            socket.send_fds(
+                child_end, [b"\0"], [reservation.fileno() for reservation in reservations]
+            )
+            child_end.sendall(pickle.dumps(result))
         return 0
 
-    with theirs:
+    with child_end:
         pid = forks.fork(run)
     try:
-        with ours, ours.makefile("rb") as rest:
-            gc.disable()  # as the supervisor does, which then finds its programs loaded
+        with parent_end, parent_end.makefile("rb") as rest:
+            # Meanwhile, import the services for the supervisor, a later fork of this process.
+            gc.disable()  # as the supervisor does
             for program in programs.MODULES:
                 programs.load(program)
-            descriptors = socket.recv_fds(ours, 1, DESCRIPTORS_MAX)[1]
+            _, descriptors, _, _ = socket.recv_fds(parent_end, 1, DESCRIPTORS_MAX)
             response = rest.read()
     finally:
         code = forks.wait(pid)  # after Ctrl-C it removes the data directory
     if code:
         raise ClusterError(f"--from: unpacking the archive ended with {code}")
-    if isinstance(result := pickle.loads(response), BaseException):
+    result = pickle.loads(response)
+    if isinstance(result, BaseException):
         raise result
-    for each in descriptors:
-        os.set_inheritable(each, False)
-    return result, [socket.socket(fileno=each) for each in descriptors]
+    for descriptor in descriptors:
+        os.set_inheritable(descriptor, False)
+    return result, [socket.socket(fileno=descriptor) for descriptor in descriptors]
 
 
 def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], until_s: float) -> None:
@@ -91,18 +101,19 @@ def _wait_for_pods(spec: ClusterSpec, pods: Collection[tuple[str, str]], until_s
         if waiting:
             asyncio.run(_wait(spec, waiting, until_s - time.monotonic()))
     except TimeoutError:
-        names = _names(waiting)
+        names = _format_pods(waiting)
         raise ClusterError(
             f"the copy runs, but these pods are not Ready again: {names}; see `pybernetes why`"
         ) from None
 
 
-def _names(pods: Collection[tuple[str, str]]) -> str:
+def _format_pods(pods: Collection[tuple[str, str]]) -> str:
     more = f" and {len(pods) - NAMED_MAX} more" if len(pods) > NAMED_MAX else ""
     return ", ".join(sorted(map("/".join, pods))[:NAMED_MAX]) + more
 
 
 async def _wait(spec: ClusterSpec, waiting: set[tuple[str, str]], timeout_s: float) -> None:
+    """Remove each pod from `waiting` once it has started; then let the Services catch up."""
     from pybernetes.api.core_v1 import Pod
     from pybernetes.client.connect import connect
     from pybernetes.client.kinds import key_of
@@ -110,18 +121,21 @@ async def _wait(spec: ClusterSpec, waiting: set[tuple[str, str]], timeout_s: flo
     from pybernetes.testbed.settling import components_of
 
     def is_starting(pod: Pod) -> bool:
-        is_ready = any(it.type == "Ready" and it.status == "True" for it in pod.status.conditions)
+        is_ready = any(
+            condition.type == "Ready" and condition.status == "True"
+            for condition in pod.status.conditions
+        )
         return not is_ready and pod.status.phase not in ("Succeeded", "Failed")
 
     async with connect(spec.kubeconfig) as client, AsyncExitStack() as stack:
         async with asyncio.timeout(timeout_s):
             while waiting:
                 listed = await client.list(Pod)
-                waiting &= {key_of(each) for each in listed.items if is_starting(each)}
+                waiting &= {key_of(pod) for pod in listed.items if is_starting(pod)}
                 watch = client.watch(Pod, resource_version=listed.resource_version, bookmarks=False)
                 async with aclosing(watch) as events:
                     while waiting:
-                        activity.doing(f"waiting for the pods {_names(waiting)}")
+                        activity.doing(f"waiting for the pods {_format_pods(waiting)}")
                         if not (event := await anext(events, None)):
                             break
                         if event.type == "DELETED" or not is_starting(event.object):

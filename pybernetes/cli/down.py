@@ -7,11 +7,11 @@ from pybernetes.cluster.moves import DisplacedError
 from pybernetes.cluster.spec import ClusterError, load
 from pybernetes.linux.removal import ForeignMountError
 from pybernetes.operations import activity
+from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local
 from pybernetes.operations.purge import purge
-from pybernetes.operations.up import stop
 
-from .arguments import Commands, data_dir, existing, other_users_cluster, own_clusters
+from .arguments import Commands, data_dir, existing, own_clusters, sudo_hint
 
 
 def add_command(commands: Commands) -> None:
@@ -30,7 +30,7 @@ def _down(arguments: argparse.Namespace) -> int:
         print("The duplicate is deleted.")
         return 0
     if saved is None:
-        other = other_users_cluster(arguments) + own_clusters(arguments, ["down"])
+        other = sudo_hint(arguments) + own_clusters(arguments, ["down"])
         print(f"There is no cluster in {directory}; nothing to stop.{other}")
         return 0
     spec = existing(arguments)

@@ -1,4 +1,8 @@
-"""`up` and `restore` of a cluster in Docker."""
+"""`up` and `restore` of a cluster that runs in one Docker container (`up --in-docker`).
+
+Both start the container and run the same command inside it. Then they start the forwarder, a
+process on the host that relays the cluster's ports and keeps a copy of its spec and kubeconfig.
+"""
 
 import argparse
 import fcntl
@@ -15,23 +19,22 @@ from typing import Any
 
 from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.log_file import last_line
-from pybernetes.cluster.spec import (
-    AUTOSCALING,
+from pybernetes.cluster.setting_types import Syntax
+from pybernetes.cluster.settings import (
+    DEFAULTS,
     ISOLATED,
     LOOPBACK,
-    NODE_SIZE,
-    RELEASE,
-    ClusterError,
-    ClusterSpec,
-    with_split_ranges,
+    SETTINGS,
+    flag_of,
+    format_flags,
 )
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, with_split_ranges
 from pybernetes.cluster.validation import validate
 from pybernetes.contracts import ingress_ports
 from pybernetes.operations import external_etcd
 from pybernetes.operations.backup import locations
 from pybernetes.operations.in_docker import engine, image, ports, tunnel
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
-from pybernetes.operations.up import flag_of
 
 from .up import IS_UP, announce
 
@@ -41,31 +44,11 @@ FIXED = {
     "api_address": LOOPBACK,
     "rootless_network": ISOLATED,
 }
-FILES = ("scheduler_config", "simulated_config")
-SPEC_FIELDS = (
-    "stores",
-    "nodes",
-    "simulated_nodes",
-    "api_port",
-    "pod_cidr",
-    "service_cidr",
-    "ingress",
-    "load_balancer",
-    "load_balancer_cidr",
-    "certificate_lifetime",
-    "transport",
-    "context",
-    "tls_sans",
-    "cloud_provider",
-    "provider_id",
-    "controllers",
-    *NODE_SIZE,
-    *FILES,
-    "apiserver_workers",
-    *AUTOSCALING,
-    *RELEASE,
-)
-"""The fields of ClusterSpec that `up` passes to the container."""
+"""The settings that have the same value in every cluster in Docker."""
+PASSED_ON = tuple(name for name, setting in SETTINGS.items() if setting.works_in_docker)
+"""The settings that `up` passes to the container."""
+FILES = tuple(name for name in PASSED_ON if SETTINGS[name].syntax is Syntax.FILE)
+"""The settings that name a file on the host, which must be copied into the container."""
 HANDLED = (
     "command",
     "name",
@@ -78,7 +61,7 @@ HANDLED = (
     "copy",
     "force",
 )
-"""All other arguments are rejected rather than silently ignored."""
+"""The arguments that are not settings, but have an effect. All others are refused, not ignored."""
 FLAG_NAMES = {"machine": "--machine-name", **external_etcd.FLAGS}
 """Flag names that `flag_of` cannot derive from the field."""
 
@@ -88,20 +71,27 @@ def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
     overrides = {}
     for name, value in vars(arguments).items():
         flag = FLAG_NAMES.get(name) or flag_of(name)
-        if name in SPEC_FIELDS and value is not None:
+        if name in PASSED_ON and value is not None:
             overrides[name] = value
         elif name in FIXED and value not in (None, FIXED[name]):
             raise ClusterError(f"{flag}: a cluster in Docker always uses {FIXED[name]}")
         elif name not in (*FIXED, *HANDLED) and value is not None and value is not False:
             raise ClusterError(f"{flag} is not supported for a cluster in Docker")
+    _refuse_host_paths_in_variables()
+    return overrides
+
+
+def _refuse_host_paths_in_variables() -> None:
+    """Raise ClusterError if a service's variable names a path that a copy cannot stand in for."""
     for name, value in launch.settings_of(os.environ).items():
-        is_path = os.path.isabs(value) and os.path.exists(value) and not os.path.isfile(value)
-        if is_path or (name.endswith("_LOG_PATH") and os.path.isabs(value)):
+        if not os.path.isabs(value):
+            continue
+        is_special = os.path.exists(value) and not os.path.isfile(value)  # a directory or a socket
+        if is_special or name.endswith("_LOG_PATH"):
             raise ClusterError(
                 f"{name}: a cluster in Docker cannot use {value} on the host; it only gets copies"
                 " of regular files. A relative path is in the container's data directory"
             )
-    return overrides
 
 
 def up(container: Container, arguments: argparse.Namespace) -> None:
@@ -134,11 +124,14 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
         stop_forwarder(directory)
         overrides |= FIXED | _host_ports(directory, saved, overrides.get("api_port"), ingress)
     elif ingress == container.ingress == "auto":
+        # The running cluster knows only the ports that were chosen for "auto" on the host.
         overrides.pop("ingress", None)
     with _starting(container, was_down=was_down):
         overrides |= _copy_files(container, saved, overrides)
-        options = [f"--timeout={arguments.timeout}", *["--force"] * arguments.force]
-        _run(container, ["up", *options, *flags(overrides)])
+        options = [f"--timeout={arguments.timeout}"]
+        if arguments.force:
+            options.append("--force")
+        _run(container, ["up", *options, *format_flags(overrides)])
         replace(container, ingress=ingress).save()
         spec = _forward(container, has_changed=bool(overrides.keys() & {"api_port", "context"}))
     announce(spec, started_s)
@@ -171,15 +164,16 @@ def restore(container: Container, arguments: argparse.Namespace) -> None:
         )
     stop_forwarder(directory)
     host_ports = _host_ports(
-        directory, data_dirs.mirrored(directory), overrides.get("api_port"), "off"
+        directory, data_dirs.mirrored(directory), overrides.get("api_port"), ingress="off"
     )
     overrides |= {
         "api_port": host_ports["api_port"],
         "api_address": LOOPBACK,
         "runtime": FIXED["runtime"],
     }
-    options = [f"--timeout={arguments.timeout}", *flags(overrides)]
-    options += ["--copy"] if arguments.copy else []
+    options = [f"--timeout={arguments.timeout}", *format_flags(overrides)]
+    if arguments.copy:
+        options.append("--copy")
     with _starting(container, was_down=True):
         with container.temporary(container.copy(location)) as archive:
             _run(container, ["restore", archive, *options])
@@ -187,32 +181,20 @@ def restore(container: Container, arguments: argparse.Namespace) -> None:
     announce(spec, started_s)
 
 
-def flags(fields: dict[str, Any]) -> list[str]:
-    """Return the flags that set fields of ClusterSpec."""
-    return [
-        f"{flag_of(name)}={value}"
-        if not isinstance(value, bool)
-        else flag_of(name if value else f"no_{name}")
-        for name, value in fields.items()
-    ]
-
-
 def _host_ports(
     directory: Path, saved: ClusterSpec | None, api_port: int | None, ingress: str
 ) -> dict[str, Any]:
     """Return the API and Ingress ports of a cluster that is down. Raises ClusterError."""
-    others = (each.spec for each in data_dirs.find() if each.directory != directory)
+    others = (cluster.spec for cluster in data_dirs.find() if cluster.directory != directory)
     used_ports = {port for other in others for port in ports.fixed(other)}
     if api_port is None:
-        default_port = ClusterSpec(directory).api_port
-        api_port = saved.api_port if saved else ports.choose(default_port, None, used_ports)
+        api_port = saved.api_port if saved else ports.choose(DEFAULTS.api_port, None, used_ports)
     host_ports = ingress_ports.parse(ingress)
-    for flag, port in (
-        ("--api-port", api_port),
-        *(("--ingress", ingress_port) for ingress_port in host_ports.values()),
-    ):
+    if not ports.is_free(api_port):
+        raise _port_in_use("--api-port", api_port)
+    for port in host_ports.values():
         if not ports.is_free(port):
-            raise _port_in_use(flag, port)
+            raise _port_in_use("--ingress", port)
     if ingress == "auto":
         earlier = ingress_ports.parse(saved.ingress) if saved else {}
         used_ports.add(api_port)
@@ -244,10 +226,15 @@ def _starting(container: Container, *, was_down: bool) -> Iterator[None]:
 
 
 def _run(container: Container, command: Sequence[str]) -> None:
-    """Print a command's output up to the success message: its ports are not forwarded yet."""
+    """Run a command in the container, and print its output up to the success message.
+
+    That message would come too early, because the ports are not forwarded yet.
+    """
     is_shown = True
     for line in container.lines(command):
-        if is_shown := is_shown and not line.startswith(IS_UP):
+        if line.startswith(IS_UP):
+            is_shown = False
+        if is_shown:
             print(line, end="", flush=True)
 
 
@@ -269,9 +256,9 @@ def _start_forwarder(container: Container) -> None:
     if inspection is None or not inspection["State"]["Running"]:
         raise ClusterError(f"the container has stopped; see `docker logs {container.name}`")
     port = inspection["NetworkSettings"]["Ports"][f"{tunnel.PORT}/tcp"][0]["HostPort"]
-    token = dict(each.partition("=")[::2] for each in inspection["Config"]["Env"])[
-        tunnel.TOKEN_VARIABLE
-    ]
+    variables = (variable.partition("=") for variable in inspection["Config"]["Env"])
+    environment = {name: value for name, _, value in variables}
+    token = environment[tunnel.TOKEN_VARIABLE]
     log = container.directory / "forwarder.log"
     command = (
         sys.executable,
@@ -294,7 +281,7 @@ def _start_forwarder(container: Container) -> None:
     assert process.stdout is not None
     with process.stdout:
         is_ready = bool(process.stdout.read())
-    process.returncode = 0  # the forwarder outlives this command
+    process.returncode = 0  # the forwarder outlives this command; Popen must not warn of that
     if not is_ready:
         raise ClusterError(
             f"cannot forward the cluster's ports through {LOOPBACK}:{port}: {last_line(log)}. If"

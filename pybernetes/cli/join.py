@@ -1,4 +1,8 @@
-"""The command `pybernetes join`."""
+"""The command `pybernetes join`, which adds this machine to a multi-machine cluster.
+
+It saves a spec for the machine, registers with a control-plane machine, and then starts the
+services as `up` does. A machine that is a member already can join again, without a token.
+"""
 
 import argparse
 import sys
@@ -7,16 +11,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster import data_dirs, forks, hints, networks, ports, preflight, run_dir
-from pybernetes.cluster.spec import CONTAINERD, ClusterError, ClusterSpec, load, save
+from pybernetes.cluster import forks, hints, networks, ports, preflight, run_dir
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery.names import PORT_MAX
+from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local, token_text
 from pybernetes.operations.purge import purge
 from pybernetes.operations.systemd import service as systemd
-from pybernetes.operations.up import bring_up, stop
+from pybernetes.operations.up import bring_up
 
-from .arguments import Commands, add_docker_login, add_timeout, data_dir
+from .arguments import Commands, add_timeout, cluster_name, data_dir, given_values
+from .setting_flags import add_setting
 
 REFUSED = 3
 """Exit code of the fork that registers, if the cluster has not recorded the machine."""
@@ -38,30 +44,33 @@ def add_command(commands: Commands) -> None:
     add = join.add_argument
     help = f"a control-plane machine (default port {ports.MACHINES_PORT})"
     add("server", type=_server, metavar="HOST[:PORT]", help=help)
-    token = join.add_mutually_exclusive_group().add_argument
-    token("--token", help="from `pybernetes token create`; not needed to rejoin")
-    token("--token-file", type=Path, metavar="FILE", help="a file with the token")
+    add_exclusive = join.add_mutually_exclusive_group().add_argument
+    add_exclusive("--token", help="from `pybernetes token create`; not needed to rejoin")
+    add_exclusive("--token-file", type=Path, metavar="FILE", help="a file with the token")
     add("--control-plane", action="store_true", help="run the control plane too, not only pods")
     help = "this machine's address (default: the one that reaches HOST)"
     add("--address", dest="api_address", metavar="IP", help=help)
     help = "name of this machine and its Node (default: the host name)"
     add("--machine-name", dest="machine", metavar="NAME", help=help)
-    add("--api-port", type=int, metavar="PORT", help="API server port (default 6443)")
-    help = "container runtime: auto, process, docker or cri (default auto)"
-    add("--runtime", metavar="NAME", help=help)
-    add("--cri-socket", metavar="URL", help=f"CRI endpoint (default {CONTAINERD})")
-    add("--images", metavar="MODE", help="as for `up` (default: as on HOST)")
-    add_docker_login(add)
-    add("--provider-id", metavar="ID", help="spec.providerID of the Node")
+    add_setting(add, "api_port", "API server port (default {default})")
+    add_setting(
+        add, "runtime", "container runtime: auto, process, docker or cri (default {default})"
+    )
+    add_setting(add, "cri_socket", "CRI endpoint (default {default})")
+    add_setting(add, "images", "as for `up` (default: as on HOST)")
+    add_setting(add, "docker_login")
+    add_setting(add, "provider_id")
     add_timeout(join)
 
 
 def _server(text: str) -> tuple[str, int]:
+    """Parse HOST[:PORT], which may be written as an https URL."""
     host, has_port, port = text.removeprefix("https://").removesuffix("/").partition(":")
     port = port if has_port else str(ports.MACHINES_PORT)
-    is_host = host.isascii() and host.replace(".", "").replace("-", "").isalnum()
-    is_host = is_host and all(0 < len(label) < 64 for label in host.removesuffix(".").split("."))
-    if not (is_host and port.isascii() and port.isdigit() and 0 < int(port) <= PORT_MAX):
+    has_valid_characters = host.isascii() and host.replace(".", "").replace("-", "").isalnum()
+    has_valid_labels = all(0 < len(label) < 64 for label in host.removesuffix(".").split("."))
+    has_valid_port = port.isascii() and port.isdigit() and 0 < int(port) <= PORT_MAX
+    if not (has_valid_characters and has_valid_labels and has_valid_port):
         raise argparse.ArgumentTypeError(f"must be a host name or an IPv4 address: {text!r}")
     return host, int(port)
 
@@ -71,13 +80,11 @@ def _join(arguments: argparse.Namespace) -> int:
     directory = data_dir(arguments)
     text = arguments.token_file.read_text() if arguments.token_file else arguments.token
     token = None if text is None else token_text.parse(text)
-    overrides = {
-        name: value for name in SPEC_FIELDS if (value := getattr(arguments, name)) is not None
-    }
+    overrides = given_values(arguments, SPEC_FIELDS)
     systemd.before_up(directory, None)  # a rejoin may kill the supervisor
     saved = load(directory)
     markers = (directory / local.REMOVED, directory / local.JOINING)
-    is_new = saved is None or any(each.exists() for each in markers)
+    is_new = saved is None or any(marker.exists() for marker in markers)
     spec = _spec_to_register(arguments, saved, overrides, is_new=is_new)
     if is_new:
         if token is None:
@@ -91,9 +98,11 @@ def _join(arguments: argparse.Namespace) -> int:
         from pybernetes.operations.machines import join
 
         host, port = arguments.server
-        invitation = join.JoinOptions(host, port, token, arguments.timeout)
+        options = join.JoinOptions(host, port, token, arguments.timeout)
         try:
-            join.join(spec, invitation, frozenset(overrides if is_new else SPEC_FIELDS))
+            # A member that joins again keeps all of its own settings.
+            own_fields = frozenset(overrides if is_new else SPEC_FIELDS)
+            join.join(spec, options, own_fields)
         except (ClusterError, OSError) as error:
             print(hints.for_cluster(f"pybernetes: {error}", directory), file=sys.stderr)
             return REFUSED if isinstance(error, join.RefusedError) else 1
@@ -105,7 +114,7 @@ def _join(arguments: argparse.Namespace) -> int:
             purge(directory)
         return 1
     if saved is not None and not is_new:
-        _apply_changes(saved)
+        _stop_if_settings_changed(saved)
     spec = bring_up(directory, spec.name, {}, arguments.timeout)
     role = "a worker" if spec.worker else "a control-plane machine"
     print(f"{spec.machine} has joined as {role} ({time.monotonic() - started_s:.2f} s).")
@@ -133,9 +142,10 @@ def _spec_to_register(
         raise ClusterError("--api-port needs --control-plane")
     worker = not arguments.control_plane
     if saved is not None and not is_new and saved.worker != worker:
-        role, flag = ("a worker", "omit") if saved.worker else ("a control-plane machine", "add")
+        role = "a worker" if saved.worker else "a control-plane machine"
+        verb = "omit" if saved.worker else "add"
         raise ClusterError(
-            f"{saved.machine} is {role}; to rejoin its cluster, {flag} --control-plane. To change"
+            f"{saved.machine} is {role}; to rejoin its cluster, {verb} --control-plane. To change"
             " its role or its cluster, first run `pybernetes leave`, or `pybernetes down --purge`"
             " to delete a cluster that has only this machine"
         )
@@ -147,7 +157,7 @@ def _spec_to_register(
         machine = overrides.get("machine", local.default_name())
         saved = ClusterSpec(
             directory,
-            name="" if arguments.name == data_dirs.DEFAULT else arguments.name or "",
+            name=cluster_name(arguments),
             machine=machine,
             store_member=machine,
             api_address=address,
@@ -181,7 +191,7 @@ def _save_identity(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
     (spec.data_dir / local.REMOVED).unlink(missing_ok=True)
 
 
-def _apply_changes(before: ClusterSpec) -> None:
+def _stop_if_settings_changed(before: ClusterSpec) -> None:
     """Stop the supervisor of a machine that has rejoined with different settings."""
     supervisor = run_dir.locked_by(before.run)
     after = load(before.data_dir)

@@ -21,9 +21,9 @@ from pybernetes.machinery import durations, releases
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import activity, status
 from pybernetes.operations.doctor import pasting, startup
+from pybernetes.operations.down import stop
 from pybernetes.operations.kind import internal, kind_release, kubeconfigs, sudo
 from pybernetes.operations.purge import purge
-from pybernetes.operations.up import stop
 
 PREFIX = "kind-"
 """The prefix of a kind cluster's context, and of its name in other `pybernetes` commands."""

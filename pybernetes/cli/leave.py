@@ -4,8 +4,8 @@ import argparse
 
 from pybernetes.cluster import hints, run_dir
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local
-from pybernetes.operations.up import stop
 
 from .arguments import Commands, existing, run_async
 

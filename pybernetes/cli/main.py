@@ -68,36 +68,24 @@ ACTIVITIES = {
     "images": "going through the image store",
     "rotate": "rotating the keys",
 }
-"""What the commands that may take long report at first."""
+"""The first progress message of each command that may take long."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command. Return 0 on success, 1 on failure and 2 on a usage error."""
-    words = sys.argv[1:] if argv is None else argv
-    # invoked through a symlink
-    if argv is None and Path(sys.argv[0]).name.partition("-")[0] == "kind":
-        words = ["kind", *words]
-    if words and words[0] in ("build", "buildx"):  # a Makefile may take us for Docker
-        from .docker_flags import translate
-
-        words = translate(words)
-    if not words and "_ARGCOMPLETE" in os.environ:  # the user has pressed Tab
-        from .completion import complete
-
-        complete(build_parser(_commands_for(os.environ.get("COMP_LINE", "").split(" ")[1:-1])))
-    if not words or words[0] == "help":
-        words = [*words[1:], "--help"]
+    words = _command_line(argv)
     arguments = argparse.Namespace()
     try:
         _open_standard_streams()
         if words[0] == "kind":  # kind has its own parser
-            arguments = argparse.Namespace(command=_kind, rest=words[1:])
+            arguments = argparse.Namespace(command=_run_kind, rest=words[1:])
         elif (flag := words[0].partition("=")[0]) in ("--name", "--data-dir"):
             _root_parser().error(f"{flag} must follow the command")
         else:
             build_parser(_commands_for(words)).parse_args(words, arguments)
         if "operator" in arguments:  # `explore` takes the words after -- as they are
             arguments.words = words
+        # Progress messages would get in the way of a question to the user.
         may_prompt = not getattr(arguments, "yes", True)
         with activity.reporting("" if may_prompt else ACTIVITIES.get(words[0], "")):
             code = _run(words, arguments)
@@ -128,15 +116,36 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 130
 
 
+def _command_line(argv: Sequence[str] | None) -> Sequence[str]:
+    """Return the words to parse, of which there is at least one. Shell completion exits here."""
+    words = sys.argv[1:] if argv is None else argv
+    is_called_as_kind = argv is None and Path(sys.argv[0]).name.partition("-")[0] == "kind"
+    if is_called_as_kind:  # through a symlink
+        words = ["kind", *words]
+    if words and words[0] in ("build", "buildx"):  # a Makefile may take us for Docker
+        from .docker_flags import translate
+
+        words = translate(words)
+    if not words and "_ARGCOMPLETE" in os.environ:  # the user has pressed Tab
+        from .completion import complete
+
+        finished_words = os.environ.get("COMP_LINE", "").split(" ")[1:-1]
+        complete(build_parser(_commands_for(finished_words)))
+    if not words or words[0] == "help":
+        words = [*words[1:], "--help"]
+    return words
+
+
 def _commands_for(words: Sequence[str]) -> Sequence[str]:
+    """Return the commands to import: only the one that the user named, or else all."""
     return words[:1] if words and words[0] in COMMANDS else COMMANDS
 
 
 def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
+    """Run a parsed command, on this host or in the container of a cluster in Docker."""
     is_in_docker = getattr(arguments, "in_docker", False)
     with suppress(ClusterError):  # the command reports an invalid directory, if it needs one
-        may_follow = words[0] in READ_ONLY and (words[0] != "doctor" or _has_usable_packages())
-        if may_follow and not getattr(arguments, "removes", False) and follow_kubeconfig(arguments):
+        if _may_follow_kubeconfig(words[0], arguments) and follow_kubeconfig(arguments):
             flag = hints.flag_for(data_dir(arguments))
             print(f"Using kubectl's current cluster: {flag}", file=sys.stderr)
         is_in_docker |= "data_dir" in arguments and data_dirs.is_in_docker(data_dir(arguments))
@@ -150,11 +159,15 @@ def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
     return int(arguments.command(arguments))
 
 
-def _has_usable_packages() -> bool:
-    """`doctor` must report the broken packages that `follow_kubeconfig` would fail to import."""
-    from pybernetes.operations.doctor import checks, packages
+def _may_follow_kubeconfig(command: str, arguments: argparse.Namespace) -> bool:
+    """Return whether a command may use kubectl's current cluster instead of the default one."""
+    if command == "doctor":
+        # It must report the broken packages that `follow_kubeconfig` would fail to import.
+        from pybernetes.operations.doctor import checks, packages
 
-    return packages.checks()[0].status != checks.ERROR
+        return packages.checks()[0].status != checks.ERROR
+    removes_images = getattr(arguments, "removes", False)
+    return command in READ_ONLY and not removes_images
 
 
 def _open_standard_streams() -> None:
@@ -183,11 +196,11 @@ def build_parser(names: Sequence[str] = COMMANDS) -> Parser:
         if name != "kind":
             importlib.import_module(f".{name}", __package__).add_command(commands)
         elif names == COMMANDS:  # its module is slow to import
-            commands.add(name, _kind, "Manage clusters with kind's arguments.")
+            commands.add(name, _run_kind, "Manage clusters with kind's arguments.")
         else:  # for completion
             from . import kind
 
-            commands.add(name, _kind, "", parents=[kind.build_parser()], add_help=False)
+            commands.add(name, _run_kind, "", parents=[kind.build_parser()], add_help=False)
     if names == COMMANDS:
         parser.overview = _root_parser()
         parser.examples = EXAMPLES
@@ -206,7 +219,7 @@ def _root_parser() -> Parser:
     return parser
 
 
-def _kind(arguments: argparse.Namespace) -> int:
+def _run_kind(arguments: argparse.Namespace) -> int:
     from . import kind
 
     return kind.main(arguments.rest)

@@ -15,6 +15,14 @@ SYNONYMS = {
 }
 """What similar tools call our commands."""
 
+_COLOUR_CODE = r"\x1b\[[\d;]*m"
+_FLAG_COLUMN = r"(?m)^  (-.*?)(?:  |$)"
+_INVALID_COMMAND = (
+    r"argument COMMAND: invalid choice: (?P<quoted_word>.*?)(?:, maybe .*)?"
+    r" \(choose from (?P<choices>.*)\)"
+)
+"""argparse's message about an unknown command."""
+
 
 class Parser(argparse.ArgumentParser):
     """The parser of `pybernetes` and of each command."""
@@ -26,26 +34,30 @@ class Parser(argparse.ArgumentParser):
 
     def format_help(self) -> str:
         text = self.overview.format_help() if self.overview else super().format_help()
-        return text + "\n  ".join(("\nexamples:", *self.examples)) + "\n" if self.examples else text
+        if self.examples:
+            text += "\n  ".join(("\nexamples:", *self.examples)) + "\n"
+        return text
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         """Reject unknown flags here: the parent's parser does not know a command's flags."""
         parsed, rest = super().parse_known_args(args, namespace)
-        if unknown := [each.partition("=")[0] for each in rest if each.startswith("-")]:
+        if unknown := [word.partition("=")[0] for word in rest if word.startswith("-")]:
             suggestion = did_you_mean(unknown[0], self._flags())
             self.error(f"unrecognized arguments: {' '.join(rest)}{suggestion}")
         return parsed, rest
 
     def _flags(self) -> list[str]:
-        """Return the long flags; only the help lists them publicly. Python 3.14 colours it."""
-        text = re.sub(r"\x1b\[[\d;]*m", "", self.format_help())
-        return re.findall(r"--[-\w]+", " ".join(re.findall(r"(?m)^  (-.*?)(?:  |$)", text)))
+        """Return the long flags. They are read from the help: argparse has no public list."""
+        text = re.sub(_COLOUR_CODE, "", self.format_help())  # Python 3.14 colours the help
+        left_column = " ".join(re.findall(_FLAG_COLUMN, text))
+        return re.findall(r"--[-\w]+", left_column)
 
     def error(self, message: str) -> NoReturn:
-        pattern = r"argument COMMAND: invalid choice: (.*?)(?:, maybe .*)? \(choose from (.*)\)"
-        if invalid := re.fullmatch(pattern, message):
-            suggestion = did_you_mean(invalid[1][1:-1], re.findall(r"[-\w]+", invalid[2]))
-            message = f"unknown command {invalid[1]}{suggestion}"
+        """Exit with a short message instead of the usage, and suggest a command if one is close."""
+        if match := re.fullmatch(_INVALID_COMMAND, message):
+            commands = re.findall(r"[-\w]+", match["choices"])
+            word = match["quoted_word"][1:-1]
+            message = f"unknown command {match['quoted_word']}{did_you_mean(word, commands)}"
         self.exit(2, f"{self.prog}: error: {message}\nSee `{self.prog} --help`.\n")
 
 
@@ -53,9 +65,9 @@ def did_you_mean(word: str, choices: Iterable[str]) -> str:
     """Return the end of an error message, which names the closest choice; empty if none is."""
     from difflib import get_close_matches
 
-    by_name = {each.lstrip("-"): each for each in choices}
+    by_name = {choice.lstrip("-"): choice for choice in choices}
     word = word.lstrip("-").lower()
     if SYNONYMS.get(word) in by_name:
         word = SYNONYMS[word]
-    closest = get_close_matches(word, by_name, 1, SIMILARITY_MIN)
+    closest = get_close_matches(word, by_name, n=1, cutoff=SIMILARITY_MIN)
     return f"; did you mean {by_name[closest[0]]}?" if closest else ""

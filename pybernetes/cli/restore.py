@@ -9,8 +9,9 @@ from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.operations import activity, external_etcd
 
-from .arguments import Commands, CommaSeparated, add_timeout, data_dir
+from .arguments import Commands, add_timeout, cluster_name, data_dir, given_values
 from .backup import NO_VOLUMES
+from .setting_flags import add_setting
 
 RESTORE_FLAGS = ("api_address", "api_port", "machine", "stores", "runtime", "etcd_servers")
 
@@ -21,19 +22,18 @@ def add_command(commands: Commands) -> None:
     )
     add = restore.add_argument
     add("archive", metavar="ARCHIVE", help="file or s3://BUCKET/KEY that `backup` wrote")
-    add("--api-address", metavar="IP", help="API server address, if this machine has another")
-    add("--api-port", metavar="PORT", type=int, help="API server port (default: as before)")
+    add_setting(add, "api_address", "API server address, if this machine has another")
+    add_setting(add, "api_port", "API server port (default: as before)")
     help = "in a multi-machine cluster, this machine's name (default: as before, or the host name)"
     add("--machine-name", dest="machine", metavar="NAME", help=help)
-    mode = restore.add_mutually_exclusive_group().add_argument
+    add_exclusive = restore.add_mutually_exclusive_group().add_argument
     help = "replace the cluster although its control-plane machines still respond; they stop"
-    mode("--replace", action="store_true", help=help)
+    add_exclusive("--replace", action="store_true", help=help)
     help = "restore for a drill: an independent cluster with new keys and no other machines"
-    mode("--copy", action="store_true", help=help)
-    add("--runtime", metavar="NAME", help="container runtime (default: as before)")
-    add("--stores", metavar="N", type=int, help="number of store members (default: as before)")
-    help = "restore into this empty etcd instead of the built-in store"
-    add("--etcd-servers", metavar="URLS", action=CommaSeparated, help=help)
+    add_exclusive("--copy", action="store_true", help=help)
+    add_setting(add, "runtime", "container runtime (default: as before)")
+    add_setting(add, "stores", "number of store members (default: as before)")
+    add_setting(add, "etcd_servers", "restore into this empty etcd instead of the built-in store")
     for name, flag in external_etcd.FLAGS.items():
         add(flag, dest=name, metavar="FILE", type=data_dirs.resolve, help=external_etcd.HELP[name])
     add_timeout(restore)
@@ -42,17 +42,11 @@ def add_command(commands: Commands) -> None:
 def _restore(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.backup import locations, restoring
 
-    overrides = {
-        name: value for name in RESTORE_FLAGS if (value := getattr(arguments, name)) is not None
-    }
-    name = "" if arguments.name == data_dirs.DEFAULT else arguments.name or ""
     request = restoring.Request(
         location=locations.parse(arguments.archive),
-        name=name,
-        given=overrides,
-        etcd_files={
-            each: value for each in external_etcd.FLAGS if (value := getattr(arguments, each))
-        },
+        name=cluster_name(arguments),
+        given=given_values(arguments, RESTORE_FLAGS),
+        etcd_files=given_values(arguments, external_etcd.FLAGS),
         replaces=arguments.replace,
         is_drill=arguments.copy,
     )

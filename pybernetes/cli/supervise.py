@@ -7,8 +7,9 @@ import sys
 from pybernetes.cluster import control, hints, launch, programs, run_dir
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.machines import local
+from pybernetes.operations.preparation import prepare
+from pybernetes.operations.supervising import supervise
 from pybernetes.operations.systemd import service, unit
-from pybernetes.operations.up import prepare, supervise
 
 from .arguments import Commands, data_dir, existing
 

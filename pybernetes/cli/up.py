@@ -1,94 +1,29 @@
-"""The flags and the output of `pybernetes up`."""
+"""The command `pybernetes up`: its flags and its output. `operations/up.py` does the work.
+
+Most flags are settings that the cluster remembers, and `cluster/settings.py` declares those. This
+module adds the flags that concern only one run of the command.
+"""
 
 import argparse
 import shlex
 import sys
 import time
+from pathlib import Path
 from typing import Any
 
 from pybernetes.cluster import data_dirs, hints, networks, platforms, run_dir
-from pybernetes.cluster.spec import (
-    AUTOSCALING,
-    BACKUP_SCHEDULE,
-    CONTAINERD,
-    ISOLATED,
-    LOOPBACK,
-    NODE_SIZE,
-    RELEASE,
-    ClusterError,
-    ClusterSpec,
-    load,
-    with_split_ranges,
-)
-from pybernetes.machinery import releases
+from pybernetes.cluster.setting_types import Group
+from pybernetes.cluster.settings import FULL, LOOPBACK, SETTINGS, flag_of
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, with_split_ranges
 from pybernetes.operations import external_etcd
 from pybernetes.operations.doctor import pasting, startup
 from pybernetes.operations.machines import local
-from pybernetes.operations.up import bring_up, flag_of
+from pybernetes.operations.up import bring_up
 
-from .arguments import (
-    Add,
-    Commands,
-    CommaSeparated,
-    absolute_path,
-    add_docker_login,
-    add_timeout,
-    data_dir,
-)
-from .backup import add_schedule_flags
-
-SPEC_FIELDS = (
-    "stores",
-    "nodes",
-    "runtime",
-    "cri_socket",
-    "images",
-    "api_address",
-    "api_port",
-    "pod_cidr",
-    "service_cidr",
-    "scheduler_config",
-    "simulated_nodes",
-    "simulated_config",
-    "certificate_lifetime",
-    "transport",
-    "context",
-    "no_masquerade",
-    "rootless_network",
-    "load_balancer",
-    "load_balancer_cidr",
-    "ingress",
-    "vxlan",
-    "tls_sans",
-    "etcd_servers",
-    "cloud_provider",
-    "provider_id",
-    "controllers",
-    *NODE_SIZE,
-    *BACKUP_SCHEDULE,
-    "apiserver_workers",
-    "docker_login",
-    *AUTOSCALING,
-    *RELEASE,
-)
+from .arguments import Add, Commands, add_timeout, cluster_name, data_dir, given_values
+from .setting_flags import add_setting
 
 IS_UP = "The cluster is up"
-FULL = {"rootless_network": ISOLATED, "images": "always"}
-"""The fields that --full sets."""
-
-CONTROL_PLANE_ONLY = (
-    "stores",
-    "api_port",
-    "scheduler_config",
-    "certificate_lifetime",
-    "context",
-    "ingress",
-    "tls_sans",
-    "etcd_servers",
-    "controllers",
-    "apiserver_workers",
-    *BACKUP_SCHEDULE,
-)
 
 
 def add_command(commands: Commands) -> None:
@@ -102,16 +37,20 @@ def add_command(commands: Commands) -> None:
     )
     _add_common_flags(up.add_argument)
     add_timeout(up)
-    for title, add_flags in (
-        ("pods and images", _add_pod_flags),
-        ("nodes and autoscaling", _add_node_flags),
-        ("network", _add_network_flags),
-        ("control plane", _add_control_plane_flags),
-        ("store and backups", _add_store_flags),
-        ("several machines", _add_machine_flags),
-        ("other", _add_other_flags),
-    ):
-        add_flags(up.add_argument_group(title).add_argument)
+    groups = {group: up.add_argument_group(group.value).add_argument for group in Group}
+    # Within a group, --help lists the flags in the order in which they are added.
+    _add_machine_flags(groups[Group.MACHINES])
+    for group, add in groups.items():
+        _add_settings(add, group)
+    _add_base_image_flag(groups[Group.PODS])
+    _add_etcd_file_flags(groups[Group.STORE])
+    _add_other_flags(groups[Group.OTHER])
+
+
+def _add_settings(add: Add, group: Group | None) -> None:
+    for name, setting in SETTINGS.items():
+        if setting.group is group:
+            add_setting(add, name)
 
 
 def _add_common_flags(add: Add) -> None:
@@ -120,13 +59,7 @@ def _add_common_flags(add: Add) -> None:
         " short for --images always --rootless-network isolated"
     )
     add("--full", action="store_true", help=help)
-    help = "number of nodes; can change while the cluster runs (default 1)"
-    add("--nodes", metavar="N", type=int, help=help)
-    help = (
-        f"Kubernetes version whose API to emulate, {releases.SUPPORTED} or latest; can be raised"
-        f" after `down`, but not lowered (default {releases.DEFAULT.name})"
-    )
-    add("--kubernetes-version", metavar="VERSION", help=help)
+    _add_settings(add, group=None)
     help = (
         "create the cluster in one privileged Docker container, which needs no root; later"
         " commands remember it"
@@ -139,109 +72,14 @@ def _add_common_flags(add: Add) -> None:
     add("--from", dest="archive", metavar="FILE", help=help)
 
 
-def _add_pod_flags(add: Add) -> None:
-    help = "container runtime: auto (default), process, docker, cri, or fake (runs no containers)"
-    add("--runtime", metavar="NAME", help=help)
-    help = (
-        "whether the process runtime uses images: always, never (run the host's programs), or auto"
-        " (if the image is loaded or the host lacks the command; default)"
-    )
-    add("--images", metavar="MODE", help=help)
-    add_docker_login(add)
-    help = f"CRI endpoint for --runtime cri (default {CONTAINERD})"
-    add("--cri-socket", metavar="URL", help=help)
+def _add_base_image_flag(add: Add) -> None:
     help = (
         "with --in-docker: base image with Python and pip; '' unsets it (default python:3.11-slim)"
     )
     add("--base-image", metavar="IMAGE", help=help)
 
 
-def _add_node_flags(add: Add) -> None:
-    help = (
-        "CPU capacity of each node, such as 2 or 500m; can change while the cluster runs; ''"
-        " unsets it (default: the machine's)"
-    )
-    add("--node-cpu", metavar="QUANTITY", help=help)
-    help = (
-        "memory capacity of each node, such as 4Gi; can change while the cluster runs; '' unsets"
-        " it (default: the machine's)"
-    )
-    add("--node-memory", metavar="QUANTITY", help=help)
-    help = "add nodes for Pending pods, up to N in all, and remove unneeded ones; 0 turns it off"
-    add("--max-nodes", metavar="N", type=int, help=help)
-    help = "how long an added node must be unneeded before it is removed (default 10m)"
-    add("--scale-down-delay", metavar="DURATION", help=help)
-    help = "keep a node while pods request this share of its CPU, memory or devices (default 0.5)"
-    add("--scale-down-threshold", metavar="SHARE", type=float, help=help)
-    help = "number of simulated nodes, which run no containers"
-    add("--simulated-nodes", metavar="N", type=int, help=help)
-    help = "YAML settings for simulated nodes and pods"
-    add("--simulated-config", metavar="FILE", type=absolute_path, help=help)
-
-
-def _add_network_flags(add: Add) -> None:
-    help = (
-        "built-in Ingress and Gateway API controller: auto (on 127.0.0.1 at ports 80 and 443, or"
-        " free ones; default), two other ports such as 8080,8443, or off"
-    )
-    add("--ingress", metavar="MODE", help=help)
-    help = "give Services of type LoadBalancer an address (default: on)"
-    add("--load-balancer", action=argparse.BooleanOptionalAction, help=help)
-    help = (
-        "range of LoadBalancer addresses, such as one that the LAN routes to this machine; ''"
-        " unsets it (default: the last /20 of the Service range)"
-    )
-    add("--load-balancer-cidr", metavar="CIDR", help=help)
-    help = (
-        "network of pods without root: host (shared with this machine; default) or isolated (one"
-        " for each pod, with cluster DNS, as root clusters always have)"
-    )
-    add("--rootless-network", metavar="MODE", help=help)
-    add("--pod-cidr", metavar="CIDR", help="pod IP range, a /16 (default: a free range)")
-    help = "Service cluster IP range, a /16 (default: a free range); IPV4,IPV6 for dual-stack"
-    add("--service-cidr", metavar="CIDR", help=help)
-    help = (
-        "network that sees pod IPs instead of this machine's address, and must route them back;"
-        " repeatable; '' unsets it"
-    )
-    add("--no-masquerade", metavar="CIDR", action=CommaSeparated, help=help)
-
-
-def _add_control_plane_flags(add: Add) -> None:
-    help = "API server address; set it so other hosts can join the cluster"
-    add("--api-address", metavar="IP", help=help)
-    help = "API server port (default 6443, or a free port)"
-    add("--api-port", metavar="PORT", type=int, help=help)
-    help = "extra name or IP in the API server's certificate; repeatable; '' unsets it"
-    add("--tls-san", dest="tls_sans", metavar="NAME", action=CommaSeparated, help=help)
-    help = "kubeconfig context name (default pybernetes, or pybernetes-NAME)"
-    add("--context", metavar="NAME", help=help)
-    help = "certificate validity, such as 24h or 5m; renewal is automatic (default 8760h)"
-    add("--certificate-lifetime", metavar="DURATION", help=help)
-    help = "feature gates of the API, as NAME=true or NAME=false; repeatable; '' unsets them"
-    add("--feature-gates", metavar="LIST", action=CommaSeparated, help=help)
-    help = "controllers to run: '*' enables all (default), 'foo' enables foo, '-foo' disables foo"
-    add("--controllers", metavar="LIST", action=CommaSeparated, help=help)
-    help = "KubeSchedulerConfiguration; '' unsets it"
-    add("--scheduler-config", metavar="FILE", type=absolute_path, help=help)
-    help = (
-        "API server processes behind its port (default 0: one, but half of the CPUs, at most 4,"
-        " with several machines or at least 1000 --simulated-nodes)"
-    )
-    add("--apiserver-workers", metavar="N", type=int, help=help)
-    help = (
-        "the services' gRPC implementation: grpcio, or the faster built-in h2"
-        " (default grpcio; h2 on macOS and with simulated nodes)"
-    )
-    add("--transport", metavar="NAME", help=help)
-
-
-def _add_store_flags(add: Add) -> None:
-    help = "number of store (etcd) members: 1, 3 or 5 (default 1)"
-    add("--stores", metavar="N", type=int, help=help)
-    add_schedule_flags(add)
-    help = "comma-separated URLs of an etcd cluster to use instead of the built-in store"
-    add("--etcd-servers", metavar="URLS", action=CommaSeparated, help=help)
+def _add_etcd_file_flags(add: Add) -> None:
     for name, flag in external_etcd.FLAGS.items():
         help = f"{external_etcd.HELP[name]}; it is copied into the data directory"
         add(flag, dest=name, metavar="FILE", type=data_dirs.resolve, help=help)
@@ -255,14 +93,6 @@ def _add_machine_flags(add: Add) -> None:
     add("--multi-machine", action="store_true", help=help)
     help = "with --multi-machine: name of this machine and its Node (default: the host name)"
     add("--machine-name", metavar="NAME", help=help)
-    help = (
-        "when pod traffic between machines uses VXLAN: auto (across routers; default), or always"
-        " (for networks that drop packets from pod IPs, as most clouds do)"
-    )
-    add("--vxlan", metavar="MODE", help=help)
-    help = "external: a cloud controller manager initializes nodes and provides load balancers"
-    add("--cloud-provider", metavar="NAME", help=help)
-    add("--provider-id", metavar="ID", help="spec.providerID of the Node")
 
 
 def _add_other_flags(add: Add) -> None:
@@ -283,8 +113,8 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
             f"--machine-name: this machine's Node is {current}; it cannot be renamed"
         )
     if saved and saved.worker:
-        for field in CONTROL_PLANE_ONLY:
-            if getattr(arguments, field) is not None:
+        for field in given_values(arguments, SETTINGS):
+            if SETTINGS[field].needs_control_plane:
                 raise ClusterError(f"{flag_of(field)} has no effect on a worker")
     if saved and saved.machine:
         return {}
@@ -299,43 +129,70 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
     return fields
 
 
+def _given_settings(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the values that the flags set, with --full spelled out. Raises ClusterError."""
+    values = given_values(arguments, SETTINGS)
+    if arguments.full:
+        for name, implied in FULL.items():
+            value = values.setdefault(name, implied)
+            if value != implied:
+                raise ClusterError(f"--full cannot be combined with {flag_of(name)} {value}")
+    return with_split_ranges(values)
+
+
 def _up(arguments: argparse.Namespace) -> int:
     started_s = time.monotonic()
     if arguments.base_image is not None:
         raise ClusterError("--base-image needs --in-docker")
-    overrides = {name: getattr(arguments, name) for name in SPEC_FIELDS}
-    overrides = {name: value for name, value in overrides.items() if value is not None}
-    for field, value in FULL.items() if arguments.full else ():
-        if overrides.setdefault(field, value) != value:
-            raise ClusterError(
-                f"--full cannot be combined with {flag_of(field)} {overrides[field]}"
-            )
-    name = "" if arguments.name == data_dirs.DEFAULT else arguments.name or ""
+    settings = _given_settings(arguments)
     directory = data_dir(arguments)
     before = load(directory)
-    overrides = {**_machine_fields(arguments, before), **with_split_ranges(overrides)}
-    etcd_files = {name: path for name in external_etcd.FLAGS if (path := getattr(arguments, name))}
+    overrides = {**_machine_fields(arguments, before), **settings}
     try:
-        if arguments.archive is None:
-            timeout_s = arguments.timeout
-            owner = arguments.owner
-            spec = bring_up(
-                directory, name, overrides, timeout_s, owner, etcd_files, force=arguments.force
-            )
-        elif arguments.multi_machine or arguments.etcd_servers or etcd_files:
-            raise ClusterError("--from cannot be combined with --multi-machine or --etcd-servers")
-        else:
-            platforms.require_linux("--from")
-            from .copies import start_copy
-
-            spec = start_copy(directory, name, overrides, arguments)
+        spec = _start_cluster(arguments, overrides)
     except KeyboardInterrupt:
         saved = load(directory)
         if saved is not None and run_dir.locked_by(saved.run) is not None:
             note = "\nThe cluster is still starting; stop it with `pybernetes down`."
             print(hints.for_cluster(note, directory), file=sys.stderr)
         raise
-    if before and before.images != spec.images == "always":
+    _print_warnings(spec, before, directory)
+    if spec.worker:
+        print(f"The worker {spec.machine} is up ({time.monotonic() - started_s:.2f} s).")
+        return 0
+    announce(spec, started_s)
+    if arguments.multi_machine:
+        note = "To add a machine: pybernetes token create [--control-plane]"
+        print(hints.for_cluster(note, directory))
+    return 0
+
+
+def _start_cluster(arguments: argparse.Namespace, overrides: dict[str, Any]) -> ClusterSpec:
+    """Start the selected cluster, or a copy of the archive of --from, and wait for it."""
+    directory = data_dir(arguments)
+    name = cluster_name(arguments)
+    etcd_files = given_values(arguments, external_etcd.FLAGS)
+    if arguments.archive is None:
+        return bring_up(
+            directory,
+            name,
+            overrides,
+            timeout_s=arguments.timeout,
+            owner=arguments.owner,
+            etcd_files=etcd_files,
+            force=arguments.force,
+        )
+    if arguments.multi_machine or arguments.etcd_servers or etcd_files:
+        raise ClusterError("--from cannot be combined with --multi-machine or --etcd-servers")
+    platforms.require_linux("--from")
+    from .copies import start_copy
+
+    return start_copy(directory, name, overrides, arguments)
+
+
+def _print_warnings(spec: ClusterSpec, before: ClusterSpec | None, directory: Path) -> None:
+    """Tell the user what the cluster cannot do on this host, or with its new settings."""
+    if before and before.images != "always" and spec.images == "always":
         from pybernetes.operations.host_programs import warn_about_missing_images
 
         warn_about_missing_images(spec, before.images)
@@ -346,14 +203,6 @@ def _up(arguments: argparse.Namespace) -> int:
 
         for warning in node_sizes.warnings(spec):
             print(warning)
-    if spec.worker:
-        print(f"The worker {spec.machine} is up ({time.monotonic() - started_s:.2f} s).")
-        return 0
-    announce(spec, started_s)
-    if arguments.multi_machine:
-        note = "To add a machine: pybernetes token create [--control-plane]"
-        print(hints.for_cluster(note, directory))
-    return 0
 
 
 def announce(spec: ClusterSpec, started_s: float) -> None:

@@ -1,4 +1,8 @@
-"""Derives a cluster's processes from its spec: names, flags, addresses. Pure."""
+"""Derives the processes of a cluster from its spec: their names, flags and addresses. Pure.
+
+The supervisor starts what `processes` returns. A listener is a name for one port of a process, such
+as store-1-peer; `spec.ports` has the port that was allocated for it.
+"""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -7,7 +11,9 @@ from pybernetes.contracts import metrics_targets
 from pybernetes.contracts.metrics_targets import Target
 from pybernetes.primitives.dataclass import dataclass
 
-from .spec import LOOPBACK, ClusterSpec
+from .setting_types import Service
+from .settings import LOOPBACK, SETTINGS, flag_of, non_default_values
+from .spec import ClusterSpec
 
 NODE_MONITOR_GRACE_S = 8
 """A node without a heartbeat for this long is NotReady; its agent sends one every HEARTBEAT_S."""
@@ -85,14 +91,22 @@ class Process:
 
 def listeners(spec: ClusterSpec) -> list[str]:
     """Return the names of all listeners that need an allocated port."""
-    stores = [f"store-{i}{x}" for i in _count(spec.stores) for x in ("", "-peer", METRICS_SUFFIX)]
-    nodes = [f"node-{i}" for i in _count(spec.node_slots)]
-    optional = [SIMULATED] if spec.has_simulated else []
-    optional += [AUTOSCALER] if spec.has_autoscaler else []
-    control_plane = ["apiserver-grpc", "scheduler", "controller"]
-    control_plane += [MACHINE] if spec.machine else []
-    services = ([] if spec.worker else control_plane) + ([] if spec.is_loopback_only else ["proxy"])
-    return [*stores, *services, *nodes, *optional]
+    names = []
+    for number in _one_to(spec.stores):
+        store = f"store-{number}"
+        names += [store, f"{store}-peer", store + METRICS_SUFFIX]
+    if not spec.worker:
+        names += ["apiserver-grpc", "scheduler", "controller"]
+        if spec.machine:
+            names.append(MACHINE)
+    if not spec.is_loopback_only:
+        names.append("proxy")
+    names += [f"node-{number}" for number in _one_to(spec.node_slots)]
+    if spec.has_simulated:
+        names.append(SIMULATED)
+    if spec.has_autoscaler:
+        names.append(AUTOSCALER)
+    return names
 
 
 def host_of(spec: ClusterSpec, listener: str) -> str:
@@ -103,34 +117,62 @@ def host_of(spec: ClusterSpec, listener: str) -> str:
 
 def processes(spec: ClusterSpec) -> list[Process]:
     """Return every process on this machine, in dependency order."""
-    control_plane = [] if spec.worker or spec.fenced_by else _control_plane(spec)
-    flags = ("--fenced=true",) if spec.fenced_by else ()
-    agent = [Process(MACHINE, "pybernetes-machine", flags, "")] if spec.machine else []
-    proxy = [] if spec.is_loopback_only else [_proxy(spec)]
-    nodes = [node_process(spec, number) for number in spec.node_numbers]
-    return [*control_plane, *agent, *proxy, *nodes, *_simulated(spec), *_autoscaler(spec)]
-
-
-def _autoscaler(spec: ClusterSpec) -> Iterator[Process]:
+    planned = []
+    if not (spec.worker or spec.fenced_by):
+        planned += _control_plane(spec)
+    if spec.machine:
+        flags = _only_if(spec.fenced_by, "--fenced=true")
+        planned.append(Process(MACHINE, "pybernetes-machine", flags, health=""))
+    if not spec.is_loopback_only:
+        planned.append(_proxy(spec))
+    planned += [node_process(spec, number) for number in spec.node_numbers]
+    if spec.has_simulated:
+        planned.append(_simulated_nodes(spec))
     if spec.has_autoscaler:
-        policy = f"--delay-s={spec.scale_down_delay_s}", f"--threshold={spec.scale_down_threshold}"
-        yield _component(spec, AUTOSCALER, f"--min-nodes={spec.nodes}", *policy, *_scheduler(spec))
+        planned.append(_autoscaler(spec))
+    return planned
+
+
+def _declared_flags(spec: ClusterSpec, service: Service) -> list[str]:
+    """Return the flags of the settings that are `passed_to` a service in settings.py."""
+    return [
+        f"{flag_of(name)}={value}"
+        for name, value in non_default_values(spec).items()
+        if service in SETTINGS[name].passed_to
+    ]
+
+
+def _only_if(condition: object, flag: str) -> tuple[str, ...]:
+    return (flag,) if condition else ()
+
+
+def _autoscaler(spec: ClusterSpec) -> Process:
+    return _component(
+        spec,
+        AUTOSCALER,
+        f"--min-nodes={spec.nodes}",
+        f"--delay-s={spec.scale_down_delay_s}",
+        f"--threshold={spec.scale_down_threshold}",
+        *_scheduler_config_flags(spec),
+    )
 
 
 def _control_plane(spec: ClusterSpec) -> list[Process]:
     controller = _component(
         spec,
         "controller",
-        *_if_local(spec, f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}"),
-        *_if_local(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
+        *_if_single_machine(spec, f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}"),
+        *_if_single_machine(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
         f"--cluster-ca={spec.pki / 'ca.crt'}",
         f"--cluster-signing-cert={spec.pki / 'ca.crt'}",
         f"--cluster-signing-key={spec.pki / 'ca.key'}",
         *spec.unless_patched(f"--cluster-signing-duration-s={spec.certificate_lifetime_s}"),
-        *((f"--controllers={spec.controllers}",) if spec.controllers != "*" else ()),
+        *_declared_flags(spec, Service.CONTROLLER),
         f"--load-balancer-cidr={spec.load_balancer_range}",
     )
-    scheduler = _component(spec, "scheduler", *_scheduler(spec))
+    scheduler = _component(
+        spec, "scheduler", *_scheduler_config_flags(spec), *_declared_flags(spec, Service.SCHEDULER)
+    )
     return [*_stores(spec), _apiserver(spec), scheduler, controller]
 
 
@@ -139,23 +181,23 @@ def _proxy(spec: ClusterSpec) -> Process:
         spec,
         "proxy",
         *proxy_flags(spec),
-        *_network(spec),
+        *_network_flags(spec),
         f"--load-balancer-cidr={spec.load_balancer_range}",
         f"--reserved-addresses={spec.api_address}:{spec.api_port}",
         f"--reserved-addresses={spec.node_ip(1)}:{spec.api_port}",
         *(
-            f"--reserved-addresses={_address(spec, each)}"
-            for each in listeners(spec)
-            if host_of(spec, each) != LOOPBACK
+            f"--reserved-addresses={_address(spec, listener)}"
+            for listener in listeners(spec)
+            if host_of(spec, listener) != LOOPBACK
         ),
-        *_ingress(spec),
+        *_ingress_flags(spec),
         f"--dns-address={spec.dns_address}",
         f"--cluster-domain={spec.cluster_domain}",
-        *((f"--no-masquerade={spec.no_masquerade}",) if spec.no_masquerade else ()),
+        *_declared_flags(spec, Service.PROXY),
     )
 
 
-def _if_local(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
+def _if_single_machine(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
     """Return the flag of a short timeout. Multi-machine clusters get Kubernetes' defaults."""
     return () if spec.machine else spec.unless_patched(flag)
 
@@ -177,7 +219,7 @@ def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
         f"--node-ip={spec.node_ip(number)}",
         f"--pod-cidr={spec.node_cidr(number)}",
         f"--cluster-cidr={spec.pod_cidr}",
-        *(() if spec.privileged else ("--rootless=always",)),
+        *_only_if(not spec.privileged, "--rootless=always"),
     )
 
 
@@ -188,11 +230,11 @@ def proxy_flags(spec: ClusterSpec) -> tuple[str, ...]:
         f"--cluster-cidr={spec.pod_cidr}",
         f"--data-dir={spec.data_dir / 'proxy'}",
         f"--handover-socket={spec.run / HANDOVER_SOCKET}",
-        *((f"--local-bridge={spec.bridge}",) if spec.api_address.startswith("127.") else ()),
+        *_only_if(spec.api_address.startswith("127."), f"--local-bridge={spec.bridge}"),
     )
 
 
-def _ingress(spec: ClusterSpec) -> Iterator[str]:
+def _ingress_flags(spec: ClusterSpec) -> Iterator[str]:
     mode = "off" if spec.worker else spec.ingress
     if mode != "auto":
         yield f"--ingress={mode}"
@@ -205,11 +247,11 @@ def uses_network(process: Process) -> bool:
     return any(flag.startswith(f"{NETWORK_FLAG}=") for flag in process.flags)
 
 
-def _network(spec: ClusterSpec) -> tuple[str, ...]:
+def _network_flags(spec: ClusterSpec) -> tuple[str, ...]:
     return (f"{NETWORK_FLAG}={spec.run}",) if spec.has_rootless_network else ()
 
 
-def _count(number: int) -> range:
+def _one_to(number: int) -> range:
     return range(1, number + 1)
 
 
@@ -226,7 +268,7 @@ def _tls_flags(prefix: str, files: tuple[Path, ...]) -> tuple[str, ...]:
     return tuple(f"--{prefix}-{name}={file}" for name, file in zip(names, files, strict=False))
 
 
-def _tls(pki: Path, certificate: str) -> tuple[str, ...]:
+def _own_tls_flags(pki: Path, certificate: str) -> tuple[str, ...]:
     return _tls_flags("tls", _tls_files(pki, certificate))
 
 
@@ -250,7 +292,7 @@ def store_environment(spec: ClusterSpec) -> dict[str, str]:
 
 def store_endpoints(spec: ClusterSpec) -> str:
     """Return the external etcd's URLs or the local members' addresses, comma-separated."""
-    return spec.etcd_servers or ",".join(_address(spec, f"store-{i}") for i in _count(spec.stores))
+    return spec.etcd_servers or ",".join(_address(spec, f"store-{i}") for i in _one_to(spec.stores))
 
 
 def store_metrics_addresses(spec: ClusterSpec) -> dict[str, str]:
@@ -259,7 +301,7 @@ def store_metrics_addresses(spec: ClusterSpec) -> dict[str, str]:
     There are none if the user has set PYBERNETES_STORE_METRICS_LISTEN, or until the next `up` of a
     cluster that an older version started.
     """
-    names = {f"store-{i}": f"store-{i}{METRICS_SUFFIX}" for i in _count(spec.stores)}
+    names = {f"store-{i}": f"store-{i}{METRICS_SUFFIX}" for i in _one_to(spec.stores)}
     return {name: _address(spec, port) for name, port in names.items() if port in spec.ports}
 
 
@@ -281,7 +323,7 @@ def scrape_targets(spec: ClusterSpec) -> list[Target]:
     ]
 
 
-def _metrics_targets(spec: ClusterSpec) -> str:
+def _metrics_targets_flag(spec: ClusterSpec) -> str:
     return f"--metrics-targets={metrics_targets.format(scrape_targets(spec))}"
 
 
@@ -299,12 +341,14 @@ def member_name(spec: ClusterSpec, number: int) -> str:
 
 def initial_cluster(spec: ClusterSpec) -> dict[str, str]:
     """Return the peer addresses of the members that the store starts with, by name."""
-    local_members = {
-        member_name(spec, i): _address(spec, f"store-{i}-peer") for i in _count(spec.stores)
+    members = {
+        member_name(spec, number): _address(spec, f"store-{number}-peer")
+        for number in _one_to(spec.stores)
     }
-    return local_members | dict(
-        peer.partition("=")[::2] for peer in spec.store_peers.split(",") if peer
-    )
+    for peer in filter(None, spec.store_peers.split(",")):
+        name, _, address = peer.partition("=")
+        members[name] = address
+    return members
 
 
 def _members(spec: ClusterSpec) -> str:
@@ -313,113 +357,117 @@ def _members(spec: ClusterSpec) -> str:
 
 def _stores(spec: ClusterSpec) -> Iterator[Process]:
     metrics = store_metrics_addresses(spec)
-    for i in _count(spec.stores):
-        name = f"store-{i}"
+    for number in _one_to(spec.stores):
+        name = f"store-{number}"
         flags = (
-            f"--name={member_name(spec, i)}",
+            f"--name={member_name(spec, number)}",
             f"--listen={_address(spec, name)}",
             f"--peer-listen={_address(spec, name + '-peer')}",
-            *((f"--metrics-listen={metrics[name]}",) if name in metrics else ()),
+            *_only_if(name in metrics, f"--metrics-listen={metrics.get(name)}"),
             f"--initial-cluster={_members(spec)}",
-            *(("--initial-cluster-state=existing",) if spec.store_peers else ()),
+            *_only_if(spec.store_peers, "--initial-cluster-state=existing"),
+            *_declared_flags(spec, Service.STORE),
             f"--data-dir={spec.data_dir / name}",
-            *_tls(spec.pki / STORE_CA_DIRECTORY, name),
+            *_own_tls_flags(spec.pki / STORE_CA_DIRECTORY, name),
         )
         yield Process(name, "pybernetes-store", flags, _address(spec, name), STORE_CA_DIRECTORY)
 
 
 def _apiserver(spec: ClusterSpec) -> Process:
-    components = [f"{k}={_address(spec, v)}" for k, v in COMPONENTS.items() if v in spec.ports]
+    components = [
+        f"{component}={_address(spec, process)}"
+        for component, process in COMPONENTS.items()
+        if process in spec.ports
+    ]
     endpoint = spec.api_endpoint
     workers = spec.apiserver_workers
+    issuer = f"https://kubernetes.default.svc.{spec.cluster_domain}"
     flags = (
         f"--listen={spec.api_address}:{spec.api_port}",
         f"--grpc-listen={_address(spec, 'apiserver-grpc')}",
-        *((f"--workers={workers}",) if workers or spec.is_large else ()),
+        *_only_if(workers or spec.is_large, f"--workers={workers}"),
         f"--etcd-servers={store_endpoints(spec)}",
-        *(("--external-etcd=true",) if spec.etcd_servers else ()),
+        *_only_if(spec.etcd_servers, "--external-etcd=true"),
         f"--service-cidr={spec.service_cidrs}",
         f"--load-balancer-cidr={spec.load_balancer_range}",
-        *((f"--extra-listen={endpoint}:{spec.api_port}",) if endpoint != spec.api_address else ()),
+        *_only_if(endpoint != spec.api_address, f"--extra-listen={endpoint}:{spec.api_port}"),
         f"--advertise-address={endpoint}",
         f"--advertise-port={spec.api_port}",
-        *(("--endpoint-reconciler-type=lease",) if spec.machine else ()),
-        *_if_local(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
+        *_only_if(spec.machine, "--endpoint-reconciler-type=lease"),
+        *_if_single_machine(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
         f"--component-endpoints={','.join(components)}",
-        _metrics_targets(spec),
+        _metrics_targets_flag(spec),
         f"--service-account-key={spec.pki / SIGNING_KEY}",
         # kind does not serve resource metrics, and its config may replace the default issuer
-        "--resource-metrics-discovery=false"
-        if spec.kind_nodes
-        else f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",
-        *_release(spec),
-        *_tls(spec.pki, "apiserver"),
+        *_only_if(spec.kind_nodes, "--resource-metrics-discovery=false"),
+        *_only_if(not spec.kind_nodes, f"--service-account-issuer={issuer}"),
+        *_declared_flags(spec, Service.APISERVER),
+        *_release_flags(spec),
+        *_own_tls_flags(spec.pki, "apiserver"),
         *_tls_flags("etcd", store_tls_files(spec, STORE_CLIENT)),
     )
     return Process("apiserver", "pybernetes-apiserver", flags, _address(spec, "apiserver-grpc"))
 
 
-def _scheduler(spec: ClusterSpec) -> tuple[str, ...]:
+def _scheduler_config_flags(spec: ClusterSpec) -> tuple[str, ...]:
     return (f"--config={spec.scheduler_config}",) if spec.scheduler_config else ()
 
 
-def _release(spec: ClusterSpec) -> Iterator[str]:
+def _release_flags(spec: ClusterSpec) -> Iterator[str]:
     return (f"--{name}={value}" for name, value in spec.release_settings.items())
 
 
-def _component(spec: ClusterSpec, name: str, *more: str) -> Process:
+def _component(spec: ClusterSpec, name: str, *own_flags: str) -> Process:
+    """Return a service that is a client of the API server, with the flags that all of those
+    have.
+    """
     # Machines may share a host name and a loopback port, so leader election needs another identity.
     is_replica = spec.machine and name in ("scheduler", "controller")
     flags = (
         f"--listen={_address(spec, name)}",
         f"--apiserver={_api_servers(spec)}",
-        *more,
-        *_release(spec),
-        *((f"--identity={spec.machine}_{spec.api_address}",) if is_replica else ()),
-        *_tls(spec.pki, name),
+        *own_flags,
+        *_release_flags(spec),
+        *_only_if(is_replica, f"--identity={spec.machine}_{spec.api_address}"),
+        *_own_tls_flags(spec.pki, name),
     )
     return Process(name, f"pybernetes-{name}", flags, _address(spec, name))
 
 
-def node_process(spec: ClusterSpec, i: int) -> Process:
+def node_process(spec: ClusterSpec, number: int) -> Process:
     """Return the agent of the node with this number."""
-    name = f"node-{i}"
-    listen = f"{spec.node_ip(i)}:{spec.ports[name]}"
+    name = f"node-{number}"
+    listen = f"{spec.node_ip(number)}:{spec.ports[name]}"
+    relays_metrics = spec.machine and number == 1
+    metrics_flags = [_metrics_targets_flag(spec)] if relays_metrics else []
     flags = (
-        *node_flags(spec, i),
-        *_network(spec),
+        *node_flags(spec, number),
+        *_network_flags(spec),
         f"--service-cidr={spec.service_cidr}",
         f"--dns-address={spec.dns_address}",
         f"--cluster-domain={spec.cluster_domain}",
         f"--apiserver={_api_servers(spec)}",
         f"--listen={listen}",
-        *_if_local(spec, f"--heartbeat-s={HEARTBEAT_S}"),
-        *((f"--docker-login={spec.docker_login}",) if spec.docker_login else ()),
-        *((f"--node-cpu={spec.node_cpu}",) if spec.node_cpu else ()),
-        *((f"--node-memory={spec.node_memory}",) if spec.node_memory else ()),
-        *((f"--cloud-provider={spec.cloud_provider}",) if spec.cloud_provider else ()),
-        *((f"--provider-id={spec.provider_id}",) if spec.provider_id else ()),
-        *((f"--external-ip={spec.api_address}",) if spec.api_address != LOOPBACK else ()),
-        *((f"--vxlan={spec.vxlan}",) if spec.vxlan != "auto" else ()),
-        *((_metrics_targets(spec),) if spec.machine and i == 1 else ()),
-        *_release(spec),
-        *_tls(spec.pki, name),
+        *_if_single_machine(spec, f"--heartbeat-s={HEARTBEAT_S}"),
+        *_declared_flags(spec, Service.NODE_AGENT),
+        *_only_if(spec.api_address != LOOPBACK, f"--external-ip={spec.api_address}"),
+        *metrics_flags,
+        *_release_flags(spec),
+        *_own_tls_flags(spec.pki, name),
     )
-    program = "pybernetes-kind-node" if i <= len(spec.kind_nodes) else "pybernetes-nodeagent"
-    # A machine that was removed while it was off must not act as its replacement's node.
+    program = "pybernetes-kind-node" if number <= len(spec.kind_nodes) else "pybernetes-nodeagent"
+    # The node waits for the machine agent, which checks that this machine is still a member. A
+    # machine that was removed while it was off must not act as its replacement's node.
     return Process(name, program, flags, listen, after=MACHINE if spec.machine else "")
 
 
-def _simulated(spec: ClusterSpec) -> Iterator[Process]:
-    if spec.has_simulated:
-        count = spec.simulated_nodes
-        file = spec.simulated_config
-        flags = (
-            *(() if count is None else (f"--nodes={count}",)),
-            *((f"--config={file}",) if file else ()),
-            f"--listen={_address(spec, SIMULATED)}",
-            f"--apiserver={_address(spec, 'apiserver-grpc')}",
-            *_release(spec),
-            *_tls(spec.pki, SIMULATED),
-        )
-        yield Process(SIMULATED, "pybernetes-simulated-nodes", flags, _address(spec, SIMULATED))
+def _simulated_nodes(spec: ClusterSpec) -> Process:
+    flags = (
+        *_only_if(spec.simulated_nodes is not None, f"--nodes={spec.simulated_nodes}"),
+        *_only_if(spec.simulated_config, f"--config={spec.simulated_config}"),
+        f"--listen={_address(spec, SIMULATED)}",
+        f"--apiserver={_address(spec, 'apiserver-grpc')}",
+        *_release_flags(spec),
+        *_own_tls_flags(spec.pki, SIMULATED),
+    )
+    return Process(SIMULATED, "pybernetes-simulated-nodes", flags, _address(spec, SIMULATED))

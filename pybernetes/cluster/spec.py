@@ -1,4 +1,8 @@
-"""The spec of a local cluster: fixed at the first `up` and stored in cluster.json."""
+"""The spec of a cluster on this machine, which is stored in cluster.json in its data directory.
+
+The spec has the user's settings (settings.py), and what Pybernetes chose or learned itself, such as
+ports. The first `up` creates it, and `reconcile` applies the flags of a later `up` to it.
+"""
 
 import hashlib
 import ipaddress
@@ -14,6 +18,18 @@ from pybernetes.machinery import durations, releases
 from pybernetes.primitives.dataclass import dataclass
 
 from .errors import ClusterError as ClusterError
+from .setting_types import Changes
+from .settings import BACKUP_SCHEDULE as BACKUP_SCHEDULE
+from .settings import CONTEXT as CONTEXT
+from .settings import HOST as HOST
+from .settings import IMAGES as IMAGES
+from .settings import ISOLATED as ISOLATED
+from .settings import LOOPBACK as LOOPBACK
+from .settings import NODE_SIZE as NODE_SIZE
+from .settings import RELEASE as RELEASE
+from .settings import ROOTLESS_NETWORKS as ROOTLESS_NETWORKS
+from .settings import SCALE_DOWN as SCALE_DOWN
+from .settings import SETTINGS, ClusterSettings, flag_of
 
 FORMAT = 1
 """Version of cluster.json."""
@@ -29,102 +45,28 @@ LARGE_SIMULATED = 1_000
 """From this many simulated nodes, the API server has several workers by default."""
 LOAD_BALANCER_BITS = 4
 """By default, load balancers use the last sixteenth of the Service network."""
-LOOPBACK = "127.0.0.1"
-CONTEXT = "pybernetes"
 EXTERNAL_ETCD = "external-etcd"
 KIND_LOGINS = "registry-logins.json"
 """The logins of a kind config, which are written before cluster.json."""
 FENCED = "fenced"
-"""The prefix of the marker file fenced.EPOCH.SERVER, whose name overrides cluster.json until the
-next `save`.
+"""The prefix of the marker file fenced.EPOCH.SERVER, which `save_fence` creates on a full disk.
+
+Its name overrides `fenced_epoch` and `fenced_by` of cluster.json until the next `save`.
 """
 ADDED_NODES = "added-nodes"
 CLUSTERS = "clusters"
 """The subdirectory of the default data directory that holds the named clusters."""
 
-CONTAINERD = "unix:///run/containerd/containerd.sock"
-IMAGES = ("auto", "always", "never")
-HOST, ISOLATED = ROOTLESS_NETWORKS = ("host", "isolated")
-
-BACKUP_SCHEDULE = ("backup_to", "backup_interval", "backup_keep")
-NODE_SIZE = ("node_cpu", "node_memory")
-SCALE_DOWN = ("scale_down_delay", "scale_down_threshold")
-AUTOSCALING = ("max_nodes", *SCALE_DOWN)
-RELEASE = ("kubernetes_version", "feature_gates")
-CHANGEABLE = (
-    *AUTOSCALING,
-    *BACKUP_SCHEDULE,
-    *NODE_SIZE,
-    "nodes",
-    "rootless_network",
-    "runtime",
-    "cri_socket",
-    "images",
-    "api_address",
-    "api_port",
-    "scheduler_config",
-    "simulated_nodes",
-    "simulated_config",
-    "certificate_lifetime",
-    "transport",
-    "context",
-    "no_masquerade",
-    "load_balancer",
-    "load_balancer_cidr",
-    "ingress",
-    "vxlan",
-    "machine",
-    "tls_sans",
-    "etcd_servers",
-    "cloud_provider",
-    "provider_id",
-    "controllers",
-    "apiserver_workers",
-    "docker_login",
-    *RELEASE,
-)
-"""The fields that `up` may change later; while it is up, only `nodes`, their size and backups."""
-
 
 @dataclass(frozen=True, slots=True)
-class ClusterSpec:
-    """The configuration, addresses and ports of one cluster."""
+class ClusterSpec(ClusterSettings):
+    """The settings, addresses and ports of one cluster."""
 
     data_dir: Path
-    stores: int = 1
-    """Store members on this machine: none on a worker, or with an external etcd."""
-    nodes: int = 1
-    node_cpu: str = ""
-    """The CPU capacity of each node that is not simulated, as a quantity; empty: the machine's."""
-    node_memory: str = ""
-    """Likewise its memory capacity."""
-    max_nodes: int = 0
-    """The autoscaler adds nodes to the first `nodes` up to this number; 0: it adds none."""
     added_nodes: tuple[int, ...] = ()
-    """The numbers of the nodes that it had added at `load`, from the files in `added_nodes_dir`."""
-    scale_down_delay: str = "10m"
-    scale_down_threshold: float = 0.5
+    """The numbers of the nodes that the autoscaler has added, read from `added_nodes_dir`."""
     scales_simulated: bool = False
     """Whether `simulated_config` had a group with a `max` when the cluster was started."""
-    simulated_nodes: int | None = None
-    """The number of simulated nodes, in addition to those in `simulated_config`.
-
-    With None and no such file, no agent runs for simulated nodes that users create.
-    """
-    simulated_config: str = ""
-    """The file that configures simulated nodes and the behaviour of their pods."""
-    runtime: str = "auto"
-    cri_socket: str = CONTAINERD
-    """The CRI endpoint, if `runtime` is `cri`."""
-    images: str = "auto"
-    """The node agent's --images: whether the process runtime uses images or the host's files."""
-    docker_login: str = ""
-    """The Docker config.json whose logins this machine's nodes pull with; empty: none."""
-    api_address: str = LOOPBACK
-    """The API server's address. Other hosts can join if they can reach it."""
-    api_port: int = 6443
-    apiserver_workers: int = 0
-    """The API server's processes on this machine; 0: chosen by the cluster's size and the CPUs."""
     privileged: bool = True
     """Whether the cluster was created by root. A rootless cluster's CIDRs are in 127/8."""
     is_loopback_only: bool = False
@@ -132,41 +74,17 @@ class ClusterSpec:
 
     All nodes then have that address, and there is no proxy: pod and Service IPs carry no traffic.
     """
-    pod_cidr: str = "10.244.0.0/16"
     has_own_pod_cidr: bool = False
     """Whether the user chose `pod_cidr`, so that even isolated rootless pods stay in it."""
-    service_cidr: str = "10.96.0.0/16"
     service_cidr_ipv6: str = ""
     """The second range of --service-cidr. The API allocates from it, but nothing routes it."""
     cluster_domain: str = "cluster.local"
     name: str = ""
     """The cluster's --name; empty for a cluster that is selected by its directory."""
-    controllers: str = "*"
-    """The controllers to run, as in the controller's --controllers."""
-    scheduler_config: str = ""
-    """File with a KubeSchedulerConfiguration; empty: none."""
     ports: dict[str, int] = field(default_factory=dict)
     """Loopback port of every listener that has no fixed one, by process and purpose."""
-    certificate_lifetime: str = "8760h"
-    """How long each certificate is valid, as a Go duration."""
-    transport: str = "h2"
-    """The gRPC implementation of its services. This default is for files that lack the key."""
-    context: str = CONTEXT
-    """Name of the context, cluster and user in its kubeconfig."""
     kind_nodes: list[dict[str, Any]] = field(default_factory=list)
     """The nodes of a cluster that `pybernetes kind` made: names, taints, mounts and ports."""
-    rootless_network: str = HOST
-    """Whether the pods of a cluster that is not `privileged` get network namespaces too."""
-    no_masquerade: str = ""
-    """Comma-separated CIDRs that see pod IPs as the source of connections."""
-    load_balancer: bool = True
-    """Whether Services of type LoadBalancer get an address."""
-    load_balancer_cidr: str = ""
-    """The CIDR for LoadBalancer addresses; defaults to a part of the Service network."""
-    ingress: str = "auto"
-    """The proxy's --ingress flag."""
-    vxlan: str = "auto"
-    """The node agent's --vxlan flag."""
     machine: str = ""
     """In a multi-machine cluster, the name of this machine and of its first Node."""
     worker: bool = False
@@ -178,7 +96,11 @@ class ClusterSpec:
     epoch: int = 0
     """The cluster epoch, incremented by each restore and each recovery from quorum loss."""
     fenced_by: str = ""
-    """The Machines service of a higher epoch. This machine runs no control plane until it joins."""
+    """The address of a Machines service that has reported a higher epoch, `fenced_epoch`.
+
+    The cluster was then restored or recovered without this machine, so its store is stale. It is
+    fenced: it runs no control plane until it joins again.
+    """
     fenced_epoch: int = 0
     store_member: str = ""
     """Name of this machine's store member; empty: store-1."""
@@ -186,48 +108,37 @@ class ClusterSpec:
     """The existing store members at join time, as name=host:port,...; empty if this machine
     bootstrapped the store.
     """
-    etcd_servers: str = ""
-    """Comma-separated URLs of an external etcd, which replaces the store."""
-    tls_sans: str = ""
-    """Comma-separated extra names and addresses in the API server's certificate."""
-    cloud_provider: str = ""
-    """`external` if a cloud controller manager initializes the nodes."""
-    provider_id: str = ""
     environment: dict[str, str] = field(default_factory=dict)
     """PYBERNETES_* variables that configure services; they persist across `down`."""
-    backup_to: str = ""
-    """Directory or s3:// URL of scheduled backups; empty: there are none."""
-    backup_interval: str = "12h"
-    backup_keep: int = 14
-    kubernetes_version: str = releases.DEFAULT.name
-    """The release whose API the cluster emulates, such as 1.31."""
-    feature_gates: str = ""
-    """Comma-separated NAME=true or NAME=false, as given: a later release has other defaults."""
 
     @property
     def release(self) -> releases.Release:
         """The emulated release with its feature gates. Raises ValueError."""
-        return releases.parse(
-            self.kubernetes_version, (*filter(None, self.feature_gates.split(",")),)
-        )
+        gates = tuple(gate for gate in self.feature_gates.split(",") if gate)
+        return releases.parse(self.kubernetes_version, gates)
 
     @property
     def release_settings(self) -> dict[str, str]:
         """The services' flags for `release`, without dashes; none for the default release."""
-        version = (
-            "" if self.kubernetes_version == releases.DEFAULT.name else self.kubernetes_version
-        )
-        settings = {"emulated-version": version, "feature-gates": self.feature_gates}
-        return {name: value for name, value in settings.items() if value}
+        flags = {}
+        if self.kubernetes_version not in ("", releases.DEFAULT.name):
+            flags["emulated-version"] = self.kubernetes_version
+        if self.feature_gates:
+            flags["feature-gates"] = self.feature_gates
+        return flags
 
     @property
     def load_balancer_range(self) -> str:
         """The CIDR of load balancer addresses; empty if there are none."""
-        if not self.load_balancer or (self.cloud_provider and not self.load_balancer_cidr):
+        if not self.load_balancer:
+            return ""
+        if self.load_balancer_cidr:
+            return self.load_balancer_cidr
+        if self.cloud_provider:  # the cloud provides the load balancers
             return ""
         services = ipaddress.IPv4Network(self.service_cidr)
-        default = services[-(services.num_addresses >> LOAD_BALANCER_BITS)]
-        return self.load_balancer_cidr or f"{default}/{services.prefixlen + LOAD_BALANCER_BITS}"
+        size = services.num_addresses >> LOAD_BALANCER_BITS
+        return f"{services[-size]}/{services.prefixlen + LOAD_BALANCER_BITS}"
 
     @property
     def has_rootless_network(self) -> bool:
@@ -262,7 +173,10 @@ class ClusterSpec:
     @property
     def node_numbers(self) -> list[int]:
         """The numbers of the nodes whose agents should run."""
-        return sorted({*range(1, self.nodes + 1), *(self.added_nodes if self.max_nodes else ())})
+        numbers = set(range(1, self.nodes + 1))
+        if self.max_nodes:
+            numbers.update(self.added_nodes)
+        return sorted(numbers)
 
     @property
     def node_slots(self) -> int:
@@ -318,8 +232,13 @@ class ClusterSpec:
         return self.node_ip(1) if has_bridge and is_loopback else self.api_address
 
     def unless_patched(self, flag: str) -> tuple[str, ...]:
-        """Return a service's flag, unless kind's config has set its variable."""
-        suffix = flag.partition("=")[0][1:].replace("-", "_").upper()
+        """Return a tuple of one --flag=value, or an empty one if a kind config sets that flag.
+
+        A kind config sets a service's flag through its environment variable, which the command
+        line would override.
+        """
+        flag_name = flag.removeprefix("--").partition("=")[0]
+        suffix = "_" + flag_name.replace("-", "_").upper()
         is_set = self.kind_nodes and any(name.endswith(suffix) for name in self.environment)
         return () if is_set else (flag,)
 
@@ -403,25 +322,10 @@ def load(data_dir: Path) -> ClusterSpec | None:
             )
         return None
     try:
-        content: Any = json.loads(text := path.read_text())
-        format_version = content["format"]
-        types: Any = {each.name: each.type for each in fields(ClusterSpec)}
+        text = path.read_text()
+        format_version = json.loads(text)["format"]
         if format_version in (FORMAT, FORMAT_WITHOUT_OWN_STORE):
-            if (recorded := Path(content.get("data_dir", data_dir))) != data_dir:
-                from .moves import locate  # rarely needed
-
-                data_dir = locate(data_dir, recorded)
-                old, new = (json.dumps(f"{each}/")[:-1] for each in (recorded, data_dir))
-                content = json.loads(text.replace(old, new))  # settings may name its files
-            values = {key: value for key, value in content.items() if key in types}
-            values.update(data_dir=data_dir, added_nodes=marked_nodes(data_dir / ADDED_NODES))
-            for key, value in values.items():
-                if types[key] in (int, str, bool) and not isinstance(value, types[key]):
-                    raise TypeError(f"{key} has the wrong type")
-            fences = [each.name.split(".", 2)[1:] for each in data_dir.glob(f"{FENCED}.*.*")]
-            for epoch, server in sorted(fences, key=lambda each: int(each[0])):
-                values.update(fenced_epoch=int(epoch), fenced_by=server)
-            return ClusterSpec(**values)
+            return _with_fence_marker(_parse(text, data_dir))
     except (ValueError, KeyError, TypeError) as error:
         raise ClusterError(
             f"{path} is damaged ({error}); repair it, or remove {data_dir} to start over"
@@ -429,14 +333,51 @@ def load(data_dir: Path) -> ClusterSpec | None:
     raise ClusterError(f"{path} has format {format_version}, this version reads format 1 or 2")
 
 
+def _parse(text: str, data_dir: Path) -> ClusterSpec:
+    """Return the spec in the text of cluster.json. Raises ValueError, TypeError, ClusterError."""
+    content = json.loads(text)
+    recorded_dir = Path(content.get("data_dir", data_dir))
+    if recorded_dir != data_dir:
+        from .moves import locate  # rarely needed
+
+        data_dir = locate(data_dir, recorded_dir)
+        # Settings may name files in the data directory, which have moved with it.
+        content = json.loads(text.replace(_json_prefix(recorded_dir), _json_prefix(data_dir)))
+    types: Any = {spec_field.name: spec_field.type for spec_field in fields(ClusterSpec)}
+    values = {key: value for key, value in content.items() if key in types}
+    values.update(data_dir=data_dir, added_nodes=marked_nodes(data_dir / ADDED_NODES))
+    for key, value in values.items():
+        if types[key] in (int, str, bool) and not isinstance(value, types[key]):
+            raise TypeError(f"{key} has the wrong type")
+    return ClusterSpec(**values)
+
+
+def _json_prefix(directory: Path) -> str:
+    """Return how the JSON string of any path below a directory begins."""
+    return json.dumps(f"{directory}/").removesuffix('"')
+
+
+def _with_fence_marker(spec: ClusterSpec) -> ClusterSpec:
+    """Return the spec with the epoch and server of the newest FENCED marker, if there is one."""
+    servers_by_epoch = {}
+    for marker in spec.data_dir.glob(f"{FENCED}.*.*"):
+        _, epoch, server = marker.name.split(".", 2)
+        servers_by_epoch[int(epoch)] = server
+    if not servers_by_epoch:
+        return spec
+    newest = max(servers_by_epoch)
+    return replace(spec, fenced_epoch=newest, fenced_by=servers_by_epoch[newest])
+
+
 def marked_nodes(directory: Path, suffix: str = "") -> tuple[int, ...]:
     """Return the numbers N of the files node-N that have this suffix."""
-    files = (each for each in directory.glob("node-*") if each.suffix == suffix)
-    return tuple(sorted(int(each.stem.removeprefix("node-")) for each in files))
+    files = (file for file in directory.glob("node-*") if file.suffix == suffix)
+    return tuple(sorted(int(file.stem.removeprefix("node-")) for file in files))
 
 
 def _is_leftover(path: Path) -> bool:
-    """`kind delete cluster` leaves $KUBECONFIG without a cluster, and that may point here."""
+    """Return whether a file may be in a data directory that has no cluster yet."""
+    # `kind delete cluster` leaves $KUBECONFIG without a cluster, and that may point here.
     is_unused = path.name == "kubeconfig" and path.is_file() and b"server" not in path.read_bytes()
     return is_unused or path.name in (CLUSTERS, KIND_LOGINS) or path.name.endswith(".partial")
 
@@ -462,8 +403,10 @@ def save_fence(spec: ClusterSpec, server: str, epoch: int) -> None:
 
 def with_split_ranges(overrides: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields that flags set, with a dual-stack --service-cidr as two fields."""
-    first, comma, second = overrides.get("service_cidr", "").partition(",")
-    return {**overrides, **({"service_cidr": first, "service_cidr_ipv6": second} if comma else {})}
+    ipv4, comma, ipv6 = overrides.get("service_cidr", "").partition(",")
+    if not comma:
+        return dict(overrides)
+    return {**overrides, "service_cidr": ipv4, "service_cidr_ipv6": ipv6}
 
 
 def reconcile(
@@ -477,17 +420,29 @@ def reconcile(
         desired = replace(desired, kubernetes_version=_next_version(saved, desired))
     if saved is None:
         return desired
-    fixed = ("stores", "pod_cidr", "service_cidr", "service_cidr_ipv6")
-    for name in (*fixed, *(("nodes",) if saved.machine else ())):
+    _refuse_impossible_changes(saved, desired, explicit_fields)
+    names = explicit_fields & {*SETTINGS, "machine"}
+    return replace(saved, **{name: getattr(desired, name) for name in names})
+
+
+def _refuse_impossible_changes(
+    saved: ClusterSpec, desired: ClusterSpec, explicit_fields: frozenset[str]
+) -> None:
+    """Raise ClusterError for a change that not even a stopped cluster allows."""
+    immutable = [name for name, setting in SETTINGS.items() if setting.changes is Changes.NEVER]
+    immutable.append("service_cidr_ipv6")
+    if saved.machine:
+        immutable.append("nodes")
+    for name in immutable:
         old = getattr(saved, name)
         new = getattr(desired, name)
         if name in explicit_fields and new != old:
-            flag = name.removesuffix("_ipv6").replace("_", "-")
+            flag = flag_of(name.removesuffix("_ipv6"))
             advice = "delete the cluster with `pybernetes down --purge`"
             if name == "nodes":
                 advice = "add machines with `pybernetes join` on each"
             raise ClusterError(
-                f"--{flag}: Invalid value: {new}: this cluster was created with"
+                f"{flag}: Invalid value: {new}: this cluster was created with"
                 f" {'no IPv6 range' if old == '' else old}, which cannot be changed; {advice}"
             )
     if "etcd_servers" in explicit_fields and bool(saved.etcd_servers) != bool(desired.etcd_servers):
@@ -495,13 +450,12 @@ def reconcile(
             "--etcd-servers: the cluster's data would stay behind; move it with `pybernetes backup`"
             " and `pybernetes restore` (docs/backup.md)"
         )
-    return replace(
-        saved, **{name: getattr(desired, name) for name in CHANGEABLE if name in explicit_fields}
-    )
 
 
 def _next_version(saved: ClusterSpec | None, desired: ClusterSpec) -> str:
-    """Return the requested version as MAJOR.MINOR. An empty one upgrades no cluster."""
+    """Return the requested Kubernetes version as MAJOR.MINOR; an empty one keeps the saved
+    version.
+    """
     version = desired.kubernetes_version or (saved.kubernetes_version if saved else "")
     try:
         release = releases.parse(version)

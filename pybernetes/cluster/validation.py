@@ -4,12 +4,12 @@ import ipaddress
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from pybernetes.component.rpc.transports import Pair
 from pybernetes.contracts import ingress_ports
 from pybernetes.machinery import names, releases
 from pybernetes.services.apiserver.settings.worker_count import WORKERS_MAX
 
-from .spec import IMAGES, ISOLATED, NODES_MAX, ROOTLESS_NETWORKS, ClusterError, ClusterSpec
+from .settings import ISOLATED, SETTINGS, flag_of
+from .spec import NODES_MAX, ClusterError, ClusterSpec
 
 STORES_ALLOWED = (1, 3, 5)
 SIMULATED_MAX = 8_000
@@ -19,14 +19,6 @@ CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
 """The lifetime of a CA."""
 MACHINE_NAME_MAX = 63
 """The limit of the value of the Node's label kubernetes.io/hostname."""
-RUNTIMES = ("auto", "process", "docker", "cri", "fake")
-CHOICES: dict[str, tuple[str, ...]] = {
-    "runtime": RUNTIMES,
-    "images": IMAGES,
-    "rootless_network": ROOTLESS_NETWORKS,
-    "vxlan": ("auto", "always"),
-    "transport": tuple(Pair),
-}
 NOT_ROOTLESS = (
     "needs root. A rootless cluster's node and Service IPs are loopback addresses: run"
     " `pybernetes save`, start a copy as root with `pybernetes up --from`, and convert that."
@@ -141,12 +133,12 @@ def validate_release(spec: ClusterSpec) -> None:
 
 
 def _validate_choices(spec: ClusterSpec) -> None:
-    for field, supported in CHOICES.items():
-        if (value := getattr(spec, field)) not in supported:
-            flag = "--" + field.replace("_", "-")
-            choices_text = ", ".join(f'"{name}"' for name in supported)
+    for name, setting in SETTINGS.items():
+        value = getattr(spec, name)
+        if setting.choices and value not in setting.choices:
+            supported = ", ".join(f'"{choice}"' for choice in setting.choices)
             raise ClusterError(
-                f'{flag}: Unsupported value: "{value}": supported values: {choices_text}'
+                f'{flag_of(name)}: Unsupported value: "{value}": supported values: {supported}'
             )
 
 

@@ -12,42 +12,30 @@ from typing import Any
 from pybernetes.cluster import launch
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import CA_NAMES, CROSS_SIGNED, ROTATION, SIGNING_KEY
-from pybernetes.cluster.spec import EXTERNAL_ETCD, RELEASE, ClusterError, ClusterSpec
+from pybernetes.cluster.setting_types import Machines
+from pybernetes.cluster.settings import SETTINGS
+from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec
 from pybernetes.component.config import environment_prefix
 from pybernetes.linux.files import replace_file
 from pybernetes.primitives.dataclass import dataclass
 
-WORKER_SETTINGS = (
-    "pod_cidr",
-    "service_cidr",
-    "cluster_domain",
-    "context",
-    "certificate_lifetime",
-    "images",
-    "no_masquerade",
-    "load_balancer",
-    "load_balancer_cidr",
-    "cloud_provider",
-    "epoch",
-    "vxlan",
-    "cluster_id",
-    *RELEASE,
-)
+
+def _inherited_by(machines: Machines) -> list[str]:
+    return [name for name, setting in SETTINGS.items() if setting.inherited_by is machines]
+
+
+WORKER_SETTINGS = (*_inherited_by(Machines.ALL), "cluster_domain", "epoch", "cluster_id")
 """The fields of ClusterSpec that every machine inherits from the cluster."""
-SETTINGS = (
+CONTROL_PLANE_SETTINGS = (
     *WORKER_SETTINGS,
-    "controllers",
-    "scheduler_config",
-    "ingress",
-    "tls_sans",
-    "etcd_servers",
+    *_inherited_by(Machines.CONTROL_PLANE),
     "service_cidr_ipv6",
 )
 """The fields that control-plane machines inherit."""
 SERVICES = ("store", "apiserver", "scheduler", "controller")
 _CA_FILES = ("ca.key", CROSS_SIGNED, "ca.crt")
 KEYS = (
-    *(str(Path("pki", each, name)) for each in CA_NAMES for name in _CA_FILES),
+    *(str(Path("pki", directory, name)) for directory in CA_NAMES for name in _CA_FILES),
     f"pki/{SIGNING_KEY}",
     f"pki/{ROTATION}",
     *(f"pki/{EXTERNAL_ETCD}/{name}" for name in ("ca.crt", "client.crt", "client.key")),
@@ -55,6 +43,8 @@ KEYS = (
 COPIES = "settings"
 """The directory for copies of the files that settings name."""
 _COPY = re.compile(rf"{COPIES}/\w+")
+_PATH_LENGTH_MAX = 255
+"""A longer value is not looked up as a file, because the lookup could fail with ENAMETOOLONG."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,21 +74,23 @@ def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
         paths = {name: spec.data_dir / name for name in KEYS}
         files = {name: path.read_bytes() for name, path in paths.items() if path.exists()}
 
-    def portable(name: str, value: str) -> str:
+    def attach_file(name: str, value: str) -> str:
+        """Add the file that a value names to `files`; return its key there, or else the value."""
         path = spec.data_dir / value  # where services look for a relative path
-        if not (value and len(value) < 256 and path.is_file()) or name.endswith("_LOG_PATH"):
+        is_file = 0 < len(value) <= _PATH_LENGTH_MAX and path.is_file()
+        if not is_file or name.endswith("_LOG_PATH"):
             return value
         files[f"{COPIES}/{name}"] = path.read_bytes()
         return f"{COPIES}/{name}"
 
     variables = {**spec.environment, **launch.read(spec).settings}
     environment = {
-        name: portable(name, value)
+        name: attach_file(name, value)
         for name, value in variables.items()
         if name.startswith(_prefixes(services))
     }
-    settings = settings_of(spec, SETTINGS)
-    settings["scheduler_config"] = portable("scheduler_config", spec.scheduler_config)
+    settings = settings_of(spec, CONTROL_PLANE_SETTINGS)
+    settings["scheduler_config"] = attach_file("scheduler_config", spec.scheduler_config)
     return Shared(settings, environment, files)
 
 
@@ -112,14 +104,14 @@ def with_variables(local_variables: Mapping[str, str], shared: Mapping[str, str]
 
 
 def _prefixes(services: Iterable[str]) -> tuple[str, ...]:
-    return tuple(environment_prefix(f"pybernetes-{each}") for each in services)
+    return tuple(environment_prefix(f"pybernetes-{service}") for service in services)
 
 
 def check(shared: Shared) -> None:
     """Raise ClusterError for an unknown file or setting."""
     unknown = [
         *(name for name in shared.files if name not in KEYS and not _COPY.fullmatch(name)),
-        *(name for name in shared.settings if name not in SETTINGS),
+        *(name for name in shared.settings if name not in CONTROL_PLANE_SETTINGS),
         *(name for name in shared.environment if not name.startswith(launch.PREFIXES)),
     ]
     if unknown:
@@ -132,19 +124,23 @@ def install(spec: ClusterSpec, shared: Shared) -> ClusterSpec:
     Raises ClusterError as `check` does, before anything is written; OSError.
     """
     check(shared)
-    for name in KEYS if "pki/ca.key" in shared.files else ():
-        if name.endswith((ROTATION, CROSS_SIGNED)) and name not in shared.files:
-            (spec.data_dir / name).unlink(missing_ok=True)  # from a rotation of other keys
+    if "pki/ca.key" in shared.files:
+        # What a rotation of this machine's earlier keys has left does not fit the new keys.
+        for name in KEYS:
+            if name.endswith((ROTATION, CROSS_SIGNED)) and name not in shared.files:
+                (spec.data_dir / name).unlink(missing_ok=True)
     for name, content in shared.files.items():
         path = spec.data_dir / name
         for directory in (spec.data_dir, spec.pki, path.parent):
             directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         replace_file(path, content, 0o644 if name.endswith(".crt") else 0o600)
 
-    def located(values: Mapping[str, Any]) -> dict[str, Any]:
+    def with_local_paths(values: Mapping[str, Any]) -> dict[str, Any]:
         return {
             name: str(spec.data_dir / value) if value in shared.files else value
             for name, value in values.items()
         }
 
-    return replace(spec, **located(shared.settings), environment=located(shared.environment))
+    return replace(
+        spec, **with_local_paths(shared.settings), environment=with_local_paths(shared.environment)
+    )

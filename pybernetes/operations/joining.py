@@ -20,6 +20,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import kubeconfig
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import HEARTBEAT_S
+from pybernetes.cluster.settings import SETTINGS, flag_of, non_default_values
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.contracts.signers import PROXY_RENEWAL, PROXY_USER
@@ -49,8 +50,9 @@ BINDINGS: Final = {
         "system:nodes",
     ),
 }
+"""The role and the group of each ClusterRoleBinding that TLS bootstrapping needs, by name."""
 PROXY_LABEL: Final = "pybernetes.io/proxy"
-"""On the bindings of one joined machine's proxy: the ID of its token, or of the machine."""
+"""The label on the bindings of a joined machine's proxy: the ID of its token, or of the machine."""
 PROXY_RENEWER: Final = "pybernetes:proxy-certificate-renewer"
 PROXY_ROLES: Final = ("system:node-proxier", "system:auth-delegator")
 
@@ -68,7 +70,9 @@ async def create_bootstrap_kubeconfig(spec: ClusterSpec) -> str:
                 await client.create(ClusterRoleBinding, _binding(name, role, group))
         nodes = await client.list(Node)
         token_secrets = await client.list(Secret, NAMESPACE)
-        reserved = [b64decode(each.data.get(POD_CIDR, "")).decode() for each in token_secrets.items]
+        reserved = [
+            b64decode(token.data.get(POD_CIDR, "")).decode() for token in token_secrets.items
+        ]
         pod_cidr = free_cidr(spec, {*reserved, *(node.spec.pod_cidr for node in nodes.items)})
         data = {
             "token-id": token_id,
@@ -96,7 +100,8 @@ async def authorize_proxy(client: ObjectsClient, id: str, *, can_renew: bool) ->
         ]
         with suppress(AlreadyExists):
             await client.create(ClusterRole, {"metadata": {"name": PROXY_RENEWER}, "rules": rules})
-    for role in (*PROXY_ROLES, PROXY_RENEWER) if can_renew else PROXY_ROLES:
+    roles = (*PROXY_ROLES, PROXY_RENEWER) if can_renew else PROXY_ROLES
+    for role in roles:
         tree = _binding(f"{role}:{id}", role, PROXY_USER + id, "User")
         tree["metadata"]["labels"] = {PROXY_LABEL: id}
         with suppress(AlreadyExists):
@@ -117,6 +122,11 @@ def free_cidr(spec: ClusterSpec, used_cidrs: Container[str]) -> str:
 def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
     """Return the flags for a node agent that joins this cluster."""
     address = str(ipaddress.ip_network(pod_cidr)[1])
+    declared_flags = {
+        flag_of(name).removeprefix("--"): str(value)
+        for name, value in non_default_values(spec).items()
+        if SETTINGS[name].is_in_bootstrap_kubeconfig
+    }
     return {
         "node-ip": address,
         "listen": f"{address}:{PORT}",
@@ -126,8 +136,7 @@ def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
         "dns-address": spec.dns_address,
         "cluster-domain": spec.cluster_domain,
         "bridge": spec.bridge,
-        **({"no-masquerade": spec.no_masquerade} if spec.no_masquerade else {}),
-        **({"vxlan": spec.vxlan} if spec.vxlan != "auto" else {}),
+        **declared_flags,
         "heartbeat-s": str(HEARTBEAT_S),
         **spec.release_settings,
     }

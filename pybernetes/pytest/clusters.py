@@ -15,15 +15,8 @@ import pytest
 
 from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.ports import reserved_port
-from pybernetes.cluster.spec import (
-    CONTEXT,
-    HOST,
-    IMAGES,
-    NODES_MAX,
-    ClusterError,
-    ClusterSpec,
-    load,
-)
+from pybernetes.cluster.settings import CONTEXT, DEFAULTS, HOST, IMAGES, format_flags
+from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load
 from pybernetes.cluster.validation import validate_autoscaling
 from pybernetes.component.config import checking
 from pybernetes.contracts import node_size
@@ -44,6 +37,8 @@ if TYPE_CHECKING:
 RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
 DEFAULT_RUNTIME = "process" if IS_LINUX else "fake"
+DEFAULT_IMAGES = "never"
+"""Unlike those of `pybernetes up`, the pods of tests run the host's programs by default."""
 UP_TIMEOUT_S = 60
 STOP_TIMEOUT_S = 60
 
@@ -65,18 +60,18 @@ class Clusters:
     def __call__(
         self,
         *,
-        nodes: int = 1,
-        controllers: str | Sequence[str] = "*",
+        nodes: int = DEFAULTS.nodes,
+        controllers: str | Sequence[str] = DEFAULTS.controllers,
         runtime: str = DEFAULT_RUNTIME,
-        images: str = "never",
+        images: str = DEFAULT_IMAGES,
         scheduler_config: Path | None = None,
-        simulated_nodes: int | None = None,
+        simulated_nodes: int | None = DEFAULTS.simulated_nodes,
         simulated_config: Path | None = None,
-        node_cpu: str | float = "",
-        node_memory: str | int = "",
-        max_nodes: int = 0,
-        scale_down_delay: str = "10m",
-        scale_down_threshold: float = 0.5,
+        node_cpu: str | float = DEFAULTS.node_cpu,
+        node_memory: str | int = DEFAULTS.node_memory,
+        max_nodes: int = DEFAULTS.max_nodes,
+        scale_down_delay: str = DEFAULTS.scale_down_delay,
+        scale_down_threshold: float = DEFAULTS.scale_down_threshold,
         kubernetes_version: str = "",
         feature_gates: Mapping[str, bool] | str = "",
     ) -> "Cluster":
@@ -96,12 +91,8 @@ class Clusters:
             _require_linux('runtime="process"')
         if not 0 <= nodes <= NODES_MAX:
             raise ValueError(f"nodes: Invalid value: {nodes}: must be 0 to {NODES_MAX}")
-        for name, value, choices in (("runtime", runtime, RUNTIMES), ("images", images, IMAGES)):
-            if value not in choices:
-                supported = ", ".join(f'"{each}"' for each in choices)
-                raise ValueError(
-                    f'{name}: Unsupported value: "{value}": supported values: {supported}'
-                )
+        _require_choice("runtime", runtime, RUNTIMES)
+        _require_choice("images", images, IMAGES)
         for name, size, parse in (
             ("node_cpu", node_cpu, node_size.cpu_milli),
             ("node_memory", node_memory, node_size.memory_kib),
@@ -110,7 +101,7 @@ class Clusters:
                 if parse(str(size)) and not nodes:
                     raise ValueError("does not apply to simulated nodes; see simulated_config")
         selection = controllers if isinstance(controllers, str) else ",".join(controllers)
-        version, gates = self._release(kubernetes_version, feature_gates)
+        version, gates = self._parse_release(kubernetes_version, feature_gates)
         requested = ClusterSpec(
             self._directory,
             nodes=nodes,
@@ -129,9 +120,9 @@ class Clusters:
             feature_gates=gates,
         )
         validate_autoscaling(requested)
-        return self._in_process(self._background.run(self._host.start(requested)))
+        return self._add_in_process(self._background.run(self._host.start(requested)))
 
-    def _release(self, version: str, gates: Mapping[str, bool] | str) -> tuple[str, str]:
+    def _parse_release(self, version: str, gates: Mapping[str, bool] | str) -> tuple[str, str]:
         """Return the version and the feature gates as a spec has them. Raises ValueError."""
         with checking("kubernetes_version", version):
             name = releases.parse(str(version or self._version)).name
@@ -149,15 +140,16 @@ class Clusters:
         """
         if not isinstance(snapshot, str | os.PathLike):
             if snapshot.archive is None or snapshot.is_in_process:
-                return self._in_process(self._background.run(self._host.acquire(snapshot)))
+                return self._add_in_process(self._background.run(self._host.acquire(snapshot)))
             snapshot = snapshot.archive
         _require_linux("a copy of a cluster of separate processes")
         data_dir = self._next_directory()
-        flags = f"--data-dir={data_dir}", f"--owner={os.getpid()}", f"--context={CONTEXT}"
+        target = f"--data-dir={data_dir}"
+        flags = (target, f"--owner={os.getpid()}", f"--context={CONTEXT}")
         try:
             faults.run("up", f"--from={os.fspath(snapshot)}", *flags, meanwhile=_import_client)
         except ClusterError:
-            faults.run("down", flags[0])  # it runs if only its pods are not Ready
+            faults.run("down", target)  # `up` leaves a copy running whose pods are not Ready
             raise
         spec = load(data_dir)
         assert spec is not None  # created by `up`
@@ -169,17 +161,19 @@ class Clusters:
 
     def stop_idle(self) -> None:
         """Stop the cluster that is kept for `restore`. Raises ClusterError if it has crashed."""
-        if "_host" in vars(self):
+        if "_host" in vars(self):  # without creating it
             self._background.run(self._host.close())
 
     @cached_property
     def _host(self) -> "Host":
+        """The runner of in-process clusters."""
         from pybernetes.testbed.host import Host  # slow to import
 
         return Host(self._directory)
 
-    def _in_process(self, running: "Running") -> "Cluster":
-        scratch = self._next_directory()  # its own, because copies have the same namespaces
+    def _add_in_process(self, running: "Running") -> "Cluster":
+        # Each copy needs a directory of its own, because all have the same namespaces.
+        scratch = self._next_directory()
         scratch.mkdir()
         return self._add(
             running.spec.kubeconfig,
@@ -193,19 +187,19 @@ class Clusters:
     def in_processes(
         self,
         *,
-        stores: int = 1,
-        nodes: int = 1,
+        stores: int = DEFAULTS.stores,
+        nodes: int = DEFAULTS.nodes,
         runtime: str = DEFAULT_RUNTIME,
-        images: str = "never",
-        simulated_nodes: int | None = None,
+        images: str = DEFAULT_IMAGES,
+        simulated_nodes: int | None = DEFAULTS.simulated_nodes,
         keep: str = "",
-        rootless_network: str = HOST,
-        node_cpu: str | float = "",
-        node_memory: str | int = "",
+        rootless_network: str = DEFAULTS.rootless_network,
+        node_cpu: str | float = DEFAULTS.node_cpu,
+        node_memory: str | int = DEFAULTS.node_memory,
         simulated_config: Path | None = None,
-        max_nodes: int = 0,
-        scale_down_delay: str = "10m",
-        scale_down_threshold: float = 0.5,
+        max_nodes: int = DEFAULTS.max_nodes,
+        scale_down_delay: str = DEFAULTS.scale_down_delay,
+        scale_down_threshold: float = DEFAULTS.scale_down_threshold,
         kubernetes_version: str = "",
         feature_gates: Mapping[str, bool] | str = "",
     ) -> "Cluster":
@@ -222,18 +216,25 @@ class Clusters:
         flags = [] if keep else [f"--owner={os.getpid()}"]
         is_new = not (data_dir / "cluster.json").exists()
         if is_new:
-            version, gates = self._release(kubernetes_version, feature_gates)
-            flags += [f"--kubernetes-version={version}", f"--feature-gates={gates}"]
-            flags += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]
-            flags += [f"--images={images}", f"--context={CONTEXT}"]
-            flags.append(f"--rootless-network={rootless_network}")
-            flags += [f"--node-cpu={node_cpu}", f"--node-memory={node_memory}"]
-            if simulated_config is not None:
-                flags.append(f"--simulated-config={simulated_config}")
-            flags += [f"--max-nodes={max_nodes}", f"--scale-down-delay={scale_down_delay}"]
-            flags.append(f"--scale-down-threshold={scale_down_threshold}")
-            if simulated_nodes is not None:
-                flags.append(f"--simulated-nodes={simulated_nodes}")
+            version, gates = self._parse_release(kubernetes_version, feature_gates)
+            settings = {
+                "kubernetes_version": version,
+                "feature_gates": gates,
+                "stores": stores,
+                "nodes": nodes,
+                "runtime": runtime,
+                "images": images,
+                "context": CONTEXT,
+                "rootless_network": rootless_network,
+                "node_cpu": node_cpu,
+                "node_memory": node_memory,
+                "simulated_config": simulated_config,
+                "max_nodes": max_nodes,
+                "scale_down_delay": scale_down_delay,
+                "scale_down_threshold": scale_down_threshold,
+                "simulated_nodes": simulated_nodes,
+            }
+            flags += format_flags(settings)
         with reserved_port() as port:  # the default port is left to the user's own cluster
             if is_new:
                 flags.append(f"--api-port={port}")
@@ -257,7 +258,8 @@ class Clusters:
         """Stop the running clusters. Raises ClusterError if any of them had crashed."""
         with ExitStack() as stack:
             stack.callback(self._background.close)
-            stack.callback(vars(self).pop, "_host", None)  # a module may outlast this factory
+            # Forget the host, because a module's finalizer may still call `stop_idle` afterwards.
+            stack.callback(vars(self).pop, "_host", None)
             stack.callback(self.stop_idle)
             for cluster in self._clusters:
                 stack.callback(cluster.close)
@@ -269,8 +271,15 @@ class Clusters:
         from .pyb import Cluster  # slow to import
 
         cluster = Cluster(kubeconfig, directory, self._background, **options)
-        self._clusters = [*(each for each in self._clusters if not each.is_closed), cluster]
+        self._clusters = [earlier for earlier in self._clusters if not earlier.is_closed]
+        self._clusters.append(cluster)
         return cluster
+
+
+def _require_choice(name: str, value: str, choices: Sequence[str]) -> None:
+    if value not in choices:
+        supported = ", ".join(f'"{choice}"' for choice in choices)
+        raise ValueError(f'{name}: Unsupported value: "{value}": supported values: {supported}')
 
 
 def _import_client() -> None:

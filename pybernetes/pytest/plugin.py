@@ -8,6 +8,7 @@ no stash, no new-style hook wrapper, and no annotation is evaluated.
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,40 +22,13 @@ if TYPE_CHECKING:
     from pybernetes.testbed.snapshot import Snapshot
 
     from .clusters import Clusters
+    from .marker import ClusterChoice
     from .pyb import Cluster, Pyb
 
-MARKER = (
-    'pybernetes(isolation="namespace", nodes=1, controllers="*", runtime="process",'
-    ' images="never", simulated_nodes=None, simulated_config=None, node_cpu="", node_memory="",'
-    ' max_nodes=0, scale_down_delay="10m", scale_down_threshold=0.5, kubernetes_version="",'
-    ' feature_gates="", snapshot=None, full=False):'
-    " configure the `pyb` fixture;"
-    ' isolation="cluster" or any other argument but full gives the test its own cluster;'
-    " snapshot names a fixture that returns pyb.snapshot(), or a file from `pybernetes save`;"
-    " full=True, as `pybernetes up --full`, gives pods images and networks of their own"
-)
-CLUSTER_OPTIONS = (
-    "nodes",
-    "controllers",
-    "runtime",
-    "images",
-    "simulated_nodes",
-    "simulated_config",
-    "node_cpu",
-    "node_memory",
-    "max_nodes",
-    "scale_down_delay",
-    "scale_down_threshold",
-    "kubernetes_version",
-    "feature_gates",
-    "snapshot",
-)
-NOT_WITH_FULL = ("controllers", "runtime", "images", "snapshot")
-FULL: dict[str, Any] = {"images": "always", "rootless_network": "isolated"}
-"""The settings of `pybernetes up --full`."""
 NAME_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""
 
+# State that the hooks share. Later versions of pytest have the stash for this.
 _namespaces: WeakKeyDictionary[pytest.Item, Pyb] = WeakKeyDictionary()
 _failed: WeakSet[pytest.Item] = WeakSet()
 _kept_kubeconfigs: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
@@ -99,14 +73,22 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the `pybernetes` marker, and check the options."""
-    config.addinivalue_line("markers", MARKER)
+    # Only --markers shows the text, and the whole of it needs imports that work only on Unix.
+    if config.getoption("markers") and sys.platform != "win32":
+        from .marker import usage
+
+        config.addinivalue_line("markers", usage())
+    else:
+        config.addinivalue_line("markers", "pybernetes: configure the `pyb` fixture")
     _kept_kubeconfigs[config] = []
     _versions[config] = _versions_of(config)
 
 
 def _versions_of(config: pytest.Config) -> list[str]:
-    given = ",".join(config.getoption("--pyb-kubernetes-version") or ()).replace(",", " ").split()
-    if not given:
+    """Return the distinct versions of --pyb-kubernetes-version, as MAJOR.MINOR."""
+    option_values = config.getoption("--pyb-kubernetes-version") or ()
+    versions = " ".join(option_values).replace(",", " ").split()
+    if not versions:
         return []
     if config.getoption("--pyb-kubeconfig"):
         raise pytest.UsageError(
@@ -115,7 +97,7 @@ def _versions_of(config: pytest.Config) -> list[str]:
     from pybernetes.machinery import releases
 
     try:
-        return [*dict.fromkeys(releases.parse(each).name for each in given)]
+        return [*dict.fromkeys(releases.parse(version).name for version in versions)]
     except ValueError as error:
         raise pytest.UsageError(f"--pyb-kubernetes-version: {error}") from None
 
@@ -123,20 +105,24 @@ def _versions_of(config: pytest.Config) -> list[str]:
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Repeat tests for each version. pytest groups them, so each shared cluster starts once."""
     versions = _versions[metafunc.config]
-    if len(versions) > 1 and "_pyb_version" in metafunc.fixturenames:
-        marker = metafunc.definition.get_closest_marker("pybernetes")
-        pinned = (
-            marker and "pyb" in metafunc.fixturenames and marker.kwargs.get("kubernetes_version")
-        )
-        # A test that has its own version runs once, and needs no other session fixtures.
-        values, ids = (versions[:1], [str(pinned)]) if pinned else (versions, versions)
-        metafunc.parametrize("_pyb_version", values, ids=ids, indirect=True, scope="session")
+    if len(versions) < 2 or "_pyb_version" not in metafunc.fixturenames:
+        return
+    ids = versions
+    marker = metafunc.definition.get_closest_marker("pybernetes")
+    if marker and "pyb" in metafunc.fixturenames and marker.kwargs.get("kubernetes_version"):
+        # A test that has its own version runs once, among the tests of the first version.
+        versions = versions[:1]
+        ids = [str(marker.kwargs["kubernetes_version"])]
+    metafunc.parametrize("_pyb_version", versions, ids=ids, indirect=True, scope="session")
 
 
 @pytest.fixture(scope="session")
 def _pyb_version(request: pytest.FixtureRequest) -> str:
     """The current value of --pyb-kubernetes-version, if any."""
-    return str(getattr(request, "param", next(iter(_versions[request.config]), "")))
+    if hasattr(request, "param"):  # there are several versions
+        return str(request.param)
+    versions = _versions[request.config]
+    return versions[0] if versions else ""
 
 
 @pytest.fixture(scope="session")
@@ -161,7 +147,9 @@ def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config, _pyb_version
     if kubeconfig:
         return pyb_factory.existing(Path(kubeconfig).expanduser().absolute())
     network = pytestconfig.getoption("--pyb-rootless-network")
-    return _shared(pyb_factory, pytestconfig, "pytest", _pyb_version, rootless_network=network)
+    return _start_shared_cluster(
+        pyb_factory, pytestconfig, "pytest", _pyb_version, rootless_network=network
+    )
 
 
 @pytest.fixture(scope="session")
@@ -169,15 +157,18 @@ def _pyb_full_cluster(
     request: pytest.FixtureRequest, pyb_factory: Clusters, _pyb_version: str
 ) -> Cluster:
     """The cluster that the tests with `full=True` share, so that each image is unpacked once."""
+    from pybernetes.cluster.settings import FULL
+
     if request.config.getoption("--pyb-kubeconfig"):
-        given: Cluster = request.getfixturevalue("pyb_cluster")
-        if (spec := given.spec) and not (spec.privileged or spec.has_rootless_network):
+        cluster: Cluster = request.getfixturevalue("pyb_cluster")
+        spec = cluster.spec
+        if spec and not (spec.privileged or spec.has_rootless_network):
             raise pytest.UsageError("full=True: start the cluster of --pyb-kubeconfig with --full")
-        return given
-    return _shared(pyb_factory, request.config, "pytest-full", _pyb_version, **FULL)
+        return cluster
+    return _start_shared_cluster(pyb_factory, request.config, "pytest-full", _pyb_version, **FULL)
 
 
-def _shared(
+def _start_shared_cluster(
     factory: Clusters, config: pytest.Config, prefix: str, version: str, **settings: Any
 ) -> Cluster:
     """Start a shared cluster; with --pyb-keep, it has a name that starts with `prefix`."""
@@ -193,85 +184,50 @@ def _shared(
 @pytest.fixture
 def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
     """A fresh namespace, with methods to apply, get and wait for objects."""
-    options, is_full = _cluster_options(request.node.get_closest_marker("pybernetes"))
-    if options and "snapshot" in options:
-        snapshot = _snapshot(request, **options)
-        factory = request.getfixturevalue("pyb_factory")
-        (request.node.getparent(pytest.Module) or request.node).addfinalizer(factory.stop_idle)
-        dedicated = factory.restore(snapshot)
-        namespace = dedicated.in_namespace(getattr(snapshot, "namespace", "default"))
+    require_unix()
+    from . import marker
+
+    choice = marker.parse(request.node.get_closest_marker("pybernetes"))
+    if choice.snapshot is not None:
+        namespace = _restore(request, marker.find_snapshot(request, choice.snapshot))
     else:
-        dedicated = None
-        if options is not None:
-            factory = request.getfixturevalue("pyb_factory")
-            dedicated = factory.in_processes(**options, **FULL) if is_full else factory(**options)
-        shared = "_pyb_full_cluster" if is_full else "pyb_cluster"
-        cluster = dedicated or request.getfixturevalue(shared)
-        words = re.findall("[a-z0-9]+", request.node.name.lower().removeprefix("test_"))
-        namespace = cluster.namespace("-".join(("test", *words))[:NAME_MAX].rstrip("-"))
+        namespace = _cluster_for(request, choice).namespace(_namespace_prefix(request.node.name))
     _namespaces[request.node] = namespace
     yield namespace
-    if dedicated is not None:
-        dedicated.close()
+    if choice.is_dedicated:
+        namespace.cluster.close()
     else:
         is_kept = request.node in _failed and request.config.getoption("--pyb-keep")
         namespace.close(keep_objects=is_kept)
 
 
-def _snapshot(
-    request: pytest.FixtureRequest, snapshot: object, **others: object
-) -> Snapshot | Path:
-    """Return the file that the marker's `snapshot` names, or the value of that fixture."""
-    from pybernetes.testbed.snapshot import Snapshot
-
-    invalid = f"pytest.mark.pybernetes: snapshot: Invalid value: {snapshot!r}"
-    if others:
-        raise pytest.UsageError(
-            f"pytest.mark.pybernetes: {', '.join(others)}: Forbidden: a snapshot has the settings"
-            " of the cluster in which it was taken"
-        )
-    if isinstance(snapshot, Path):
-        return request.config.rootpath / snapshot
-    if not isinstance(snapshot, str):
-        raise pytest.UsageError(f"{invalid}: must be the name of a fixture, or a path")
-    try:
-        value = request.getfixturevalue(snapshot)
-    except pytest.FixtureLookupError as error:
-        if error.argname != snapshot:
-            raise
-        if (path := request.config.rootpath / snapshot).is_file():
-            return path
-        raise pytest.UsageError(f"{invalid}: there is no such fixture, or file {path}") from None
-    if not (isinstance(value, Snapshot) or (isinstance(value, Path) and value.is_file())):
-        raise pytest.UsageError(
-            f"{invalid}: the fixture must return pyb.snapshot() or the path of a file,"
-            f" not {type(value).__name__}"
-        )
-    return value
+def _restore(request: pytest.FixtureRequest, snapshot: Snapshot | Path) -> Pyb:
+    """Start a copy of a snapshot; return the namespace in which the snapshot was taken."""
+    factory: Clusters = request.getfixturevalue("pyb_factory")
+    # The factory keeps a closed copy running for the next test, until the module ends.
+    module = request.node.getparent(pytest.Module) or request.node
+    module.addfinalizer(factory.stop_idle)
+    return factory.restore(snapshot).in_namespace(getattr(snapshot, "namespace", "default"))
 
 
-def _cluster_options(marker: pytest.Mark | None) -> tuple[dict[str, Any] | None, bool]:
-    """Return the marker's arguments for a dedicated cluster (None for a shared one), and `full`."""
-    if marker is None:
-        return None, False
-    kwargs = dict(marker.kwargs)
-    is_full = bool(kwargs.pop("full", False))
-    if kwargs.get("snapshot", "") is None:
-        del kwargs["snapshot"]
-    isolation = kwargs.pop("isolation", "cluster" if kwargs else "namespace")
-    unknown = [name for name in kwargs if name not in CLUSTER_OPTIONS]
-    if marker.args or unknown:
-        invalid = ", ".join(unknown) or "positional arguments"
-        raise pytest.UsageError(f"pytest.mark.pybernetes does not take {invalid}; usage: {MARKER}")
-    if isolation not in ("namespace", "cluster") or (isolation == "namespace" and kwargs):
-        raise pytest.UsageError(
-            f"pytest.mark.pybernetes: isolation: Invalid value: {isolation!r}: must be"
-            ' "namespace", without any other argument, or "cluster"'
-        )
-    if is_full and (conflicts := [name for name in NOT_WITH_FULL if name in kwargs]):
-        text = f"{', '.join(conflicts)}: Forbidden: not together with full=True"
-        raise pytest.UsageError(f"pytest.mark.pybernetes: {text}")
-    return kwargs if isolation == "cluster" else None, is_full
+def _cluster_for(request: pytest.FixtureRequest, choice: ClusterChoice) -> Cluster:
+    """Return one of the two shared clusters, or start a dedicated one."""
+    from pybernetes.cluster.settings import FULL
+
+    if not choice.is_dedicated:
+        fixture = "_pyb_full_cluster" if choice.is_full else "pyb_cluster"
+        shared: Cluster = request.getfixturevalue(fixture)
+        return shared
+    factory: Clusters = request.getfixturevalue("pyb_factory")
+    if choice.is_full:
+        return factory.in_processes(**choice.settings, **FULL)
+    return factory(**choice.settings)
+
+
+def _namespace_prefix(test_name: str) -> str:
+    """Turn a test's name into a DNS label: test_scale[3] becomes test-scale-3."""
+    words = re.findall("[a-z0-9]+", test_name.lower().removeprefix("test_"))
+    return "-".join(("test", *words))[:NAME_MAX].rstrip("-")
 
 
 @pytest.hookimpl(trylast=True)
@@ -279,7 +235,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
     """Fail a test that has passed although one of its faults never fired."""
     __tracebackhide__ = True
     if (namespace := _namespaces.get(item)) is not None:
-        namespace.faults.clear()
+        namespace.faults.clear()  # this raises for such a fault
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -291,19 +247,17 @@ def pytest_runtest_makereport(
     namespace = _namespaces.get(item)
     if namespace is None or outcome.excinfo or call.when == "teardown":
         return
-    if (report := outcome.get_result()).failed:
+    report = outcome.get_result()
+    if report.failed:
         from . import evidence
 
         _failed.add(item)
         configured = item.config.getoption("--pyb-failures")
         parent = Path(configured) if configured else namespace.cluster.directory / "failures"
         directory = parent / re.sub(r"[^\w.\[\]-]+", "-", item.nodeid)
-        report.sections.append(
-            (
-                "pybernetes",
-                evidence.save(namespace, directory, str(call.excinfo and call.excinfo.value)),
-            )
-        )
+        failure = str(call.excinfo and call.excinfo.value)
+        summary = evidence.save(namespace, directory, failure)
+        report.sections.append(("pybernetes", summary))
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

@@ -365,8 +365,9 @@ class Bench:
             return delays
 
         result = await self.measured(work())
-        for each in (writer, *watchers):
-            each.transport.close()
+        writer.transport.close()
+        for watcher in watchers:
+            watcher.transport.close()
         return result
 
     def memory(self, label: str) -> None:

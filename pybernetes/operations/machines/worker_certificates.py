@@ -1,4 +1,9 @@
-"""Issues a worker's certificates. Its private keys never leave it, and it has no CA key."""
+"""Issues a worker's certificates, on a control-plane machine.
+
+A worker has no CA key, and its private keys never leave it. It regularly sends its public files:
+certificates or public keys, the CA bundle, and the state of the latest key rotation. The response
+has the files that it must replace.
+"""
 
 from collections.abc import Mapping
 from datetime import timedelta
@@ -17,34 +22,40 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
     `worker` is this machine's spec with the worker's name and subnet. An empty replacement asks
     the worker for a new key.
     """
-    # read first: the files read afterwards may be newer, but never older
+    # The state is read first, so that the CA's files may be newer than it, but never older.
     state = rotation_state.load(worker)
-    is_ahead = _serial(files.get(plan.ROTATION, b"")) == state.serial + 1
-    if files.get(CA) and (state.files or is_ahead):  # a joining worker has no CA, and cannot wait
-        return {}  # this machine is about to install the phase
+    is_installing_phase = bool(state.files)
+    is_worker_ahead = _serial(files.get(plan.ROTATION, b"")) == state.serial + 1
+    can_worker_wait = bool(files.get(CA))  # a joining worker has no CA yet
+    if can_worker_wait and (is_installing_phase or is_worker_ahead):
+        return {}  # this machine's files are about to change to the rotation's next phase
     bundle = (worker.pki / CA).read_bytes()
-    replaced = {} if files.get(CA) == bundle else {CA: bundle}
+    replacements = {} if files.get(CA) == bundle else {CA: bundle}
     ca = issuer.make_ca(worker.pki)
     lifetime = timedelta(seconds=worker.certificate_lifetime_s)
-    for each in subjects.worker_certificates(worker, id):
-        name = f"{each.file_name}.crt"
+    for subject in subjects.worker_certificates(worker, id):
+        name = f"{subject.file_name}.crt"
         try:
             old = files.get(name, b"")
             if issuer.has_other_issuer(old, ca):  # its key may have leaked with the old CA's
                 pem: bytes | None = b""
             else:
-                pem = issuer.reissue(ca, each.user, each.groups, each.hosts, old, lifetime)
+                pem = issuer.reissue(ca, subject.user, subject.groups, subject.hosts, old, lifetime)
         except ValueError as error:
             raise BadRequest(f"{name} is not a certificate or a public key") from error
         if pem is not None:
-            replaced[name] = pem
+            replacements[name] = pem
     phase = rotation_state.encode(state) if state.serial else b""
-    if all(replaced.values()) and not state.files and files.get(plan.ROTATION, phase) != phase:
-        replaced[plan.ROTATION] = phase
-    return replaced
+    # The worker gets the new phase last, once it has all the keys and certificates for it.
+    needs_new_key = not all(replacements.values())
+    has_other_phase = files.get(plan.ROTATION, phase) != phase
+    if has_other_phase and not needs_new_key and not is_installing_phase:
+        replacements[plan.ROTATION] = phase
+    return replacements
 
 
 def _serial(rotation: bytes) -> int:
+    """Return the serial number of a rotation state, which grows with each phase."""
     try:
         return rotation_state.decode(rotation).serial
     except ValueError:  # the rotation state is missing or corrupt

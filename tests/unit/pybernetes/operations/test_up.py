@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.cluster import control, launch, plan
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.operations.up import ATTEMPTS_MAX, _wait_ready
+from pybernetes.operations.readiness import ATTEMPTS_MAX, wait_ready
 
 
 def crash_loop(listener: socket.socket) -> None:
@@ -29,7 +29,7 @@ def test_up_gives_up_on_a_process_that_crashes_after_being_ready(tmp_path: Path)
     with control.listen(spec) as listener, ThreadPoolExecutor() as threads:
         threads.submit(crash_loop, listener)
         with pytest.raises(ClusterError, match="node-1 failed to start: exited with 1"):
-            _wait_ready(spec, 60, 0)
+            wait_ready(spec, 60, 0)
 
 
 def test_variables_overridden_by_cluster_flags_are_reported(tmp_path: Path) -> None:

@@ -1,0 +1,30 @@
+"""`pybernetes down`: stops a cluster, and keeps its data."""
+
+from pybernetes.cluster import (
+    cleanup,
+    launch,
+    run_dir,
+)
+from pybernetes.cluster.spec import ClusterSpec
+
+from .systemd import service as systemd
+
+STOP_TIMEOUT_S = 60
+
+
+def stop(spec: ClusterSpec, supervisor: int | None, *, remove_pods: bool = False) -> None:
+    """Stop a cluster's processes, and undo their changes to the host. Raises ClusterError.
+
+    The pods' logs and emptyDirs are kept, unless `remove_pods` is set.
+    """
+    if remove_pods:
+        run_dir.discard_pods(spec.run)
+    elif supervisor and not launch.is_current(spec):
+        run_dir.end([supervisor], 0)  # on SIGTERM an older release would remove the pods
+        supervisor = None
+    if systemd.stop(spec.data_dir):
+        supervisor = run_dir.locked_by(spec.run)
+    is_clean = run_dir.end_supervisor(spec.run, supervisor, STOP_TIMEOUT_S)
+    if not is_clean or (remove_pods and cleanup.has_pods(spec)):
+        cleanup.clean_unsupervised(spec, STOP_TIMEOUT_S, remove_pods=remove_pods)
+    launch.forget(spec)

@@ -1,0 +1,152 @@
+"""Prepares the data directory and the host for the start of a supervisor."""
+
+import os
+import socket
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from pybernetes.cluster import (
+    data_dirs,
+    launch,
+    moves,
+    networks,
+    old_proxy,
+    overwritten_modules,
+    platforms,
+    ports,
+    preflight,
+    run_dir,
+    store_data,
+)
+from pybernetes.cluster.children import STOP_ORDER
+from pybernetes.cluster.pki import certificates
+from pybernetes.cluster.plan import NETWORK
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
+from pybernetes.component.rpc.transports import requested_pair
+
+from .backup import progress
+from .machines import local
+
+TAKEOVER_GRACE_S = 3.0
+"""How long the services of a previous supervisor may drain."""
+STORE_METRICS_VARIABLE = "PYBERNETES_STORE_METRICS_LISTEN"
+"""If it is set, the store gets no --metrics-listen flag, which would override it."""
+
+
+def prepare(
+    spec: ClusterSpec,
+    saved: ClusterSpec | None,
+    overrides: Mapping[str, Any],
+    owner: int | None = None,
+    reserved: Sequence[socket.socket] = (),
+) -> tuple[ClusterSpec, list[socket.socket]]:
+    """Stop leftover services, choose addresses and ports, and save them in cluster.json.
+
+    Returns the spec, and the sockets that reserve its CIDRs and ports. If the cluster was not
+    stopped with `down`, its settings are restored to the environment. Raises ClusterError.
+    """
+    progress.refuse_half_restored(spec.data_dir)
+    local.require_member(spec)
+    spec = preflight.with_node_groups(spec)
+    spec = _restore_saved_variables(spec)
+    spec = _with_transport(spec, overrides)
+    spec = platforms.adapted(spec)  # the environment may have chosen the transport
+    if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
+        spec = replace(spec, environment=launch.settings_of(os.environ))
+    is_new = saved is None or not spec.pki.exists()
+    if not is_new:
+        store_data.check(spec)
+        certificates.require_cas(spec, is_running=False)
+    listening = _stop_leftover_services(spec)
+    if saved is None:
+        spec, sockets = _choose_networks(spec, overrides)
+    else:
+        sockets = [*reserved] or networks.reserve_all(spec)
+    if not reserved:
+        has_api_port = ports.take(spec.api_port, sockets, spec.api_address)
+        if not has_api_port and saved is None and "api_port" not in overrides:
+            spec = replace(spec, api_port=ports.free_port(claims=sockets))
+        spec = replace(spec, ports=ports.choose(spec, listening, sockets))
+    if STORE_METRICS_VARIABLE in os.environ:
+        spec = replace(spec, ports=ports.without_store_metrics(spec.ports))
+    preflight.check(spec, listening)
+    for name in launch.overridden(spec, os.environ):
+        print(f"Warning: {name} is ignored: `up` sets this flag", file=sys.stderr)
+    for conflict in overwritten_modules.find():
+        print(f"Warning: {conflict.cause}. Fix: {conflict.fix}", file=sys.stderr)
+    spec.data_dir.chmod(0o700)  # the user may have created the directory
+    if spec != saved or not moves.is_recorded(spec.data_dir):
+        save(spec)
+    if is_new:
+        store_data.allow_first_start(spec)
+    for directory in (spec.run, spec.logs, spec.pki):
+        directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+    save_backup_credentials(spec, overrides)
+    if spec.machine:
+        local.prepare(spec)
+    run_dir.remove_marker(spec.run / run_dir.DISCARD_PODS)
+    launch.record(spec, owner)
+    return spec, sockets
+
+
+def _choose_networks(
+    spec: ClusterSpec, overrides: Mapping[str, Any]
+) -> tuple[ClusterSpec, list[socket.socket]]:
+    """Give a new cluster free CIDRs where no flag sets them; return the sockets that hold them."""
+    fixed = overrides.keys() & networks.FLAGS.keys()
+    used_cidrs = data_dirs.cidrs_taken()
+    spec, sockets = networks.choose(spec, fixed, used_cidrs, data_dirs.networks_last_used())
+    return replace(spec, has_own_pod_cidr="pod_cidr" in fixed), sockets
+
+
+def save_backup_credentials(spec: ClusterSpec, overrides: Mapping[str, Any]) -> None:
+    """Store the credentials for scheduled backups, if this `up` has set --backup-to."""
+    if "backup_to" in overrides:
+        from .backup import settings
+
+        settings.save_credentials(spec)
+
+
+def _restore_saved_variables(spec: ClusterSpec) -> ClusterSpec:
+    """Add the saved variables to the environment. An empty one is removed from cluster.json."""
+    settings = {**spec.environment, **launch.read(spec).settings, **launch.settings_of(os.environ)}
+    os.environ.update(settings)
+    for name, value in settings.items():
+        if not value and (spec.machine or name in spec.environment):
+            del os.environ[name]
+    kept = {name: value for name, value in spec.environment.items() if settings[name]}
+    return replace(spec, environment=kept)
+
+
+def _with_transport(spec: ClusterSpec, overrides: Mapping[str, Any]) -> ClusterSpec:
+    """Choose the transport by flag, environment or cluster.json, in this order."""
+    try:
+        requested = requested_pair()
+    except ValueError as error:
+        raise ClusterError(str(error)) from error
+    if requested is None or "transport" in overrides:
+        return spec
+    return replace(spec, transport=requested.value)
+
+
+def _stop_leftover_services(spec: ClusterSpec) -> list[str]:
+    """Stop a previous supervisor's services, not the pods; return the remaining processes' names.
+
+    The proxy forwards traffic until its successor has taken over.
+    """
+    running = run_dir.running_pids(spec.run)
+    agents = [pid for name, pid in running.items() if name.startswith("node-")]
+    run_dir.end(agents, 0)  # on SIGTERM they may be configured to stop their pods
+    survivors = (*old_proxy.NAMES, NETWORK)
+    # In order: leaders release their Leases, requests finish, the store's leadership moves.
+    any_name = ("",)
+    for prefixes in (*STOP_ORDER, any_name):
+        pids = [
+            pid
+            for name, pid in run_dir.running_pids(spec.run).items()
+            if name.startswith(prefixes) and name not in survivors
+        ]
+        run_dir.end(pids, TAKEOVER_GRACE_S)
+    return list(run_dir.running_pids(spec.run))

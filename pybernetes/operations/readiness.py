@@ -1,0 +1,76 @@
+"""Waits until a starting cluster is ready, prints its progress, and explains a failure."""
+
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from pybernetes.cluster import (
+    control,
+    launch,
+    run_dir,
+    store_data,
+)
+from pybernetes.cluster.log_file import last_line
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+
+from .down import stop
+from .machines import local
+
+ATTEMPTS_MAX = 3
+"""`up` gives up when a process has exited this many times, even if it was ready in between."""
+
+
+def wait_ready(
+    spec: ClusterSpec, timeout_s: float, started_s: float, new_supervisor: int | None = None
+) -> None:
+    """Wait until all processes and nodes are ready. Raises ClusterError.
+
+    `new_supervisor` is the pid of the supervisor if the cluster was down: a failure then stops the
+    cluster again. Any other cluster keeps running, with its pods.
+    """
+    reported: set[str] = set()
+    restarts_before: dict[str, int] = {}
+
+    def report(name: str, text: str) -> None:
+        if name not in reported:
+            reported.add(name)
+            print(f"  {time.monotonic() - started_s:5.2f} s  {text}", flush=True)
+
+    for status in control.statuses(spec, timeout_s):
+        if spec.machine:  # it may be fenced at any time
+            local.require_member(load(spec.data_dir) or spec)
+        for process in status["processes"]:
+            name = process["name"]
+            attempts = process["restarts"] - restarts_before.setdefault(name, process["restarts"])
+            if process["state"] == "ready":
+                report(name, f"{name} is ready")
+            elif attempts >= ATTEMPTS_MAX:
+                local.require_member(spec)
+                raise _give_up(spec, process, new_supervisor)
+        for node in status["nodes_ready"]:
+            display_name = spec.machine if spec.machine and node == "node-1" else node
+            report(f"Node {node}", f"node {display_name} is Ready")
+        if not control.unready(spec, status):
+            return
+    # The statuses end only when the supervisor exits.
+    if new_supervisor is not None and not run_dir.running_pids(spec.run):
+        launch.forget(spec)
+    local.require_member(spec)
+    log = spec.logs / "supervisor.log"
+    line = last_line(log)
+    if line.startswith("pybernetes: "):  # an error for the user, not a crash
+        raise ClusterError(line.removeprefix("pybernetes: "))
+    raise ClusterError(f"the supervisor has exited. The last line of {log}: {line}")
+
+
+def _give_up(
+    spec: ClusterSpec, process: Mapping[str, Any], new_supervisor: int | None
+) -> ClusterError:
+    """Stop a cluster that was down before; return the error about the process that failed."""
+    name = process["name"]
+    text = f"{name} failed to start: {process['detail']}\nLog: {spec.logs / name}.log"
+    if name in store_data.lost(spec):  # replacing it needs the other members
+        text += f"\nThe other members keep the cluster running. See {store_data.GUIDE}."
+    elif new_supervisor is not None:
+        stop(spec, new_supervisor)
+    return ClusterError(text)

@@ -1,0 +1,87 @@
+"""Runs the supervisor of a prepared cluster: in the background, under systemd, or in this process.
+
+The supervisor itself is `cluster/supervisor.py`.
+"""
+
+import os
+import socket
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pybernetes.cluster import (
+    control,
+    forks,
+    programs,
+    run_dir,
+)
+from pybernetes.cluster.pki import certificates
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.rpc.transports import VARIABLE
+from pybernetes.linux.process_title import set_process_title
+
+from .systemd import service as systemd
+
+if TYPE_CHECKING:
+    from .backup.schedule import Schedule
+
+
+def start_supervisor(spec: ClusterSpec, sockets: list[socket.socket], owner: int | None) -> int:
+    """Start the supervisor in the background; return its pid."""
+    if (unit := systemd.find(spec.data_dir)) is not None:
+        for reservation in sockets:  # the systemd service reserves them again
+            reservation.close()
+        return systemd.start(spec, unit)
+    sockets = [control.listen(spec), *sockets]
+    main = partial(_supervise_detached, spec, sockets, owner)
+    pid = forks.fork(partial(forks.run_as, f"{run_dir.SUPERVISE}{spec.data_dir}", main))
+    for reservation in sockets:
+        reservation.close()
+    return pid
+
+
+def _supervise_detached(spec: ClusterSpec, sockets: list[socket.socket], owner: int | None) -> int:
+    os.setsid()
+    programs.write_to(spec.logs / "supervisor.log")
+    os.chdir(spec.data_dir)
+    if spec.privileged or os.geteuid() == 0:
+        return supervise(spec, sockets, owner)
+    from .systemd import scope  # a systemd scope gives a rootless cluster its own cgroup
+
+    return supervise(spec, sockets, owner, scope.enter(spec.data_dir))
+
+
+def supervise(
+    spec: ClusterSpec,
+    sockets: list[socket.socket],
+    owner: int | None = None,
+    wait_for_scope: Callable[[], None] = lambda: None,
+) -> int:
+    """Run a cluster until SIGTERM; return the exit code.
+
+    `sockets` are its control socket and the reservations from `preparation.prepare`. The cluster
+    also stops when the process `owner` exits.
+    """
+    os.environ[VARIABLE] = spec.transport  # this process is the supervisor: its services inherit it
+    try:
+        issuing = certificates.Issuing(spec)
+    except BlockingIOError:
+        print(f"pybernetes: {forks.TOO_MANY}", file=sys.stderr)
+        return 1
+    from pybernetes.cluster.supervisor import Supervisor
+
+    wait_for_scope()  # systemd created the scope during the import
+    set_process_title("pybernetes", f"{run_dir.SUPERVISE}{spec.data_dir}")
+    try:
+        Supervisor(spec, sockets, _load_backups).run(issuing, owner, systemd.notify_started)
+    except ClusterError as error:
+        print(f"pybernetes: {error}", file=sys.stderr)
+        return 1
+    return 0
+
+
+def _load_backups() -> "Schedule":
+    from .backup.schedule import Schedule
+
+    return Schedule()
