@@ -57,6 +57,7 @@ nav:
       - Changing it:
           - repository/CONTRIBUTING.md
           - checklists/new-resource.md
+          - checklists/new-pod-field.md
           - checklists/new-reconciler.md
           - checklists/new-plugin.md
           - checklists/new-rpc.md
