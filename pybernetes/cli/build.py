@@ -13,7 +13,7 @@ from types import FrameType
 from typing import TYPE_CHECKING
 
 from pybernetes.cluster import data_dirs
-from pybernetes.cluster.spec import ClusterError
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 
 from . import docker_flags
 from .arguments import Commands, data_dir, selected_or_none
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from pybernetes.operations.build import BuildJob
 
 FILE_BYTES_MAX = 1 << 20
-"""The limit of a Dockerfile, a .dockerignore and a secret."""
-NAMES = ("Dockerfile", "dockerfile", "Containerfile")
+"""The size limit of a Dockerfile, a .dockerignore and a secret."""
+DOCKERFILE_NAMES = ("Dockerfile", "dockerfile", "Containerfile")
 QUIET_LINES_MAX = 1000
 """How much of its output a quiet build keeps, in case it fails."""
 
@@ -63,12 +63,12 @@ def add_command(commands: Commands) -> None:
 
 
 def _build(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.build import build_archive, build_for_cluster, build_for_user
+    from pybernetes.operations.build import build_for_cluster, build_for_user
 
     spec = selected_or_none(arguments)
     archive = archive_path(arguments)
     if archive:
-        run_build(arguments, lambda job: build_archive(job, spec, archive))
+        build_into_archive(arguments, spec, archive)
     elif spec:
         run_build(arguments, lambda job: build_for_cluster(job, spec))
     else:
@@ -78,8 +78,25 @@ def _build(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def run_build(arguments: argparse.Namespace, build: Callable[["BuildJob"], str]) -> None:
-    """Call `build`, which returns the image's ID, and report the result. Raises ClusterError."""
+def build_into_archive(
+    arguments: argparse.Namespace, spec: ClusterSpec | None, archive: Path
+) -> None:
+    """Run a build whose --output is `archive`. Raises ClusterError."""
+    from pybernetes.operations.build import build_archive
+
+    run_build(arguments, lambda job: build_archive(job, spec, archive), archive=archive)
+
+
+def run_build(
+    arguments: argparse.Namespace,
+    build: Callable[["BuildJob"], str],
+    *,
+    archive: Path | None = None,
+) -> None:
+    """Call `build`, which returns the image's ID, and report the result. Raises ClusterError.
+
+    `archive` is the file of --output. Only with one may the image have no name.
+    """
     from pybernetes.engine.builder.core.errors import BuildError
     from pybernetes.engine.builder.platforms import check_target_platforms
     from pybernetes.operations.build import BuildJob
@@ -88,6 +105,8 @@ def run_build(arguments: argparse.Namespace, build: Callable[["BuildJob"], str])
     if sys.getfilesystemencoding() != "utf-8":  # names and commands would change their meaning
         raise ClusterError("a build needs a UTF-8 locale; set LC_ALL=C.UTF-8")
     names = _names(arguments)
+    if not (names or archive):
+        raise ClusterError("name the image for your pods, as in `pybernetes build -t shop:dev .`")
     for platforms in arguments.platform:
         try:
             check_target_platforms(platforms)
@@ -114,13 +133,13 @@ def run_build(arguments: argparse.Namespace, build: Callable[["BuildJob"], str])
     if docker_flags.is_quiet(arguments):
         print(image_id)
     else:
-        built = ", ".join(names) or archive_path(arguments)
+        built = ", ".join(names) or archive
         print(f"Built {built} in {time.monotonic() - started_s:.1f} s")
 
 
 def _default_dockerfile(context: Path) -> Path:
     """Return the first of the usual files that exists, or else the most usual one."""
-    candidates = [context / name for name in NAMES]
+    candidates = [context / name for name in DOCKERFILE_NAMES]
     return next(filter(Path.exists, candidates), candidates[0])
 
 
@@ -130,13 +149,11 @@ def _names(arguments: argparse.Namespace) -> list[str]:
 
     names = []
     for tag in arguments.tag:
-        with _explained(f"--tag {tag}"):
+        with _errors_about(f"--tag {tag}"):
             name = parse(tag)
             if name.digest:
                 raise ValueError("a name cannot have a digest")
             names.append(str(name))
-    if not (names or archive_path(arguments)):
-        raise ClusterError("name the image for your pods, as in `pybernetes build -t shop:dev .`")
     return names
 
 
@@ -164,23 +181,30 @@ def _request(arguments: argparse.Namespace, context: Path, file: Path) -> "Reque
 
     candidates = (Path(f"{file}.dockerignore"), context / ".dockerignore")
     ignore_file = next(filter(os.path.exists, candidates), None)
-    with _explained(str(ignore_file)):
+    with _errors_about(str(ignore_file)):
         lines = decode_lines(_read(ignore_file)) if ignore_file else []
-        ignored = IgnoreRules(each for each in lines if not each.startswith("#"))
-    given = (each.partition("=") for each in arguments.build_arg)
+        ignored = IgnoreRules(line for line in lines if not line.startswith("#"))
     return Request(
         dockerfile=parse(_read(Path("/dev/stdin") if arguments.file == "-" else file)),
         context=context,
         ignored=ignored,
         hidden=(data_dirs.home(), data_dir(arguments)),
         target=arguments.target,
-        build_args={
-            k: v if has else os.environ[k] for k, has, v in given if has or k in os.environ
-        },
+        build_args=dict(_build_args(arguments.build_arg)),
         labels=dict(_labels(arguments.label)),
         secrets=dict(_secrets(arguments.secret)),
         uses_cache=not arguments.no_cache,
     )
+
+
+def _build_args(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield the name and value of each --build-arg. A bare name takes the environment's value."""
+    for text in texts:
+        name, has_value, value = text.partition("=")
+        if has_value:
+            yield name, value
+        elif name in os.environ:
+            yield name, os.environ[name]
 
 
 def _labels(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
@@ -192,10 +216,11 @@ def _labels(texts: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
+    """Yield the ID and content of each --secret. Raises ClusterError."""
     from pybernetes.engine.builder.core.mounts import parse_options
 
     for text in texts:
-        with _explained("--secret"):
+        with _errors_about("--secret"):
             options = parse_options(text)
         id = options.pop("id", "")
         kind = options.pop("type", "")
@@ -203,18 +228,22 @@ def _secrets(texts: Sequence[str]) -> Iterator[tuple[str, bytes]]:
         variable = options.pop("env", "")
         if options or not id or kind not in ("", "env", "file") or (source and variable):
             raise ClusterError("--secret: expected id=ID,src=FILE or id=ID,env=VARIABLE")
-        if kind == "env" or not (kind or source or id not in os.environ):
+        id_names_variable = not kind and not source and id in os.environ
+        if kind == "env" or id_names_variable:
             variable = variable or source or id
         if variable and variable not in os.environ:
             raise ClusterError(f"--secret id={id}: the variable {variable} is not set")
-        yield (
-            id,
-            os.environb[variable.encode()] if variable else _read(data_dirs.expand(source or id)),
-        )
+        if variable:
+            yield id, os.environb[variable.encode()]
+        else:
+            yield id, _read(data_dirs.expand(source or id))
 
 
 def archive_path(arguments: argparse.Namespace) -> Path | None:
-    """Return the file of --output, which may have Docker's form. Raises ClusterError."""
+    """Return the file of --output, if any. Raises ClusterError.
+
+    The flag's value is a path, or has Docker's form `type=docker,dest=FILE`.
+    """
     from pybernetes.engine.builder.core.mounts import parse_options
 
     text = arguments.output
@@ -222,7 +251,7 @@ def archive_path(arguments: argparse.Namespace) -> Path | None:
         return None
     if arguments.load:
         raise ClusterError("--load cannot be combined with --output; load the archive afterwards")
-    with _explained("--output"):
+    with _errors_about("--output"):
         options = parse_options(text) if text.startswith(("type=", "dest=")) else {"dest": text}
     destination = options.pop("dest", "")
     kind = options.pop("type", "docker")
@@ -242,13 +271,15 @@ def _writable_file(flag: str, text: str) -> Path:
 
 def _read(path: Path) -> bytes:
     with path.open("rb") as file:
-        if len(data := file.read(FILE_BYTES_MAX + 1)) > FILE_BYTES_MAX:
-            raise ClusterError(f"{path} is larger than {FILE_BYTES_MAX >> 20} MiB")
+        data = file.read(FILE_BYTES_MAX + 1)
+    if len(data) > FILE_BYTES_MAX:
+        raise ClusterError(f"{path} is larger than {FILE_BYTES_MAX >> 20} MiB")
     return data
 
 
 @contextmanager
-def _explained(subject: str) -> Iterator[None]:
+def _errors_about(subject: str) -> Iterator[None]:
+    """Convert a ValueError to a ClusterError that starts with `subject`, such as a flag."""
     try:
         yield
     except ValueError as error:
@@ -256,9 +287,11 @@ def _explained(subject: str) -> Iterator[None]:
 
 
 def _interrupt(_number: int, frame: FrameType | None) -> None:
-    """Clean up as after Ctrl-C, even where that is ignored."""
+    """Handle SIGTERM like Ctrl-C, so that the build cleans up, even if SIGINT is ignored."""
     handler = signal.getsignal(signal.SIGINT)
-    (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
+    if not callable(handler):
+        handler = signal.default_int_handler
+    handler(signal.SIGINT, frame)
 
 
 def _report(line: str) -> None:

@@ -19,7 +19,9 @@ def add_command(commands: Commands) -> None:
         "List or remove images. These are the images of a cluster that uses the process runtime"
         " and, unless a flag selects a cluster, those that you have built without one."
     )
-    steps = Commands(commands.add_for_cluster("images", _images, help), required=False)
+    parser = commands.add_for_cluster("images", _images, help)
+    parser.set_defaults(subcommand="list")
+    steps = Commands(parser, required=False)
     help = "Remove images. Running containers are not affected."
     remove = steps.add_for_cluster("remove", _remove, help, is_nested=True)
     remove.add_argument("images", nargs="+", metavar="NAME|ID", help="an ID stands for all names")
@@ -30,8 +32,9 @@ def add_command(commands: Commands) -> None:
     prune = steps.add_for_cluster("prune", _prune, help, is_nested=True)
     help = "first remove the cluster's images that no running container uses, even loaded ones"
     prune.add_argument("--all", action="store_true", help=help)
-    for parser in (remove, prune):
-        parser.set_defaults(removes=True)
+    # `main` does not let the kubeconfig choose the cluster for a command that `removes`.
+    remove.set_defaults(subcommand="remove", removes=True)
+    prune.set_defaults(subcommand="prune", removes=True)
 
 
 def _images(arguments: argparse.Namespace) -> int:
@@ -43,9 +46,10 @@ def _images(arguments: argparse.Namespace) -> int:
         _print_table(stores.cluster.images())
         space = space_of(stores.cluster)
         print(
-            f"{_size(space.total_bytes)} in {space.directory}: {_size(space.own_bytes)} for this"
-            f" cluster, {_size(space.unreferenced_bytes)} for no cluster,"
-            f" {_size(space.build_cache_bytes)} more for the build cache",
+            f"{_format_size(space.total_bytes)} in {space.directory}:"
+            f" {_format_size(space.own_bytes)} for this cluster,"
+            f" {_format_size(space.unreferenced_bytes)} for no cluster,"
+            f" {_format_size(space.build_cache_bytes)} more for the build cache",
             file=sys.stderr,
         )
     if stores.cluster_note:
@@ -63,25 +67,27 @@ def print_user_images(store: "Store", *, with_header: bool) -> None:
     """List the images that were built without a cluster."""
     from pybernetes.operations.stored_images import space_of
 
-    size = _size(space_of(store).own_bytes)
+    size = _format_size(space_of(store).own_bytes)
     title = f"Built without a cluster ({size}); `pybernetes load NAME` gives one to the nodes:"
     print(title, file=sys.stderr)
     _print_table(store.images(), with_header=with_header)
 
 
 def _open_stores(arguments: argparse.Namespace) -> "Stores":
-    """A command line that selects a cluster is not about the user's own images."""
+    """Return the cluster's images, and also the user's unless a flag selects a cluster."""
     from pybernetes.operations.stored_images import open_stores
 
     return open_stores(selected_or_none(arguments), with_user=not has_selection(arguments))
 
 
 def _print_table(entries: Iterable["ImageEntry"], *, with_header: bool = True) -> None:
-    rows = [
-        (name, entry.image.id[7:19], _size(entry.image.size_bytes))
-        for entry in entries
-        for name in [name for name in entry.names if "@" not in name] or entry.names or ("-",)
-    ]
+    from pybernetes.operations.stored_images import short_id
+
+    rows = []
+    for entry in entries:
+        tags = [name for name in entry.names if "@" not in name]
+        for name in tags or entry.names or ("-",):
+            rows.append((name, short_id(entry.image.id), _format_size(entry.image.size_bytes)))
     header, *lines = table(("NAME", "ID", "SIZE"), sorted(rows))
     if with_header:
         print(header)
@@ -102,7 +108,7 @@ def _prune(arguments: argparse.Namespace) -> int:
 
     spec = existing(arguments) if arguments.all else selected_or_none(arguments)
     prune_user_images(arguments)
-    print(f"Freed {_size(prune_images(spec, with_names=arguments.all))}")
+    print(f"Freed {_format_size(prune_images(spec, with_names=arguments.all))}")
     return 0
 
 
@@ -115,5 +121,5 @@ def prune_user_images(arguments: argparse.Namespace) -> None:
             print(f"Removed {name}")
 
 
-def _size(size_bytes: int) -> str:
+def _format_size(size_bytes: int) -> str:
     return f"{size_bytes / 1e6:.1f} MB"

@@ -1,4 +1,9 @@
-"""Runs each command of `pybernetes` for a cluster in Docker, or refuses it."""
+"""Runs each command of `pybernetes` for a cluster in Docker, or refuses it.
+
+`up --in-docker` puts a whole cluster into one container, and a forwarder process relays its ports
+to the host. `main` sends the commands for such a cluster here. Most are run again inside the
+container, with files copied in or out.
+"""
 
 import argparse
 import json
@@ -24,7 +29,7 @@ from pybernetes.operations.in_docker.container import HOST_FILES, Container, Fai
 from pybernetes.operations.purge import purge
 
 from . import backup, build, docker_flags, images, in_docker_up, logs
-from .arguments import data_dir, existing, has_selection, without_selection
+from .arguments import data_dir, existing, has_selection, selected_or_none, without_selection
 from .load import print_note
 
 ON_HOST = ("env", "kubeconfig", "console")
@@ -43,13 +48,16 @@ def run(argv: Sequence[str], arguments: argparse.Namespace) -> int:
         )
     if name == "env" and arguments.store:
         raise ClusterError("--store is not supported for a cluster in Docker")
-    is_as_user = name == "why" and (arguments.kubeconfig is not None or arguments.context)
+    uses_own_kubeconfig = name == "why" and (arguments.kubeconfig is not None or arguments.context)
     container = containers.of(directory)
     try:
-        if name in ON_HOST or is_as_user:
+        if name in ON_HOST or uses_own_kubeconfig:
             return int(arguments.command(arguments))
-        if name in ("up", "restore"):
-            (in_docker_up.up if name == "up" else in_docker_up.restore)(container, arguments)
+        if name == "up":
+            in_docker_up.up(container, arguments)
+            return 0
+        if name == "restore":
+            in_docker_up.restore(container, arguments)
             return 0
         if name not in HANDLERS:
             raise ClusterError(f"`{name}` is not supported for a cluster in Docker")
@@ -93,8 +101,8 @@ def _status(container: Container, arguments: argparse.Namespace, command: list[s
         print(json.dumps({**json.loads(output), "docker": docker}))
     else:
         print(f"{output}Container:    {container.name}")
-        for port, other in moved.items():
-            print(f"Port {port} is not available on this machine; use {LOOPBACK}:{other}.")
+        for port, substitute in moved.items():
+            print(f"Port {port} is not available on this machine; use {LOOPBACK}:{substitute}.")
         if not is_forwarding:
             print(hints.for_cluster(NO_FORWARDER, container.directory))
     return code or int(not is_forwarding)
@@ -139,17 +147,16 @@ def _down(container: Container, arguments: argparse.Namespace, _: list[str]) -> 
 def _build(container: Container, arguments: argparse.Namespace, _: list[str]) -> int:
     """Build on the host, which has the context."""
     platforms.require_linux("`pybernetes build`")
-    if build.archive_path(arguments):
-        return int(arguments.command(arguments))
-    from pybernetes.operations.build import build_archive, temporary
+    if output_file := build.archive_path(arguments):
+        build.build_into_archive(arguments, selected_or_none(arguments), output_file)
+        return 0
+    from pybernetes.operations.build import build_archive_for_load, temporary_build_directory
 
     spec = existing(arguments)
-    with temporary() as directory:
+    with temporary_build_directory() as directory:
         archive = directory / "image.tar"
-        build.run_build(
-            arguments, lambda job: build_archive(job, spec, archive, is_for_cluster=True)
-        )
-        with container.started(), _in_container(container, str(archive)) as copy:
+        build.run_build(arguments, lambda job: build_archive_for_load(job, spec, archive))
+        with container.started(), _copy_into_container(container, str(archive)) as copy:
             output = "".join(container.lines(["load", copy]))
     if not docker_flags.is_quiet(arguments):
         print(output, end="")
@@ -163,26 +170,24 @@ def _images(container: Container, arguments: argparse.Namespace, command: list[s
     # The host has the build cache and the user's own images.
     from pybernetes.operations.stored_images import open_stores, prune_images
 
-    is_prune = "all" in arguments
-    is_remove = "images" in arguments
-    if is_prune:
+    if arguments.subcommand == "prune":
         images.prune_user_images(arguments)
         print(f"Freed {prune_images(None, with_names=False) / 1e6:.1f} MB on the host")
-        return
-    is_about_user = not (is_remove or has_selection(arguments))
-    if store := open_stores(None, with_user=is_about_user).user:
-        images.print_user_images(store, with_header=False)
+    elif arguments.subcommand == "list" and not has_selection(arguments):
+        store = open_stores(None, with_user=True).user
+        if store:
+            images.print_user_images(store, with_header=False)
 
 
 def _load(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
     with container.started():
         for source in arguments.sources:
-            with _in_container(container, source) as copy:
+            with _copy_into_container(container, source) as copy:
                 container.run(["load", f"--as={arguments.tag}", copy])
 
 
 @contextmanager
-def _in_container(container: Container, source: str) -> Iterator[str]:
+def _copy_into_container(container: Container, source: str) -> Iterator[str]:
     """Copy an archive or an image of the host into the container; yield its path there."""
     path = data_dirs.resolve(source)
     with path.open("rb") if path.is_file() else TemporaryFile() as archive:
@@ -230,7 +235,8 @@ def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -
 
 
 HANDLERS: dict[str, Callable[[Container, argparse.Namespace, list[str]], int | None]] = {
-    **dict.fromkeys(("why", "rotate"), _run_in_container),
+    "why": _run_in_container,
+    "rotate": _run_in_container,
     "images": _images,
     "doctor": _doctor,
     "status": _status,
@@ -240,3 +246,6 @@ HANDLERS: dict[str, Callable[[Container, argparse.Namespace, list[str]], int | N
     "load": _load,
     "backup": _backup,
 }
+"""The handler of each command. It gets the command line for the container, and may return an exit
+code.
+"""

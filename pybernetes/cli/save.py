@@ -25,7 +25,8 @@ def _save(arguments: argparse.Namespace) -> int:
 
     spec = existing(arguments)
     progress.refuse_half_restored(spec.data_dir)
-    location, name = locations.split(file := locations.parse(arguments.file))
+    file = locations.parse(arguments.file)
+    location, name = locations.split(file)
     if not name or os.path.isdir(file):
         raise ClusterError(f"{arguments.file!r} is not the name of a file")
     target = destinations.destination(location, spec.data_dir)
@@ -37,8 +38,8 @@ def _save(arguments: argparse.Namespace) -> int:
     print(f"Saved {target.url(name)} ({saved.size_bytes / 1e6:.1f} MB).")
     if saved.paused:
         print(f"Containers with a PVC were paused for {saved.paused_s:.1f} s.")
-    care = "keep the bucket private" if file.startswith(locations.S3) else "its mode is 0600"
-    print(f"It has every Secret and the cluster's private keys, so {care}.")
+    precaution = "keep the bucket private" if file.startswith(locations.S3) else "its mode is 0600"
+    print(f"It has every Secret and the cluster's private keys, so {precaution}.")
     for note in outside.listing("The data of these volumes is not saved:", saved.unsaved):
         print(f"Warning: {note}")
     return 0

@@ -15,12 +15,13 @@ INTERVAL_S: Final = 5.0
 """A command that takes less reports nothing."""
 REPORT: Final = re.compile(r"^ +\d+ s  still .*\n", re.MULTILINE)
 
-_current = [""]
+_current_text = ""
 
 
 def doing(text: str) -> None:
     """Set the text of the following reports, if there are any."""
-    _current[0] = text
+    global _current_text
+    _current_text = text
 
 
 @contextmanager
@@ -32,19 +33,18 @@ def reporting(text: str) -> Iterator[None]:
     started_s = time.monotonic()
 
     def report(*_: object) -> None:
-        with suppress(OSError):  # not `print`, which the signal may have interrupted
-            os.write(
-                2, os.fsencode(f"  {time.monotonic() - started_s:5.0f} s  still {_current[0]}\n")
-            )
+        line = f"  {time.monotonic() - started_s:5.0f} s  still {_current_text}\n"
+        with suppress(OSError):
+            os.write(2, os.fsencode(line))  # not `print`, which the signal may have interrupted
 
     doing(text)
-    handler = signal.signal(signal.SIGALRM, report)
-    timer = signal.setitimer(signal.ITIMER_REAL, INTERVAL_S, INTERVAL_S)
+    previous_handler = signal.signal(signal.SIGALRM, report)
+    previous_timer = signal.setitimer(signal.ITIMER_REAL, INTERVAL_S, INTERVAL_S)
     try:
         yield
     finally:
-        signal.setitimer(signal.ITIMER_REAL, *timer)
-        signal.signal(signal.SIGALRM, handler)
+        signal.setitimer(signal.ITIMER_REAL, *previous_timer)
+        signal.signal(signal.SIGALRM, previous_handler)
 
 
 def stop() -> None:

@@ -66,6 +66,13 @@ class _Builder:
             progress=self.progress,
         )
 
+    async def write_archive(self, image: StoredImage, path: Path) -> str:
+        """Write a built image to a file; return the ID that it has there."""
+        with path.open("wb") as file:
+            image_id = await export(self.store, image, self.job.names, file)
+        warn_of_stand_in_ids(image, self.store, self.progress)
+        return image_id
+
     def record_for_load(self, image: StoredImage) -> None:
         """Let `load` find an image that was built for a cluster."""
         layers = self.store.layers
@@ -88,27 +95,36 @@ def build_for_cluster(job: BuildJob, spec: ClusterSpec) -> str:
     if images.require_images(spec) == "process":
         with _prepare_builder(job, spec) as builder:
             return asyncio.run(_build_into_cluster_store(builder))
-    with temporary() as directory:
+    with temporary_build_directory() as directory:
         archive = directory / "image.tar"
-        image_id = build_archive(job, spec, archive, is_for_cluster=True)
-        images.load_image(spec, str(archive), "")
+        image_id = build_archive_for_load(job, spec, archive)
+        images.load_image(spec, str(archive), name="")
     return image_id
 
 
-def build_archive(
-    job: BuildJob, spec: ClusterSpec | None, path: Path, *, is_for_cluster: bool = False
-) -> str:
+def build_archive_for_load(job: BuildJob, spec: ClusterSpec, path: Path) -> str:
+    """Build an image into a temporary file that the caller loads into the cluster; return its ID.
+
+    The image is also recorded, so that `load` can give it to other clusters. Raises BuildError and
+    ClusterError.
+    """
+    with _prepare_builder(job, spec) as builder:
+        image_id = asyncio.run(_build_into_file_and_record(builder, path))
+        builder.store.layers.flush()
+    return image_id
+
+
+def build_archive(job: BuildJob, spec: ClusterSpec | None, path: Path) -> str:
     """Build an image into a file; return its ID. Raises BuildError and ClusterError.
 
-    The cluster only provides base images. With `is_for_cluster`, the caller will load the file into
-    it, and `load` can find the image for others. After a failure, the previous file is still there.
+    The cluster only provides base images. After a failure, the previous file is still there.
     """
     for leftover in path.parent.glob(f".{glob.escape(path.name)}.*.partial"):  # of a killed build
         leftover.unlink(missing_ok=True)
     unfinished = path.with_name(f".{path.name}.{os.getpid()}.partial")
     try:
         with _prepare_builder(job, spec) as builder:
-            image_id = asyncio.run(_build_into_file(builder, unfinished, is_for_cluster))
+            image_id = asyncio.run(_build_into_file(builder, unfinished))
             unfinished.rename(path)
             builder.store.layers.flush()
     finally:
@@ -126,7 +142,8 @@ async def _build_into_cluster_store(builder: _Builder) -> str:
     cluster_store = builder.sources.cluster
     assert cluster_store is not None
     async with builder.build() as image:
-        # First, or a reboot could discard the image after it has taken the previous one's names.
+        # Flush the layers first. Otherwise a reboot could discard the new image after it has taken
+        # the previous image's names.
         builder.store.layers.flush()
         cluster_store.add(image)
         cluster_store.tag(image, builder.job.names)
@@ -136,18 +153,21 @@ async def _build_into_cluster_store(builder: _Builder) -> str:
     return image.id
 
 
-async def _build_into_file(builder: _Builder, path: Path, is_for_cluster: bool) -> str:
+async def _build_into_file(builder: _Builder, path: Path) -> str:
     async with builder.build() as image:
-        with path.open("wb") as file:
-            image_id = await export(builder.store, image, builder.job.names, file)
-        warn_of_stand_in_ids(image, builder.store, builder.progress)
-        if is_for_cluster:
-            builder.record_for_load(image)
+        return await builder.write_archive(image, path)
+
+
+async def _build_into_file_and_record(builder: _Builder, path: Path) -> str:
+    async with builder.build() as image:
+        image_id = await builder.write_archive(image, path)
+        builder.record_for_load(image)
     return image_id
 
 
 @contextmanager
 def _prepare_builder(job: BuildJob, spec: ClusterSpec | None) -> Iterator[_Builder]:
+    """Enter the build's namespaces and open its stores. Raises ClusterError."""
     if spec and spec.data_dir.stat().st_uid != os.geteuid():
         if spec.privileged and os.geteuid() == 0:  # with root_squash, root's files are nobody's
             _report_problems(file_systems.cluster_problems(spec), spec, job.report)
@@ -163,7 +183,7 @@ def _prepare_builder(job: BuildJob, spec: ClusterSpec | None) -> Iterator[_Build
         elif cache_directory:
             layers = LayerStore(cache_directory)
         else:
-            layers = LayerStore(cleanup.enter_context(temporary()))
+            layers = LayerStore(cleanup.enter_context(temporary_build_directory()))
         is_traced = isolation.mode.is_traced
         problems = file_systems.build_problems(layers.path, cluster, is_traced=is_traced)
         _report_problems(problems, cluster, job.report)
@@ -211,7 +231,7 @@ def _report_problems(
 
 
 @contextmanager
-def temporary() -> Iterator[Path]:
+def temporary_build_directory() -> Iterator[Path]:
     """Yield a temporary directory, after removing those that killed builds have left."""
     for leftover in Path(gettempdir()).glob(f"{TEMPORARY_PREFIX}*"):
         with suppress(FileNotFoundError):  # its build has just ended

@@ -1,4 +1,8 @@
-"""Gives a build's process the privileges that RUN needs, or else chooses the tracer."""
+"""Gives a build's process the privileges that RUN needs, or else chooses the tracer.
+
+Root builds in a mount namespace, and another user first enters a user namespace. Where that is not
+possible, commands run under the tracer, which emulates a container with ptrace.
+"""
 
 from typing import NamedTuple
 
@@ -8,7 +12,7 @@ from pybernetes.engine.host import privileges, restrictions, user_namespace
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS, OwnerKeeping
 from pybernetes.engine.images.layer_store import is_machine_root
 from pybernetes.engine.spec import ROOT, TRACED, USER, Mode
-from pybernetes.linux import mounting, namespaces, users
+from pybernetes.linux import mounting, namespaces
 from pybernetes.machinery.host_restrictions import USE_FULL, Restriction
 
 WITHOUT_FULL = Restriction("a rootless cluster has only one user ID without --full", USE_FULL)
@@ -54,8 +58,6 @@ def _restriction_of_real_owners(cluster: ClusterSpec | None) -> Restriction | No
 
 
 def _enter_user_namespace() -> None:
-    on_host = user_namespace.host_ids()
-    users.enter_own()
-    user_namespace.record_entry(on_host)
+    user_namespace.enter_new()
     if not user_namespace.has_subordinate_ids():
         raise OSError(UNMAPPED.cause)

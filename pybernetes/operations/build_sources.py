@@ -28,7 +28,7 @@ def open_image_sources(spec: ClusterSpec | None, *, always_pull: bool) -> ImageS
         store.open()
         return replace(sources, cluster=store)
     if runtime in ("docker", "cri"):
-        return replace(sources, find_in_runtime=partial(images.saved_by_runtime, spec, runtime))
+        return replace(sources, find_in_runtime=partial(images.find_in_runtime, spec, runtime))
     return sources
 
 

@@ -30,7 +30,7 @@ def observe(spec: ClusterSpec) -> dict[str, Json]:
         async with TaskGroup() as tasks:
             queries = {
                 name: tasks.create_task(_query(spec, name, read))
-                for name, read in (("controller", _controllers), ("proxy", _routes))
+                for name, read in (("controller", _list_controllers), ("proxy", _list_routes))
             }
         return {name: task.result() for name, task in queries.items()}
 
@@ -53,23 +53,23 @@ async def _query(
         return {"error": f"Cannot query the {name} without the admin certificate: {error}"}
 
 
-async def _controllers(channel: grpc.aio.Channel) -> Json:
+async def _list_controllers(channel: grpc.aio.Channel) -> Json:
     request = ListControllersRequest()
-    return _tree(await ControllersStub(channel).List(request, timeout=RESPONSE_TIMEOUT_S))
+    return _to_json(await ControllersStub(channel).List(request, timeout=RESPONSE_TIMEOUT_S))
 
 
-async def _routes(channel: grpc.aio.Channel) -> Json:
+async def _list_routes(channel: grpc.aio.Channel) -> Json:
     routes: list[Json] = []
     request = ListRoutesRequest()
     while True:
         reply = await RoutesStub(channel).List(request, timeout=RESPONSE_TIMEOUT_S)
-        routes += map(_tree, reply.routes)
+        routes += map(_to_json, reply.routes)
         if not reply.next_page_token:
             return {"routes": routes}
         request.page_token = reply.next_page_token
 
 
-def _tree(message: Message) -> Json:
+def _to_json(message: Message) -> Json:
     return MessageToDict(
         message, always_print_fields_with_no_presence=True, preserving_proto_field_name=True
     )
@@ -77,20 +77,20 @@ def _tree(message: Message) -> Json:
 
 def format_details(details: dict[str, Json]) -> str:
     """Return a table for each report of `observe`, or why there is none."""
-    blocks = (
-        details[name].get("error") or "\n".join(lines(details[name]))
-        for name, lines in (("controller", _controller_lines), ("proxy", _route_lines))
-    )
+    blocks = []
+    for name, format_lines in (("controller", _controller_lines), ("proxy", _route_lines)):
+        report = details[name]
+        blocks.append(report.get("error") or "\n".join(format_lines(report)))
     return "\n" + "\n\n".join(blocks)
 
 
 def _controller_lines(report: Json) -> Iterator[str]:
     rows = (
         (
-            *(str(each[name]) for name in ("name", "queue_depth", "in_progress", "failing")),
-            _last_error(each["last_error"]) if "last_error" in each else "",
+            *(str(controller[name]) for name in ("name", "queue_depth", "in_progress", "failing")),
+            _last_error(controller["last_error"]) if "last_error" in controller else "",
         )
-        for each in report["controllers"]
+        for controller in report["controllers"]
     )
     yield from table(("CONTROLLER", "QUEUED", "IN PROGRESS", "FAILING", "LAST ERROR"), rows)
     if not report["is_leader"]:
@@ -100,19 +100,19 @@ def _controller_lines(report: Json) -> Iterator[str]:
 def _last_error(error: Json) -> str:
     """Return one line without control characters: users and webhooks write parts of the text."""
     text = f"{error['time']} {error['key']}: {error['message']}"
-    return "".join(each if each.isprintable() else " " for each in text)
+    return "".join(character if character.isprintable() else " " for character in text)
 
 
 def _route_lines(report: Json) -> Iterator[str]:
     rows = (
         (
-            each["service"],
-            f"{each['address']}/{each['protocol']}",
-            f"{each['healthy_backend_count']}/{each['backend_count']}",
-            str(each["connections"]),
-            _problem(each),
+            route["service"],
+            f"{route['address']}/{route['protocol']}",
+            f"{route['healthy_backend_count']}/{route['backend_count']}",
+            str(route["connections"]),
+            _problem(route),
         )
-        for each in report["routes"]
+        for route in report["routes"]
     )
     return table(("SERVICE", "ADDRESS", "HEALTHY", "CONNECTIONS", "PROBLEM"), rows)
 

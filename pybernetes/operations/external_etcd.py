@@ -21,7 +21,11 @@ HELP = {
 def check(
     spec: ClusterSpec, saved: ClusterSpec | None, files: Mapping[str, Path]
 ) -> dict[str, bytes]:
-    """Return the content of `files`, for `install`. Raises ClusterError, OSError."""
+    """Check the flags, and probe etcd if they have changed; return the content of `files`.
+
+    `saved` is the cluster's previous spec; None for a new cluster. `files` has the paths that flags
+    have named, by the keys of FLAGS. Raises ClusterError, OSError.
+    """
     is_tls = bool(spec.etcd_servers) and _is_tls(spec.etcd_servers)
     if files and not is_tls:
         raise ClusterError(f"{FLAGS[next(iter(files))]} needs --etcd-servers with https URLs")
@@ -34,8 +38,10 @@ def check(
         raise ClusterError(f"--etcd-servers with https URLs needs {', '.join(missing)}")
     content = {name: path.read_bytes() for name, path in files.items()}
     is_changed = saved is None or bool(files) or saved.etcd_servers != spec.etcd_servers
-    if is_changed and forks.wait(forks.fork(lambda: _probe(spec, saved, paths))):
-        raise ClusterError("--etcd-servers cannot be used; nothing was changed")
+    if is_changed:
+        probe_pid = forks.fork(lambda: _probe(spec, saved, paths))
+        if forks.wait(probe_pid) != 0:
+            raise ClusterError("--etcd-servers cannot be used; nothing was changed")
     return content
 
 
@@ -47,6 +53,7 @@ def install(spec: ClusterSpec, content: Mapping[str, bytes]) -> None:
 
 
 def _is_tls(servers: str) -> bool:
+    """Return whether the URLs of --etcd-servers are https. Raises ClusterError if invalid."""
     schemes = set()
     for text in servers.split(","):
         try:

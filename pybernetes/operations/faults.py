@@ -36,13 +36,13 @@ class NotRunning(ClusterError):
 
 def targets(spec: ClusterSpec) -> list[str]:
     """Return the names of a cluster's processes."""
-    return [*(each.name for each in processes(spec)), SUPERVISOR]
+    return [*(process.name for process in processes(spec)), SUPERVISOR]
 
 
 def check_target(spec: ClusterSpec, name: str) -> None:
     """Raise ClusterError unless the cluster has a process of this name."""
     if name not in targets(spec):
-        names = ", ".join(f'"{each}"' for each in targets(spec))
+        names = ", ".join(f'"{target}"' for target in targets(spec))
         raise ClusterError(f'Unsupported value: "{name}": the processes of this cluster: {names}')
 
 
@@ -56,14 +56,14 @@ def wait_running(spec: ClusterSpec, name: str) -> None:
 
 def kill(spec: ClusterSpec, name: str) -> int:
     """Send SIGKILL; return the pid once the process is gone. Raises ClusterError."""
-    pid = _signal(spec, name, signal.SIGKILL)
+    pid = _send_signal(spec, name, signal.SIGKILL)
     run_dir.wait_gone(pid, run_dir.KILL_TIMEOUT_S)
     return pid
 
 
 def freeze(spec: ClusterSpec, name: str) -> int:
     """Send SIGSTOP; return the pid. The supervisor restarts a service that stays frozen."""
-    return _signal(spec, name, signal.SIGSTOP)
+    return _send_signal(spec, name, signal.SIGSTOP)
 
 
 def pause(spec: ClusterSpec, name: str) -> int:
@@ -76,7 +76,7 @@ def pause(spec: ClusterSpec, name: str) -> int:
 def thaw(spec: ClusterSpec, name: str) -> None:
     """Let a frozen or paused process continue, if it still exists."""
     with suppress(NotRunning):
-        _signal(spec, name, signal.SIGCONT)
+        _send_signal(spec, name, signal.SIGCONT)
     run_dir.pause_marker(spec.run, name).unlink(missing_ok=True)
 
 
@@ -95,7 +95,10 @@ def run(
     command: Sequence[str] = PYBERNETES,
     meanwhile: Callable[[], object] = lambda: None,
 ) -> None:
-    """Run a command of `pybernetes`. Raises ClusterError with its message."""
+    """Run a command of `pybernetes`, and call `meanwhile` once it has started.
+
+    Raises ClusterError with the command's message.
+    """
     with subprocess.Popen(
         [*command, *arguments], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
     ) as process:
@@ -111,12 +114,14 @@ def run(
         raise ClusterError(errors.strip() if is_explained else f"{errors}{ending}")
 
 
-def _signal(spec: ClusterSpec, name: str, number: int) -> int:
+def _send_signal(spec: ClusterSpec, name: str, number: int) -> int:
     check_target(spec, name)
     if pid := _pid(spec, name):
         with suppress(ProcessLookupError):
-            is_paused_with_workers = name == "apiserver" and number != signal.SIGKILL
-            (os.killpg if is_paused_with_workers else os.kill)(pid, number)
+            if name == "apiserver" and number != signal.SIGKILL:
+                os.killpg(pid, number)  # its workers pause and continue with it
+            else:
+                os.kill(pid, number)
             return pid
     raise NotRunning(f"{name} is not running")
 
@@ -128,9 +133,8 @@ def _pid(spec: ClusterSpec, name: str) -> int | None:
 def check_disk(directory: Path) -> None:
     """Raise ClusterError unless the directory is on a small file system other than the root."""
     stat = os.statvfs(directory)
-    if directory.stat().st_dev == os.stat("/").st_dev or (
-        stat.f_blocks * stat.f_frsize > DISK_BYTES_MAX
-    ):
+    is_root_file_system = directory.stat().st_dev == os.stat("/").st_dev
+    if is_root_file_system or stat.f_blocks * stat.f_frsize > DISK_BYTES_MAX:
         raise ClusterError(
             f"{directory}: the disk fault needs a dedicated file system of at most"
             f" {DISK_BYTES_MAX >> 30} GiB: mount one (mount -t tmpfs -o size=2G tmpfs DIR) and"

@@ -22,13 +22,14 @@ def warn_about_missing_images(spec: ClusterSpec, images_before: str) -> None:
     except (ApiError, KubeconfigError) as error:
         print(f"Warning: cannot check that all pods have their images: {error}", file=sys.stderr)
         return
-    if not (missing := sorted(set(_missing(pods, Store(spec.image_store))))):
+    missing = sorted(set(_describe_missing_images(pods, Store(spec.image_store))))
+    if not missing:
         return
     more = [f"and {len(missing) - NAMED_MAX} more"] if len(missing) > NAMED_MAX else []
     print(
         "Warning: pods now run from their images (--images always). These ran this machine's"
         " programs, and do not start until their images are pulled or loaded:",
-        *(f"  {each}" for each in (*missing[:NAMED_MAX], *more)),
+        *(f"  {line}" for line in (*missing[:NAMED_MAX], *more)),
         hints.for_cluster(
             "On each machine, run `pybernetes load IMAGE`, or go back with `pybernetes down`, then"
             f" `pybernetes up --images {images_before}`.",
@@ -45,20 +46,21 @@ async def _pods_of_process_runtime(spec: ClusterSpec) -> list[Pod]:
         for name in map(spec.node_name, range(1, spec.nodes + 1)):
             runtime = (await client.get(Node, name)).status.node_info.container_runtime_version
             if runtime.startswith("process://"):
-                process_pods += (
-                    await client.list(Pod, field_selector=f"spec.nodeName={name}")
-                ).items
+                pods = await client.list(Pod, field_selector=f"spec.nodeName={name}")
+                process_pods += pods.items
     return process_pods
 
 
-def _missing(pods: Iterable[Pod], store: Store) -> Iterator[str]:
-    for pod in (each for each in pods if each.status.phase not in ("Succeeded", "Failed")):
+def _describe_missing_images(pods: Iterable[Pod], store: Store) -> Iterator[str]:
+    for pod in pods:
+        if pod.status.phase in ("Succeeded", "Failed"):
+            continue
         for container in (*pod.spec.init_containers, *pod.spec.containers):
-            if container.command and not _has(store, container.image):
+            if container.command and not _has_image(store, container.image):
                 yield f"{pod.metadata.namespace}/{pod.metadata.name}: {container.image!r}"
 
 
-def _has(store: Store, image: str) -> bool:
+def _has_image(store: Store, image: str) -> bool:
     try:
         return store.find(str(parse(image))) is not None
     except ValueError:  # without images, any text was accepted

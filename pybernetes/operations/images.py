@@ -1,7 +1,10 @@
-"""Loads images of this machine, and archives, into a cluster's nodes without a registry."""
+"""Loads images of this machine, and archives, into a cluster's nodes without a registry.
+
+The nodes' runtime decides how: `docker load` for "docker", `ctr images import` for "cri", and our
+own image store for "process".
+"""
 
 import asyncio
-import subprocess
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
@@ -28,7 +31,7 @@ from pybernetes.services.nodeagent.runtime.detect import (
 
 from . import local_images
 from .docker_loads import record_loaded
-from .local_images import EngineImage, find_in_engine, run_tool
+from .local_images import EngineImage, run_tool
 
 
 def load_image(
@@ -49,7 +52,7 @@ def load_image(
     try:
         if may_be_file and _means_archive(source, runtime):
             names = _load_archive(spec, runtime, expand(source), name)
-        elif image := local_images.choose(source, spec, report, is_for_docker=runtime == "docker"):
+        elif image := _choose_local_image(spec, runtime, source, report):
             names = _load_local_image(spec, runtime, image, name)
         elif may_be_file and expand(source).exists():  # so the error says what it lacks
             names = _load_archive(spec, runtime, expand(source), name)
@@ -60,33 +63,48 @@ def load_image(
     except ImageError as error:
         raise ClusterError(f"{source}: {error}") from error
     if runtime == "docker":
-        record_loaded(spec, names)
-    for loaded_name in names:
-        _warn_of_architecture(spec, runtime, loaded_name, report)
+        docker_images = [EngineImage("docker", loaded_name) for loaded_name in names]
+        record_loaded(spec, docker_images)
+        for docker_image in docker_images:
+            if docker_image.exists():
+                _warn_of_architecture(docker_image.name, docker_image.architecture(), report)
+    elif runtime == "process":  # with CRI, `ctr` checks the architecture itself
+        for loaded_name in names:
+            if stored := Store(spec.image_store).find(loaded_name):
+                _warn_of_architecture(loaded_name, architecture_of(stored.document), report)
     return names
 
 
 def _means_archive(source: str, runtime: str) -> bool:
     """Return whether a source is an archive. On Docker, an image of that name comes first."""
-    if runtime == "docker" and find_in_engine("docker", source):
+    if runtime == "docker" and EngineImage("docker", source).exists():
         return False
     return local_images.is_archive(expand(source))
+
+
+def _choose_local_image(
+    spec: ClusterSpec, runtime: str, name: str, report: Callable[[str], None]
+) -> BuiltImage | EngineImage | None:
+    if runtime == "docker":
+        # Ask every engine, since Docker's image may be only an earlier load of Podman's.
+        return local_images.choose_newest(name, local_images.find_in_engines(name), spec, report)
+    return local_images.choose(name, spec, report)
 
 
 def _load_local_image(
     spec: ClusterSpec, runtime: str, image: BuiltImage | EngineImage, name: str
 ) -> list[str]:
     if isinstance(image, EngineImage) and image.engine == runtime:
-        return _tagged([image.name], name)
+        return _tag_in_docker([image.name], name)
     if isinstance(image, BuiltImage) and runtime == "process":
-        new_name = local_images.qualified(name) if name else image.name
+        new_name = local_images.qualified_name(name) if name else image.name
         if _share_layers(spec, image, new_name):
             return [new_name]
     with local_images.saved(image) as archive:
         names = _load_archive(spec, runtime, archive, name)
     if name or not names:
         return names
-    # Podman has another name than pods for what the user has typed.
+    # Podman may expand the typed name differently than pods do, such as to localhost/NAME.
     alias = references.alias_for(typed=image.name, actual=names[-1])
     if alias is None:
         return names
@@ -130,7 +148,7 @@ def _load_archive(spec: ClusterSpec, runtime: str, archive: Path, name: str) -> 
     match runtime:
         case "docker":
             output = run_tool("docker", "load", "--quiet", "--input", str(archive))
-            return _tagged([line.partition(": ")[2] for line in output.splitlines()], name)
+            return _tag_in_docker([line.partition(": ")[2] for line in output.splitlines()], name)
         case "cri":
             return _import_with_ctr(spec, archive)
     return _unpack(spec, archive, name)
@@ -139,7 +157,7 @@ def _load_archive(spec: ClusterSpec, runtime: str, archive: Path, name: str) -> 
 def _add_name(spec: ClusterSpec, runtime: str, loaded_name: str, alias: str) -> None:
     match runtime:
         case "docker":
-            _tagged([loaded_name], alias)
+            _tag_in_docker([loaded_name], alias)
         case "cri":
             run_tool(*ctr_images(spec), "tag", "--force", loaded_name, alias)
         case _:
@@ -151,22 +169,16 @@ def _add_name(spec: ClusterSpec, runtime: str, loaded_name: str, alias: str) -> 
             store.flush()
 
 
-def _warn_of_architecture(
-    spec: ClusterSpec, runtime: str, name: str, report: Callable[[str], None]
-) -> None:
-    """Report an image of another architecture. With CRI, `ctr` makes its own check."""
-    architecture = ""
-    if runtime == "docker" and (in_docker := find_in_engine("docker", name)):
-        architecture = in_docker.inspect("Architecture")
-    elif runtime == "process" and (stored := Store(spec.image_store).find(name)):
-        architecture = architecture_of(stored.document)
+def _warn_of_architecture(name: str, architecture: str, report: Callable[[str], None]) -> None:
+    """Report an image whose CPU architecture is not this machine's."""
     if mismatch := architecture_mismatch(architecture):
         report(f"Warning: {name} {mismatch}. Its programs run only if the kernel has an emulator.")
 
 
 def require_images(spec: ClusterSpec) -> str:
     """Return the nodes' runtime. Raises ClusterError if this shell cannot give it images."""
-    if (runtime := runtime_of(spec)) not in ("docker", "cri", "process"):
+    runtime = runtime_of(spec)
+    if runtime not in ("docker", "cri", "process"):
         raise ClusterError(f"nodes of runtime {runtime} have no images")
     if runtime == "docker":
         _require_docker()
@@ -178,18 +190,23 @@ def require_images(spec: ClusterSpec) -> str:
     return runtime
 
 
-def saved_by_runtime(
+def find_in_runtime(
     spec: ClusterSpec, runtime: str, name: str
 ) -> tuple[str, Callable[[Path], object]] | None:
-    """Return the ID of an image of Docker or containerd, and a function that saves it."""
+    """Return the ID of an image of Docker or containerd, and a function that saves it.
+
+    Returns None if the runtime has no image of that name.
+    """
     if runtime == "docker":
-        image = find_in_engine("docker", name)
-        if image is None:
+        image = EngineImage("docker", name)
+        if not image.exists():
             return None
-        image_id = image.inspect("Id")
+        image_id = image.id()
         return image_id, EngineImage("docker", image_id).save
     command = ctr_images(spec)
-    if not (digest := references.DIGEST.search(run_tool(*command, "list", f'name=="{name}"'))):
+    listing = run_tool(*command, "list", f'name=="{name}"')
+    digest = references.DIGEST.search(listing)
+    if not digest:
         return None
     return digest[0], lambda path: run_tool(*command, "export", str(path), name)
 
@@ -222,7 +239,7 @@ def _import_with_ctr(spec: ClusterSpec, archive: Path) -> list[str]:
     return [line.split()[1] for line in output.splitlines() if "unpacking" in line]
 
 
-def _tagged(images: list[str], name: str) -> list[str]:
+def _tag_in_docker(images: list[str], name: str) -> list[str]:
     """Tag a Docker image as `name`, if that is given; return the names to report."""
     if not name:
         return images
@@ -232,10 +249,6 @@ def _tagged(images: list[str], name: str) -> list[str]:
 
 def _unpack(spec: ClusterSpec, archive: Path, name: str) -> list[str]:
     """Load an archive into the process runtime's store. Raises ImageError."""
-    if not host_isolation.has_real_ids(spec):
-        return load.load(spec.image_store, archive, name)
-    command = (*load.PROGRAM, str(spec.image_store), str(archive), name)
-    result = subprocess.run(command, capture_output=True, text=True, check=False, close_fds=False)
-    if result.returncode != 0:
-        raise ImageError(result.stderr.strip() or f"unpacking ended with {result.returncode}")
-    return result.stdout.split()
+    if host_isolation.has_real_ids(spec):
+        return load.load_in_user_namespace(spec.image_store, archive, name)
+    return load.load(spec.image_store, archive, name)

@@ -1,18 +1,19 @@
 """Finds an image on this machine for `load`: one that we have built, Docker's or Podman's.
 
-If we and an engine both have the name, the image that got it last wins. Podman is asked only if
-Docker lacks the name, or if the image is for a cluster on Docker.
+Here an "engine" is Docker or Podman. If several of the three have the name, the image that got it
+last wins.
 """
 
 import json
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from itertools import islice
 from operator import attrgetter
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.engine.core import references
@@ -21,7 +22,6 @@ from pybernetes.engine.images import archives, built, location, save
 from pybernetes.engine.images.built import BuiltImage
 from pybernetes.engine.images.layer_store import LayerStore
 from pybernetes.linux.temporary import temporary_directory
-from pybernetes.primitives.dataclass import dataclass
 
 ENGINES = ("docker", "podman")
 """The container engines that may have locally built images."""
@@ -29,53 +29,86 @@ BUILDER = "`pybernetes build`"
 EPOCH = datetime.fromtimestamp(0, UTC)
 
 
-@dataclass(frozen=True, slots=True)
 class EngineImage:
-    """An image of Docker or Podman. The methods raise ClusterError."""
+    """An image of Docker or Podman, which is inspected only once. Methods raise ClusterError."""
 
-    engine: str
-    name: str
-    """A name or an ID, as the user has typed it."""
+    def __init__(self, engine: str, name: str) -> None:
+        self.engine = engine
+        self.name = name
+        """A name or an ID, as the user has typed it."""
+        self._inspect_output: str | None = None
 
-    def inspect(self, field: str) -> str:
-        """Return a field of `image inspect`, such as `Id`."""
-        template = f"--format={{{{.{field}}}}}"
-        return run_tool(self.engine, "image", "inspect", template, "--", self.name).strip()
+    def exists(self) -> bool:
+        """Return whether the engine is installed, is running and has the image."""
+        if shutil.which(self.engine) is None:
+            return False
+        try:
+            self._inspect()
+        except ClusterError:
+            return False
+        return True
+
+    def id(self) -> str:
+        """Return the digest by which the engine identifies the image."""
+        return str(self._details()["Id"])
+
+    def architecture(self) -> str:
+        """Return the image's CPU architecture, such as `amd64`; empty if it names none."""
+        return str(self._details().get("Architecture", ""))
 
     def named_at(self) -> datetime:
         """Return when the image was last tagged, or else when it was created."""
-        output = run_tool(self.engine, "image", "inspect", "--", self.name)
+        details = self._details()
+        # A cached or reproducible build has an old `Created`. Only Docker has the other time.
+        times = (details.get("Created"), details.get("Metadata", {}).get("LastTagTime"))
         try:
-            (details,) = json.loads(output)
-            # A cached or reproducible build has an old `Created`. Only Docker has the other time.
-            times = (details.get("Created"), details.get("Metadata", {}).get("LastTagTime"))
             return max([EPOCH, *(datetime.fromisoformat(time) for time in times if time)])
         except ValueError as error:
-            raise ClusterError(f"{self.engine} image inspect {self.name}: {error}") from error
+            raise self._invalid_output(error) from error
 
     def save(self, archive: Path) -> None:
         """Write the image to an archive."""
         run_tool(self.engine, "image", "save", "--output", str(archive), self.name)
 
+    def _inspect(self) -> str:
+        if self._inspect_output is None:
+            self._inspect_output = run_tool(self.engine, "image", "inspect", "--", self.name)
+        return self._inspect_output
+
+    def _details(self) -> Any:
+        output = self._inspect()
+        try:
+            (details,) = json.loads(output)
+        except ValueError as error:
+            raise self._invalid_output(error) from error
+        return details
+
+    def _invalid_output(self, error: ValueError) -> ClusterError:
+        return ClusterError(f"{self.engine} image inspect {self.name}: {error}")
+
 
 def choose(
-    name: str,
-    spec: ClusterSpec | None,
-    report: Callable[[str], None],
-    *,
-    is_for_docker: bool = False,
+    name: str, spec: ClusterSpec | None, report: Callable[[str], None]
 ) -> BuiltImage | EngineImage | None:
-    """Return the image that a name stands for, and report the choice if there was one.
+    """Return the image that a name stands for, if any. Podman is asked only if Docker lacks it.
 
     `spec` is the cluster that will get the image. Raises ClusterError.
     """
-    candidates: list[BuiltImage | EngineImage] = []
-    for engine in ENGINES:
-        if in_engine := find_in_engine(engine, name):
-            candidates.append(in_engine)
-            # For a cluster on Docker, Docker's image may be only an earlier load of Podman's.
-            if not is_for_docker:
-                break
+    in_first_engine = islice(find_in_engines(name), 1)
+    return choose_newest(name, in_first_engine, spec, report)
+
+
+def choose_newest(
+    name: str,
+    engine_images: Iterable[EngineImage],
+    spec: ClusterSpec | None,
+    report: Callable[[str], None],
+) -> BuiltImage | EngineImage | None:
+    """Return the newest of `engine_images` and our own build of a name; None if there is none.
+
+    If there are several, `report` is told which one was taken. Raises ClusterError.
+    """
+    candidates: list[BuiltImage | EngineImage] = list(engine_images)
     try:
         if built_image := _find_built(name, spec):
             candidates.append(built_image)
@@ -125,13 +158,12 @@ def _find_built(name: str, spec: ClusterSpec | None) -> BuiltImage | None:
     return image
 
 
-def find_in_engine(engine: str, name: str) -> EngineImage | None:
-    """Return an engine's image; None also if the engine is not installed or not running."""
-    if shutil.which(engine) is None:
-        return None
-    command = (engine, "image", "inspect", "--", name)
-    is_present = subprocess.run(command, capture_output=True, check=False).returncode == 0
-    return EngineImage(engine, name) if is_present else None
+def find_in_engines(name: str) -> Iterator[EngineImage]:
+    """Yield the image of each engine that has a name. The engines are asked lazily, in order."""
+    for engine in ENGINES:
+        image = EngineImage(engine, name)
+        if image.exists():
+            yield image
 
 
 def is_archive(path: Path) -> bool:
@@ -164,7 +196,7 @@ def describe_missing(source: str) -> str:
     )
 
 
-def qualified(name: str) -> str:
+def qualified_name(name: str) -> str:
     """Return an image's fully qualified name. Raises ClusterError."""
     try:
         return str(references.parse(name))
@@ -175,7 +207,9 @@ def qualified(name: str) -> str:
 def run_tool(*command: str) -> str:
     """Run the client of a container engine, and return its output. Raises ClusterError."""
     try:
-        result = subprocess.run(command, capture_output=True, text=True, check=False)
+        result = subprocess.run(
+            command, capture_output=True, text=True, errors="replace", check=False
+        )
     except FileNotFoundError as error:
         raise ClusterError(f"{command[0]} is not installed") from error
     if result.returncode != 0:

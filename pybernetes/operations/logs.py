@@ -36,21 +36,23 @@ class Reader:
 
     def lines(self) -> Iterator[Line]:
         """Yield the lines that were written since the last call. Raises OSError."""
-        if self._file is None:
+        if self._file is None:  # start with the rotated file, which has the older lines
             with suppress(FileNotFoundError):
                 self._file = Path(f"{self._path}.1").open("rb")  # noqa: SIM115
         with suppress(FileNotFoundError):  # rotated, and the new file does not exist yet
             current = self._path.stat()
             if not (self._file and os.path.samestat(os.fstat(self._file.fileno()), current)):
-                yield from self._rest(is_final=True)
+                # The path names a new file, so finish the previous one.
+                yield from self._read_to_end(is_final=True)
                 file = self._path.open("rb")
                 self.close()
                 self._file = file
-            elif current.st_size < self._file.tell():
+            elif current.st_size < self._file.tell():  # it was truncated
                 self._file.seek(0)
-        yield from self._rest(is_final=not self._follow)
+        yield from self._read_to_end(is_final=not self._follow)
 
-    def _rest(self, *, is_final: bool) -> Iterator[Line]:
+    def _read_to_end(self, *, is_final: bool) -> Iterator[Line]:
+        """Yield the open file's remaining lines; an unfinished one only if `is_final`."""
         service = self._path.stem
         while self._file and (text := self._file.readline()):
             if not (is_final or text.endswith(b"\n")):
@@ -63,20 +65,23 @@ class Reader:
 
 def services(directory: Path, name: str = "") -> list[str]:
     """Return the services that have a log: all, or NAME, or NAME-1, NAME-2 and so on."""
-    names = sorted(each.stem for each in directory.glob("*.log"))
-    return [each for each in names if name in ("", each, re.sub(r"-\d+$", "", each))]
+    names = sorted(file.stem for file in directory.glob("*.log"))
+    return [service for service in names if name in ("", service, re.sub(r"-\d+$", "", service))]
 
 
 def batches(
     directory: Path, name: str, tail: int | None, *, follow: bool
 ) -> Generator[Iterable[Line], None, None]:
-    """Yield the lines of `services` by time, or the last `tail` of each; then the new lines."""
+    """Yield batches of lines from the logs that `name` selects, each ordered by time.
+
+    The first has all lines, or the last `tail` of each log. Each later one has the new lines.
+    """
     readers: dict[str, Reader] = {}
     with ExitStack() as stack:
         while True:
-            for each in set(services(directory, name)) - readers.keys():
-                reader = Reader(directory / f"{each}.log", follow=follow)
-                readers[each] = stack.enter_context(closing(reader))
-            logs = (each.lines() for each in readers.values())
-            yield heapq.merge(*(each if tail is None else deque(each, tail) for each in logs))
+            for service in set(services(directory, name)) - readers.keys():
+                reader = Reader(directory / f"{service}.log", follow=follow)
+                readers[service] = stack.enter_context(closing(reader))
+            logs = (reader.lines() for reader in readers.values())
+            yield heapq.merge(*(lines if tail is None else deque(lines, tail) for lines in logs))
             tail = None

@@ -44,23 +44,28 @@ def shortages(node: Node, pods: Iterable[Pod], capacity: Mapping[str, int]) -> I
     """Describe each resource that would shrink below the requests of a node's pods."""
     old = amounts(node.status.capacity)
     allocatable = amounts(node.status.allocatable)
-    requests = {f"{p.metadata.namespace}/{p.metadata.name}": requested(p.spec) for p in pods}
+    requests = {
+        f"{pod.metadata.namespace}/{pod.metadata.name}": requested(pod.spec) for pod in pods
+    }
     for name, amount in capacity.items():
         loss = old.get(name, 0) - amount
         left = max(0, allocatable.get(name, 0) - loss)
-        by_pod = {pod: each[name] for pod, each in requests.items() if each.get(name)}
+        by_pod = {pod: request[name] for pod, request in requests.items() if request.get(name)}
         if loss > 0 and sum(by_pod.values()) > left:
             largest = sorted(by_pod, key=lambda pod: (-by_pod[pod], pod))
-            named = [f"{pod} ({_text(name, by_pod[pod])})" for pod in largest[:PODS_NAMED_MAX]]
+            named = [
+                f"{pod} ({_format_amount(name, by_pod[pod])})" for pod in largest[:PODS_NAMED_MAX]
+            ]
             if more := largest[PODS_NAMED_MAX:]:
                 named.append(f"and {len(more)} more")
             yield (
-                f"{node.metadata.name} would have {_text(name, left)} allocatable {name}, but its"
-                f" pods request {_text(name, sum(by_pod.values()))}: {', '.join(named)}"
+                f"{node.metadata.name} would have {_format_amount(name, left)} allocatable {name},"
+                f" but its pods request {_format_amount(name, sum(by_pod.values()))}:"
+                f" {', '.join(named)}"
             )
 
 
-def _text(resource: str, amount: int) -> str:
+def _format_amount(resource: str, amount: int) -> str:
     if resource == CPU:
         return quantity.canonical(f"{amount}m")
     return quantity.format_like(Decimal(amount), "1Ki")
@@ -70,13 +75,13 @@ def require_fit(spec: ClusterSpec) -> None:
     """Raise ClusterError if the spec's size would shrink a node below its pods' requests."""
 
     async def find() -> list[str]:
-        found: list[str] = []
-        async with _connected(spec) as client:
-            for node in await _nodes(client, spec):
+        problems: list[str] = []
+        async with _connect(spec) as client:
+            for node in await _get_nodes(client, spec):
                 selector = f"spec.nodeName={node.metadata.name},{ACTIVE}"
                 pods = await client.list(Pod, field_selector=selector)
-                found += shortages(node, pods.items, capacity_of(spec))
-        return found
+                problems += shortages(node, pods.items, capacity_of(spec))
+        return problems
 
     if problems := asyncio.run(find()):
         advice = "Delete or shrink these pods, or use --force, which leaves them running."
@@ -88,10 +93,11 @@ def wait_resized(spec: ClusterSpec, timeout_s: float) -> None:
     capacity = capacity_of(spec).items()
 
     async def wait() -> None:
-        async with _connected(spec) as client, asyncio.timeout(timeout_s):
+        async with _connect(spec) as client, asyncio.timeout(timeout_s):
             while True:
-                nodes = await _nodes(client, spec)
-                if all(capacity <= amounts(each.status.capacity).items() for each in nodes):
+                nodes = await _get_nodes(client, spec)
+                # `<=` tests for a subset: a Node also reports other resources.
+                if all(capacity <= amounts(node.status.capacity).items() for node in nodes):
                     return
                 await asyncio.sleep(POLL_INTERVAL_S)
 
@@ -107,14 +113,14 @@ def warnings(spec: ClusterSpec) -> list[str]:
     """Return why the nodes' size is not enforced. Raises ClusterError."""
 
     async def read() -> list[Node]:
-        async with _connected(spec) as client:
-            return await _nodes(client, spec)
+        async with _connect(spec) as client:
+            return await _get_nodes(client, spec)
 
-    reasons = {each.metadata.annotations.get(SIZE_NOT_ENFORCED) for each in asyncio.run(read())}
-    return sorted(f"Warning: {each}" for each in reasons if each)
+    reasons = {node.metadata.annotations.get(SIZE_NOT_ENFORCED) for node in asyncio.run(read())}
+    return sorted(f"Warning: {reason}" for reason in reasons if reason)
 
 
-async def _nodes(client: ObjectsClient, spec: ClusterSpec) -> list[Node]:
+async def _get_nodes(client: ObjectsClient, spec: ClusterSpec) -> list[Node]:
     nodes = []
     for number in spec.node_numbers:
         with suppress(NotFound):  # it is about to be added
@@ -123,7 +129,7 @@ async def _nodes(client: ObjectsClient, spec: ClusterSpec) -> list[Node]:
 
 
 @asynccontextmanager
-async def _connected(spec: ClusterSpec) -> AsyncIterator[ObjectsClient]:
+async def _connect(spec: ClusterSpec) -> AsyncIterator[ObjectsClient]:
     try:
         async with connect(spec.kubeconfig) as client:
             yield client

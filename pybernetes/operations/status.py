@@ -30,19 +30,19 @@ def observe(spec: ClusterSpec) -> Status | None:
     if status is not None:
         state = "running" if launch.read(spec).code == code_version.installed() else "outdated"
         return {**status, "supervisor": {"state": state, "pid": pid}}
-    pid = run_dir.locked_by(spec.run)
+    pid = run_dir.locked_by(spec.run)  # again, since it may have exited during the query
     running = run_dir.running_pids(spec.run)
     if pid is None and not running:
         return None
     rows = [
         {
-            "name": each.name,
-            "state": "unsupervised" if each.name in running else "stopped",
-            "pid": running.get(each.name, 0),
+            "name": process.name,
+            "state": "unsupervised" if process.name in running else "stopped",
+            "pid": running.get(process.name, 0),
             "restarts": 0,
             "detail": "",
         }
-        for each in processes(spec)
+        for process in processes(spec)
     ]
     supervisor = {"state": "dead" if pid is None else "unresponsive", "pid": pid or 0}
     return {"stopping": False, "processes": rows, "nodes_ready": [], "supervisor": supervisor}
@@ -59,9 +59,9 @@ def format_status(status: Status) -> str:
     """Return the table of processes, followed by the supervisor's problem, if any."""
     lines = [f"{'PROCESS':<14}{'STATE':<14}{'PID':<9}{'RESTARTS':<10}LAST EXIT"]
     lines += [
-        f"{each['name']:<14}{each['state']:<14}{each['pid'] or '-':<9}{each['restarts']:<10}"
-        f"{each['detail']}".rstrip()
-        for each in status["processes"]
+        f"{row['name']:<14}{row['state']:<14}{row['pid'] or '-':<9}{row['restarts']:<10}"
+        f"{row['detail']}".rstrip()
+        for row in status["processes"]
     ]
     supervisor = status["supervisor"]
     if supervisor["state"] in PROBLEMS:
@@ -88,4 +88,4 @@ def urls(spec: ClusterSpec) -> dict[str, list[str]]:
 
 def format_urls(urls_by_name: Mapping[str, list[str]]) -> list[str]:
     """Return a line for the Ingress controller and each Gateway."""
-    return [f"{name + ':':<13} {' '.join(each)}" for name, each in urls_by_name.items()]
+    return [f"{name + ':':<13} {' '.join(addresses)}" for name, addresses in urls_by_name.items()]

@@ -1,4 +1,9 @@
-"""Lists and removes the images of the image store: a cluster's, and the user's own."""
+"""Lists, removes and prunes stored images, for `pybernetes images`.
+
+A cluster with the process runtime has a `Store` of named images. The user has another, for images
+that were built without a cluster. Both keep their files in a `LayerStore`, which they may share
+with other clusters and with the build cache.
+"""
 
 import os
 import re
@@ -17,6 +22,7 @@ from pybernetes.primitives.dataclass import dataclass
 from .images import runtime_of
 
 ID_PREFIX = re.compile(r"(?:sha256:)?([0-9a-f]{4,64})")
+SHORT_ID_DIGITS = 12
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +49,11 @@ class Stores:
     """Why the selected cluster's images are not included."""
 
 
+def short_id(image_id: str) -> str:
+    """Return the first digits of an image's ID, as `docker images` shows them."""
+    return image_id.removeprefix("sha256:")[:SHORT_ID_DIGITS]
+
+
 def open_stores(spec: ClusterSpec | None, *, with_user: bool = False) -> Stores:
     """Return a cluster's images, and perhaps the user's. Raises ClusterError."""
     user = _store_of_user() if with_user else None
@@ -59,12 +70,20 @@ def open_stores(spec: ClusterSpec | None, *, with_user: bool = False) -> Stores:
 def space_of(store: Store) -> Space:
     """Return the space that the layer store of these images uses."""
     sizes, referenced = store.layers.sizes()
-    own = {layer for each in store.images() for layer in each.image.layers}
-    mounts = sum(BuildCache(store.layers).mounts.sizes().values())
-    of_builds = store.layers.of_builds() - referenced
-    groups = (own, {*sizes} - referenced - of_builds, of_builds)
-    used, unused, cached = (sum(sizes.get(each, 0) for each in names) for names in groups)
-    return Space(store.layers.path, sum(sizes.values()) + mounts, used, unused, cached + mounts)
+    own_layers = {layer for entry in store.images() for layer in entry.image.layers}
+    mount_bytes = sum(BuildCache(store.layers).mounts.sizes().values())
+    cache_layers = store.layers.of_builds() - referenced
+
+    def size_of(layers: set[str]) -> int:
+        return sum(sizes.get(layer, 0) for layer in layers)
+
+    return Space(
+        directory=store.layers.path,
+        total_bytes=sum(sizes.values()) + mount_bytes,
+        own_bytes=size_of(own_layers),
+        unreferenced_bytes=size_of(set(sizes) - referenced - cache_layers),
+        build_cache_bytes=size_of(cache_layers) + mount_bytes,
+    )
 
 
 def remove_images(stores: Stores, references: Sequence[str]) -> Iterator[str]:
@@ -73,18 +92,21 @@ def remove_images(stores: Stores, references: Sequence[str]) -> Iterator[str]:
     If both stores have one, the cluster's is removed. An image without a name is freed once no
     container uses it.
     """
-    for store, entry, names in [_select(stores, each) for each in references]:
+    # All are looked up first, so that an unknown reference removes nothing.
+    selections = [_select(stores, reference) for reference in references]
+    for store, entry, names in selections:
         store.untag(names)
         store.remove_nameless()
-        left = next((each for each in store.images() if each.image.id == entry.image.id), None)
-        if left is None:
+        image_id = entry.image.id
+        remaining = next((other for other in store.images() if other.image.id == image_id), None)
+        if remaining is None:
             note = ""
-        elif any("@" not in each for each in left.names):
+        elif any("@" not in name for name in remaining.names):
             note = "; the image has another name"
         else:
             note = "; the image is freed once no container uses it"
         where = " from the images built without a cluster" if store is stores.user else ""
-        yield f"Removed {names[0] if names else entry.image.id[7:19]}{where}{note}"
+        yield f"Removed {names[0] if names else short_id(image_id)}{where}{note}"
 
 
 def remove_user_images() -> list[str]:
@@ -106,16 +128,21 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
 
     Return the freed bytes. `with_names` also removes its unused images that have a name.
     """
-    has_store = spec and any((spec.image_store / each).exists() for each in ("names", BUILDS))
+    has_store = spec and any((spec.image_store / name).exists() for name in ("names", BUILDS))
     store = Store(spec.image_store) if spec and has_store else None
-    stores = {}
-    if (directory := location.configured()) is not None and directory.exists():
-        stores[directory] = LayerStore(directory)
-        stores[directory].open()
+    layer_stores = {}
+    shared_directory = location.configured()
+    if shared_directory is not None and shared_directory.exists():
+        layer_stores[shared_directory] = LayerStore(shared_directory)
+        layer_stores[shared_directory].open()
     if store is not None:
         store.open()
-        stores[store.layers.path] = store.layers
-    before = [(each, each.sizes()[0]) for each in stores.values()]
+        layer_stores[store.layers.path] = store.layers
+    sizes_before: dict[Path, int] = {}
+    for layers in layer_stores.values():
+        sizes, _referenced = layers.sizes()
+        sizes_before |= {layers.layer(name): size for name, size in sizes.items()}
+
     if store is not None:
         store.remove_incomplete()
         store.remove_nameless()
@@ -124,18 +151,15 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
                 store.remove(entry.image.id)
     if user_images := built.open_user_images():
         user_images.remove_nameless()
-    mounts = 0
-    for each in stores.values():
-        each.sweep(keep_bytes=0)
-        built.cluster_builds(each).forget_incomplete()
-        mounts += BuildCache(each).mounts.trim(keep_bytes=0)
-        BuildCache(each).trim_records(steps_max=0)
-    return mounts + sum(
-        size
-        for each, sizes in before
-        for name, size in sizes.items()
-        if not each.layer(name).exists()
-    )
+
+    freed_mount_bytes = 0
+    for layers in layer_stores.values():
+        layers.sweep(keep_bytes=0)
+        built.cluster_builds(layers).forget_incomplete()
+        freed_mount_bytes += BuildCache(layers).mounts.trim(keep_bytes=0)
+        BuildCache(layers).trim_records(steps_max=0)
+    freed_layer_bytes = sum(size for layer, size in sizes_before.items() if not layer.exists())
+    return freed_mount_bytes + freed_layer_bytes
 
 
 def _select(stores: Stores, text: str) -> tuple[Store, ImageEntry, Sequence[str]]:
@@ -152,18 +176,21 @@ def _select_among(
 ) -> tuple[ImageEntry, Sequence[str]] | None:
     with suppress(ValueError):  # it may be an ID
         name = str(parse(text))
-        for each in entries:
-            if name in each.names:
-                is_last = all("@" in other or other == name for other in each.names)
-                is_tag = "@" not in name
-                return each, (name, *each.names) if is_last and is_tag else (name,)
+        for entry in entries:
+            if name in entry.names:
+                # An image's last tag takes its NAME@DIGEST references with it.
+                tags = {other for other in entry.names if "@" not in other}
+                names_to_remove = (name, *entry.names) if tags == {name} else (name,)
+                return entry, names_to_remove
     prefix = ID_PREFIX.fullmatch(text)
-    found = [each for each in entries if prefix and each.image.id[7:].startswith(prefix[1])]
-    if len(found) > 1:
+    if prefix is None:
+        return None
+    matches = [entry for entry in entries if entry.image.id.startswith(f"sha256:{prefix[1]}")]
+    if len(matches) > 1:
         raise ClusterError(
             f"{text} is the start of several image IDs; `pybernetes images` lists them"
         )
-    return (found[0], found[0].names) if found else None
+    return (matches[0], matches[0].names) if matches else None
 
 
 def _store_of_user() -> Store | None:

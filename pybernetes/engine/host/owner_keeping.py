@@ -9,7 +9,6 @@ agree with its files until the agent restarts, even if the host's settings chang
 
 from typing import Final, NamedTuple
 
-from pybernetes.linux import users
 from pybernetes.machinery.host_restrictions import Restriction
 
 from . import user_namespace
@@ -41,9 +40,7 @@ def become_root_if_possible() -> None:
 
     if is_root() or restrictions.restriction(network=False):
         return
-    on_host = user_namespace.host_ids()
-    users.enter_own()
-    user_namespace.record_entry(on_host)
+    user_namespace.enter_new()
 
 
 def detect_owner_keeping() -> OwnerKeeping:

@@ -8,7 +8,7 @@ IDs. An agent keeps the host's network.
 import os
 import shutil
 
-from pybernetes.linux import namespaces
+from pybernetes.linux import namespaces, users
 from pybernetes.linux.users import ID_MAX, Ids, last_ids
 
 _on_host: Ids | None = None
@@ -24,9 +24,19 @@ def join(holder: int) -> None:
     """
     on_host = Ids(os.geteuid(), os.getegid())
     os.environ.setdefault("HOME", os.path.expanduser("~"))  # or it would be root's
-    with open(f"/proc/{holder}/ns/user") as users, open(f"/proc/{holder}/ns/mnt") as mounts:
-        namespaces.enter(users.fileno())
-        namespaces.enter(mounts.fileno())
+    with open(f"/proc/{holder}/ns/user") as user_file, open(f"/proc/{holder}/ns/mnt") as mount_file:
+        namespaces.enter(user_file.fileno())
+        namespaces.enter(mount_file.fileno())
+    record_entry(on_host)
+
+
+def enter_new() -> None:
+    """Become root of a new user namespace with the user's subordinate IDs. Raises OSError.
+
+    This process must have only one thread.
+    """
+    on_host = host_ids()
+    users.enter_own()
     record_entry(on_host)
 
 

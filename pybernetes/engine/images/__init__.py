@@ -19,4 +19,6 @@ How a tar archive (`tar_format`) becomes a layer:
   `symlinks` and `whiteouts`
 
 The way back: `pack` turns a layer into a tar archive, and `export` an image, also for `save`.
+
+`programs` runs `load` and `save` as child processes.
 """

@@ -13,6 +13,7 @@ from typing import Final
 from ..core.manifests import ImageError
 from ..host.owner_keeping import become_root_if_possible, detect_owner_keeping
 from . import archives
+from .programs import run_program
 from .store import UnpackingStore
 
 PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.load")
@@ -29,6 +30,12 @@ def load(directory: Path, archive: Path, name: str) -> list[str]:
     store.flush()  # otherwise a reboot would discard an image that cannot be pulled again
     store.tidy()
     return names
+
+
+def load_in_user_namespace(directory: Path, archive: Path, name: str) -> list[str]:
+    """Call `load` in a child process, where the files can keep their owners. Raises ImageError."""
+    command = (*PROGRAM, str(directory), str(archive), name)
+    return run_program(command, activity="unpacking").split()
 
 
 def main(directory: str, archive: str, name: str) -> None:

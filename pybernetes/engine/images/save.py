@@ -1,22 +1,21 @@
 """Writes a stored image to an archive, whoever has unpacked its layers.
 
-A program does the work, `LAYER_STORE STORE ID ARCHIVE NAME...`, because only a process in a user
-namespace can read the files of subordinate IDs.
+The work is done in a child process, because only a process in a user namespace can read the files
+of subordinate IDs. It runs this module with the arguments `LAYER_STORE STORE ID ARCHIVE NAME...`.
 """
 
 import asyncio
-import subprocess
 import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from ..core.manifests import ImageError
 from ..host.owner_keeping import become_root_if_possible, detect_owner_keeping
 from .built import DAMAGED
 from .export import export
 from .layer_store import LayerStore
+from .programs import run_program
 from .store import DamagedImage, Store, UnpackingStore
 
 PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.save")
@@ -25,9 +24,7 @@ PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.save")
 def save(store: Store, image_id: str, names: Sequence[str], archive: Path) -> None:
     """Write an image under these fully qualified names; this may be slow. Raises ImageError."""
     command = (*PROGRAM, str(store.layers.path), str(store.path), image_id, str(archive), *names)
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
-    if result.returncode != 0:
-        raise ImageError(result.stderr.strip() or f"packing ended with {result.returncode}")
+    run_program(command, activity="packing")
 
 
 def main(layer_directory: str, directory: str, image_id: str, archive: str, *names: str) -> None:

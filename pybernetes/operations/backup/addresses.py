@@ -1,6 +1,9 @@
 """Moves the IPv4 addresses in JSON text to other /16 networks. Pure.
 
-A range moves whole or not at all. What only resembles an address stays, and is reported.
+A copy of a cluster gets other pod and Service networks than its original, so 10.96.3.4 may have to
+become 10.97.3.4 in every object. The text is searched for tokens: addresses, CIDRs, ranges and
+wildcards. A token moves whole or not at all. If it touches an old network but cannot safely be
+moved, such as in an image's tag, it stays and is reported to the user.
 """
 
 import re
@@ -17,19 +20,20 @@ _TOKEN: Final = re.compile(
     % (_DOTTED, _DOTTED)
 )
 """Dotted numbers, with a prefix length or the end of a range; or a wildcard such as `10.96.*`."""
-_ANY: Final = re.compile(rb"\.\d+\.[\d*]")
+_TOKEN_FRAGMENT: Final = re.compile(rb"\.\d+\.[\d*]")
 """A part of every token. Its literal first byte makes the search much faster."""
-_BLOCK: Final = re.compile(rb'("ipBlock":\{[^{}]*\})')
+_IP_BLOCK: Final = re.compile(rb'("ipBlock":\{[^{}]*\})')
+"""The ipBlock of a NetworkPolicy."""
 _EMBEDDED: Final = re.compile(rb'(?:[A-Za-z](?<!\\[nrt])(?<!\\u00\w\w)|\w\.|"image":"[^"]+)\Z')
 """What precedes a part of a longer word or of an image's tag. JSON's escapes separate words."""
 CONTEXT_BYTES: Final = 300
-"""Enough for the name of an image."""
+"""How far before a token `_EMBEDDED` looks: enough for the name of an image."""
 
 Report = Callable[[str], object]
 
 
 class Moves:
-    """Pairs of /16 networks: an original's and its copy's."""
+    """Rewrites addresses, given the copy's /16 network for each of the original's."""
 
     def __init__(self, networks: Mapping[str, str]) -> None:
         self.networks = {
@@ -37,47 +41,59 @@ class Moves:
             for old, new in networks.items()
             if _prefix(old) != _prefix(new)
         }
-        self._prefixes = {_prefix(str(a)): _prefix(str(b)) for a, b in self.networks.items()}
-        """Such as `10.96.`."""
+        self._prefixes = {
+            _prefix(str(old)): _prefix(str(new)) for old, new in self.networks.items()
+        }
+        """The new prefix for each old one, such as `10.97.` for `10.96.`."""
 
     def apply(self, text: bytes, report: Report) -> bytes:
         """Return the moved text. `report` gets each value that may be wrong in the copy."""
-        if not self.networks or not _ANY.search(text):
+        if not self.networks or not _TOKEN_FRAGMENT.search(text):
             return text
-        pieces = _BLOCK.split(text)
+        pieces = _IP_BLOCK.split(text)
         for index, piece in enumerate(pieces):
-            left: list[str] = []
-            moved = _TOKEN.sub(partial(self._replace, left.append), piece)
-            # the exceptions of an ipBlock must stay inside its CIDR
-            pieces[index] = piece if left and index % 2 else moved
-            for each in left:
-                report(each)
+            doubtful: list[str] = []
+            moved = _TOKEN.sub(partial(self._move_token, doubtful.append), piece)
+            is_ip_block = index % 2 == 1  # `split` puts the matches at the odd indexes
+            # An ipBlock also moves whole or not at all: its exceptions must stay inside its CIDR.
+            pieces[index] = piece if doubtful and is_ip_block else moved
+            for token in doubtful:
+                report(token)
         return b"".join(pieces)
 
-    def _replace(self, report: Report, found: re.Match[bytes]) -> bytes:
-        token = found[0].decode()
-        first, bits, last = (each.decode() for each in found.groups(b""))
-        before = found.string[max(0, found.start() - CONTEXT_BYTES) : found.start()]
-        ends = [each for each in (first, last) if each]
-        is_ours = any(each.startswith(tuple(self._prefixes)) for each in ends or [token])
-        if not is_ours and (not bits or int(bits) >= PREFIX_BITS):
-            return found[0]
-        is_word = _EMBEDDED.search(before) or found.string[found.end() :][:1].isalpha()
-        if first and not is_word and all(map(_is_address, ends)):
-            is_url = before.endswith(b"://") and not first.endswith(".0.0")
-            if bits and int(bits) < PREFIX_BITS and not is_url:
-                if self._still_covers(first, int(bits)):
-                    return found[0]
-            elif _is_inside(first, last, has_length=bool(bits)):
-                return re.sub(_DOTTED, self._moved, found[0])
-        elif not is_ours:
-            return found[0]
-        report(token)
-        return found[0]
+    def _move_token(self, report: Report, match: re.Match[bytes]) -> bytes:
+        """Return the replacement for a token, and report the token if it stays but may be wrong."""
+        original = match[0]
+        token = original.decode()
+        first, prefix_length, last = (group.decode() for group in match.groups(b""))
+        ends = [end for end in (first, last) if end]  # a wildcard has none
+        is_in_old_network = any(end.startswith(tuple(self._prefixes)) for end in ends or [token])
+        is_wide_cidr = bool(prefix_length) and int(prefix_length) < PREFIX_BITS
+        if not (is_in_old_network or is_wide_cidr):
+            return original
 
-    def _moved(self, address: re.Match[bytes]) -> bytes:
-        prefix = _prefix(text := address[0].decode())
-        return (self._prefixes.get(prefix, prefix) + text.removeprefix(prefix)).encode()
+        before = match.string[max(0, match.start() - CONTEXT_BYTES) : match.start()]
+        next_byte = match.string[match.end() : match.end() + 1]
+        is_part_of_word = _EMBEDDED.search(before) or next_byte.isalpha()
+        if not first or is_part_of_word or not all(map(_is_address, ends)):
+            if is_in_old_network:
+                report(token)
+            return original
+
+        # In http://10.96.3.4/8, the 8 is a path.
+        is_url = before.endswith(b"://") and not first.endswith(".0.0")
+        if is_wide_cidr and not is_url:
+            if self._still_covers(first, int(prefix_length)):
+                return original
+        elif _is_in_one_network(first, last, has_length=bool(prefix_length)):
+            return re.sub(_DOTTED, self._move_address, original)
+        report(token)
+        return original
+
+    def _move_address(self, match: re.Match[bytes]) -> bytes:
+        address = match[0].decode()
+        prefix = _prefix(address)
+        return (self._prefixes.get(prefix, prefix) + address.removeprefix(prefix)).encode()
 
     def _still_covers(self, address: str, bits: int) -> bool:
         """Return whether a wide range has the copy's networks if it has the original's."""
@@ -87,7 +103,7 @@ class Moves:
         return all(new.subnet_of(wide) for old, new in self.networks.items() if old.subnet_of(wide))
 
 
-def _is_inside(first: str, last: str, *, has_length: bool) -> bool:
+def _is_in_one_network(first: str, last: str, *, has_length: bool) -> bool:
     """Return whether an address or a range is certain to lie in one /16."""
     if last:
         return _prefix(first) == _prefix(last)
@@ -104,4 +120,5 @@ def _is_address(text: str) -> bool:
 
 
 def _prefix(address: str) -> str:
+    """Return the first two numbers of an address, such as `10.96.`."""
     return "{}.{}.".format(*address.split("."))

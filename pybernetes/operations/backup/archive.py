@@ -4,9 +4,10 @@ Its files, in this order: manifest.json, control-plane.json, store/000001.pb and
 keys in key order, as etcd's RangeResponse), leases.json, and SHA256SUMS. The reader accepts exactly
 that, and never uses a name from the archive as a path.
 
-A backup has format 1, and is gzipped. A saved cluster has format 2. It adds the frames of its
-`parts` before SHA256SUMS, as parts/NAME/000001.zst and so on, and is not gzipped, so that a reader
-can skip the layers that it has.
+A backup has format 1, and is gzipped. A saved cluster has format 2. It adds its volumes and images
+as "parts": streams that are cut into compressed frames (see `parts`). The frames come before
+SHA256SUMS, as parts/NAME/000001.zst and so on. Format 2 is not gzipped, so that a reader can skip
+the layers that it has.
 """
 
 import gzip
@@ -31,18 +32,18 @@ from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
 FORMAT = 1
 FORMAT_WITH_PARTS = 2
-MANIFEST, CONTROL_PLANE, LEASES, SUMS = (
-    "manifest.json",
-    "control-plane.json",
-    "leases.json",
-    "SHA256SUMS",
-)
+MANIFEST = "manifest.json"
+CONTROL_PLANE = "control-plane.json"
+LEASES = "leases.json"
+SUMS = "SHA256SUMS"
 FILE_BYTES_MAX = 64 << 20
 """The limit for one file in the archive: the size of the largest gRPC message."""
 MEMORY_SHARE = 3
 """A restore needs about three times the size of the keys and values in memory."""
 BLOCK_BYTES = tarfile.BLOCKSIZE
 GZIP_MAGIC = b"\x1f\x8b"
+GZIP_WBITS = zlib.MAX_WBITS | 16
+"""The setting that makes zlib expect a gzip header."""
 GZIP_LEVEL = 3
 """Higher levels take twice as long and save a tenth."""
 SNAPSHOT_MAGIC = b"pybernetes-store snapshot"
@@ -52,7 +53,7 @@ NUMBER_MAX = 2**62
 TTL_MAX_S = 9_000_000_000
 FRAMES_MAX = 500_000
 """As many as SHA256SUMS can list: 2 TB of uncompressed data."""
-_FRAME = re.compile(r"parts/([a-z0-9-]{1,20})/\d{6}\.zst")
+_FRAME = re.compile(r"parts/(?P<part>[a-z0-9-]{1,20})/\d{6}\.zst")
 
 T = TypeVar("T")
 Leases = dict[int, int]
@@ -146,9 +147,9 @@ class Writer:
         info.size = len(content)
         info.mode = 0o600
         info.mtime = self._time_s
-        for chunk in (info.tobuf(tarfile.USTAR_FORMAT), content, bytes(-info.size % BLOCK_BYTES)):
+        for chunk in (info.tobuf(tarfile.USTAR_FORMAT), content, bytes(_padding_bytes(info.size))):
             self._file.write(chunk)
-        self._sums.append(_sum(name, content))
+        self._sums.append(_checksum_line(name, content))
 
 
 def verify(file: IO[bytes], name: str) -> None:
@@ -168,8 +169,9 @@ def time_of(head: bytes) -> str | None:
     """Return the time of the archive that starts with `head`; None for any other file."""
     try:
         if head.startswith(GZIP_MAGIC):
-            head = zlib.decompressobj(zlib.MAX_WBITS | 16).decompress(head, HEAD_BYTES)
-        time = _decode(MANIFEST, next(_files(io.BytesIO(head)))[1], _Time).time
+            head = zlib.decompressobj(GZIP_WBITS).decompress(head, HEAD_BYTES)
+        _, manifest_json = next(_read_files(io.BytesIO(head)))
+        time = _decode(MANIFEST, manifest_json, _Time).time
     except (_Invalid, EOFError, zlib.error):
         return None
     return time if time.isprintable() else None
@@ -186,9 +188,9 @@ def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:
                 " `pybernetes-store snapshot restore`"
             )
         if not start.startswith(GZIP_MAGIC):  # some browsers decompress what they download
-            return _parse(_files(file), file, keeps_keys=keeps_keys)
+            return _parse(_read_files(file), file, keeps_keys=keeps_keys)
         with gzip.GzipFile("", "rb", fileobj=file) as decompressed:
-            return _parse(_files(decompressed), None, keeps_keys=keeps_keys)
+            return _parse(_read_files(decompressed), None, keeps_keys=keeps_keys)
     except _Invalid as error:
         raise ClusterError(f"{name}: {error}") from None
     except EOFError:
@@ -197,26 +199,28 @@ def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:
         raise ClusterError(f"{name}: the archive is damaged: {error}") from None
 
 
-def _files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]]:
+def _read_files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]]:
     """Yield the files before SHA256SUMS, then verify the checksums and the end of the archive.
 
     `tarfile.open` is not used: it reads extension headers of any size into memory.
     """
     sums: list[bytes] = []
-    left = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // MEMORY_SHARE
+    budget_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // MEMORY_SHARE
     while True:
-        info = _header(stream.read(BLOCK_BYTES), is_first=not sums)
-        if (left := left - BLOCK_BYTES - (0 if _FRAME.fullmatch(info.name) else info.size)) < 0:
+        info = _parse_header(stream.read(BLOCK_BYTES), is_first=not sums)
+        is_frame = _FRAME.fullmatch(info.name)  # frames are not kept in memory
+        budget_bytes -= BLOCK_BYTES + (0 if is_frame else info.size)
+        if budget_bytes < 0:
             raise _Invalid("the archive is too large for this machine's memory")
         content = stream.read(info.size)
-        padding = stream.read(-info.size % BLOCK_BYTES)
+        padding = stream.read(_padding_bytes(info.size))
         if len(content) < info.size:
             raise EOFError
         if any(padding):
             raise _Invalid(f"the archive is damaged after {info.name!r}")
         if info.name == SUMS:
             break
-        sums.append(_sum(info.name, content))
+        sums.append(_checksum_line(info.name, content))
         yield info.name, content
     if content != b"".join(sums):
         raise _Invalid(f"the archive is damaged: its files do not match {SUMS}")
@@ -227,7 +231,7 @@ def _files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]]:
         raise _Invalid(f"the archive has unexpected data after {SUMS}")
 
 
-def _header(block: bytes, *, is_first: bool) -> tarfile.TarInfo:
+def _parse_header(block: bytes, *, is_first: bool) -> tarfile.TarInfo:
     foreign = "this is not a backup archive"
     try:
         info = tarfile.TarInfo.frombuf(block, "utf-8", "replace")
@@ -250,38 +254,42 @@ def _parse(
     files: Iterator[tuple[str, bytes]], plain: IO[bytes] | None, *, keeps_keys: bool
 ) -> Backup:
     """Parse `files`; `plain` is the file that they are read from, unless it is gzipped."""
-    manifest = _manifest(next(files)[1])
+    _, manifest_json = next(files)
+    manifest = _parse_manifest(manifest_json)
     if manifest.format == FORMAT_WITH_PARTS and plain is None:
         raise _Invalid("the archive was compressed again; decompress it with gunzip")
     name, control_plane = next(files, (SUMS, b""))
     _expect(name, CONTROL_PLANE)
     keys: list[KeyValue] = []
-    used: set[int] = set()
-    last = b""
+    used_leases: set[int] = set()
+    last_key = b""
     pages = 0
     name, content = next(files, (SUMS, b""))
     while name == _page_name(pages + 1):
-        page = _page(name, content, last)
-        last = page[-1].key
-        pages = pages + 1
-        used.update(each.lease for each in page if each.lease)
+        page = _parse_page(name, content, last_key)
+        last_key = page[-1].key
+        pages += 1
+        used_leases.update(record.lease for record in page if record.lease)
         if keeps_keys:
             keys += page
         name, content = next(files, (SUMS, b""))
     _expect(name, LEASES if pages else _page_name(1))
     leases = _decode(name, content, dict[int, int])
-    if leases.keys() != used or not all(0 <= ttl_s <= TTL_MAX_S for ttl_s in leases.values()):
+    if leases.keys() != used_leases or not all(
+        0 <= ttl_s <= TTL_MAX_S for ttl_s in leases.values()
+    ):
         raise _Invalid(f"the archive is damaged: {LEASES} does not match the keys")
     backup = Backup(manifest, control_plane, keys, leases)
     for name, content in files:
-        if plain is None or manifest.format == FORMAT or not (frame := _FRAME.fullmatch(name)):
+        frame = _FRAME.fullmatch(name)
+        if plain is None or manifest.format == FORMAT or not frame:
             raise _Invalid(f"the archive has {name!r} where {SUMS} should be")
-        offset = plain.tell() - len(content) - -len(content) % BLOCK_BYTES
-        backup.parts.setdefault(frame[1], []).append((offset, len(content)))
+        offset = plain.tell() - len(content) - _padding_bytes(len(content))
+        backup.parts.setdefault(frame["part"], []).append((offset, len(content)))
     return backup
 
 
-def _manifest(content: bytes) -> Manifest:
+def _parse_manifest(content: bytes) -> Manifest:
     version = _decode(MANIFEST, content, _Version)
     if version.format not in (FORMAT, FORMAT_WITH_PARTS):
         raise _Invalid(
@@ -294,15 +302,15 @@ def _manifest(content: bytes) -> Manifest:
     return manifest
 
 
-def _page(name: str, content: bytes, last: bytes) -> list[KeyValue]:
+def _parse_page(name: str, content: bytes, last_key: bytes) -> list[KeyValue]:
     try:
         page = list(pb.RangeResponse.FromString(content).kvs)
     except DecodeError:
         page = []
-    for each in page:
-        if each.key <= last:
+    for record in page:
+        if record.key <= last_key:
             raise _Invalid(f"the archive is damaged: the keys of {name} are not in order")
-        last = each.key
+        last_key = record.key
     if not page:
         raise _Invalid(f"the archive is damaged: {name} is not a page of keys")
     return page
@@ -324,5 +332,10 @@ def _page_name(number: int) -> str:
     return f"store/{number:06d}.pb"
 
 
-def _sum(name: str, content: bytes) -> bytes:
+def _padding_bytes(size: int) -> int:
+    """Return how many zero bytes follow a file of this size in a tar archive."""
+    return -size % BLOCK_BYTES
+
+
+def _checksum_line(name: str, content: bytes) -> bytes:
     return f"{sha256(content).hexdigest()}  {name}\n".encode()

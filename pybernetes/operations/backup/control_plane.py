@@ -1,4 +1,8 @@
-"""control-plane.json of an archive: the spec, CAs, keys and settings, and the roster."""
+"""Encodes and decodes control-plane.json, the part of an archive that is not in the store.
+
+It has the cluster's spec, CAs, private keys and settings, and the roster: the list of a
+multi-machine cluster's machines.
+"""
 
 import os
 from dataclasses import asdict, fields, replace
@@ -19,12 +23,13 @@ from ..machines.core import Machine, Machines
 
 NODE_SERVICES = ("nodeagent", "proxy")
 SIMULATED_CONFIG = f"{COPIES}/simulated_config"
-LOCAL = ("data_dir", "ports", "environment")
+LOCAL_FIELDS = ("data_dir", "ports", "environment")
 """The machine-specific fields of ClusterSpec."""
-REQUIRED = (
-    *(str(Path("pki", each, name)) for each in CA_NAMES for name in ("ca.crt", "ca.key")),
+REQUIRED_FILES = (
+    *(str(Path("pki", ca, name)) for ca in CA_NAMES for name in ("ca.crt", "ca.key")),
     f"pki/{SIGNING_KEY}",
 )
+"""The files without which a cluster cannot be restored."""
 
 
 class _Content(msgspec.Struct, frozen=True):
@@ -45,45 +50,45 @@ def collect(spec: ClusterSpec) -> Shared:
     shared = control_plane_files.collect(spec, (*SERVICES, *NODE_SERVICES))
     if spec.simulated_config:
         shared.files[SIMULATED_CONFIG] = Path(spec.simulated_config).read_bytes()
-    if missing := _missing(shared):
+    if missing := _missing_files(shared):
         raise ClusterError(f"cannot back up the cluster: {spec.data_dir / missing[0]} is missing")
     return shared
 
 
 def encode(spec: ClusterSpec, shared: Shared) -> bytes:
-    """Return the file's content."""
-    portable = {name: value for name, value in asdict(spec).items() if name not in LOCAL}
+    """Return the content of control-plane.json."""
+    portable = {name: value for name, value in asdict(spec).items() if name not in LOCAL_FIELDS}
     return msgspec.json.encode(
         _Content(portable, **asdict(shared), machines=roster.saved_copy(spec))
     )
 
 
 def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared, Machines]:
-    """Return the content, with the spec placed in `data_dir`. Raises ClusterError."""
+    """Parse control-plane.json, for a cluster in `data_dir`. Raises ClusterError."""
     types: dict[str, Any] = {
-        field.name: field.type for field in fields(ClusterSpec) if field.name not in LOCAL
+        field.name: field.type for field in fields(ClusterSpec) if field.name not in LOCAL_FIELDS
     }
 
-    def checked(values: dict[str, Any]) -> dict[str, Any]:
+    def convert(values: dict[str, Any]) -> dict[str, Any]:
         if unknown := sorted(values.keys() - types.keys()):
             raise ClusterError(f"the archive has the setting {unknown[0]!r}: upgrade pybernetes")
         return {name: msgspec.convert(value, types[name]) for name, value in values.items()}
 
     try:
         decoded = msgspec.json.decode(content, type=_Content)
-        spec = ClusterSpec(data_dir, **{**checked(decoded.spec), **checked(decoded.settings)})
-        for each in core.present(decoded.machines).values():
-            core.check_report(each.report, is_control_plane=each.is_control_plane)
+        spec = ClusterSpec(data_dir, **(convert(decoded.spec) | convert(decoded.settings)))
+        for machine in core.present(decoded.machines).values():
+            core.check_report(machine.report, is_control_plane=machine.is_control_plane)
     except (msgspec.DecodeError, UnicodeError, RecursionError, BadRequest) as error:
         raise ClusterError(f"the archive's settings are invalid: {error}") from None
     shared = Shared(decoded.settings, decoded.environment, decoded.files)
     control_plane_files.check(shared)
     if any("=" in name or "\0" in name + value for name, value in decoded.environment.items()):
         raise ClusterError("the archive's settings are invalid: not an environment variable")
-    if missing := _missing(shared):
+    if missing := _missing_files(shared):
         raise ClusterError(f"the archive lacks {missing[0]}")
     return spec, shared, decoded.machines
 
 
-def _missing(shared: Shared) -> list[str]:
-    return [name for name in REQUIRED if name not in shared.files]
+def _missing_files(shared: Shared) -> list[str]:
+    return [name for name in REQUIRED_FILES if name not in shared.files]

@@ -1,4 +1,9 @@
-"""`pybernetes up --from`: creates a new cluster from an archive, beside any others."""
+"""`pybernetes up --from`: creates a new cluster from an archive, beside any others.
+
+The new cluster is the "copy", and the one that was saved is the "original". The copy gets free
+networks and ports, and the stored objects are rewritten to match (see `relocation`). Then the
+volumes, the images and the store are written, and `up` starts the copy like any stopped cluster.
+"""
 
 import socket
 from collections.abc import Mapping, Sequence
@@ -37,7 +42,7 @@ from . import (
     takeover,
 )
 
-FIXED = ("stores", *networks.FLAGS)
+CREATION_FIELDS = ("stores", *networks.FLAGS)
 """The fields that only a new cluster can choose."""
 CHANGED = "Besides pods, nodes, Services and their endpoints, these objects have new addresses:"
 RENAMED = "Pods have new UIDs, so these objects have new names:"
@@ -59,32 +64,31 @@ def create(
     sockets that reserve the copy's networks and ports.
     """
     _require_unused(directory)
-    with restoring.opened(location) as file:
+    with restoring.open_archive(location) as file:
         backup = archive.read(file, location)
         original, shared, _ = control_plane.decode(backup.control_plane, directory)
-        spec = _settings(original, name, overrides, backup)
-        spec, reservations = _with_addresses(spec, overrides)
+        spec = _spec_of_copy(original, name, overrides, backup)
+        spec, reservations = _reserve_addresses(spec, overrides)
         shared = restoring.for_machine(shared, spec, original)
         keys = takeover.restored_keys(backup.keys, spec, is_drill=False)
         report = _rewrite(keys, original, spec)
-        ready = relocation.power_off(keys, spec)
-        was_there = directory.exists() and load(directory) is None  # it may be a mount point
+        pods_to_await = relocation.power_off(keys, spec)
+        keeps_directory = directory.exists() and load(directory) is None  # it may be a mount point
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         with replacing.exclusive(directory), ExitStack() as on_failure:
             _require_unused(directory)
-            on_failure.callback(purge, directory, keeps_directory=was_there)
+            on_failure.callback(purge, directory, keeps_directory=keeps_directory)
             if load(directory) is not None:  # what an interrupted attempt has left
                 purge(directory, keeps_directory=True)
             preflight.check(replace(spec, simulated_config=""))
-            progress.write(
-                directory, progress.Progress("", location, is_replacing=True, is_new=True)
-            )
+            marker = progress.Progress(id="", archive=location, is_replacing=True, is_new=True)
+            progress.write(directory, marker)
             sync_directory(directory)
             save(spec)
             notes = unpack(spec, file, backup.parts)
             restoring.install(spec, shared, replace(backup, keys=keys))
             on_failure.pop_all()
-    if ready and not (spec.privileged or spec.has_rootless_network):
+    if pods_to_await and not (spec.privileged or spec.has_rootless_network):
         notes.append(SHARED_NETWORK)
     if not backup.parts:
         notes.append("This is a backup, which has neither images nor the data of volumes.")
@@ -96,7 +100,7 @@ def create(
         *outside.listing(FIXED_PORTS, outside.host_ports(keys, spec)),
     ):
         print(f"Warning: {note}")
-    return ready, reservations
+    return pods_to_await, reservations
 
 
 def _rewrite(keys: Sequence[KeyValue], original: ClusterSpec, spec: ClusterSpec) -> list[str]:
@@ -105,7 +109,7 @@ def _rewrite(keys: Sequence[KeyValue], original: ClusterSpec, spec: ClusterSpec)
     changes = relocation.relocate(keys, original, spec, pod_cidr)
     report = [f"Moved {', '.join(changes.networks)}."] if changes.networks else []
     report += outside.listing(CHANGED, changes.changed)
-    if spec.privileged:  # the host's links and the engine's containers are named after them
+    if spec.privileged:  # the host's interfaces and containers are named after pod UIDs
         report += outside.listing(RENAMED, relocation.renew_pod_uids(keys, SystemIds().uid))
     return report + outside.listing(f"Warning: {LEFT}", changes.left)
 
@@ -115,10 +119,15 @@ def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str
     for number in spec.added_nodes:
         spec.added_nodes_dir.mkdir(exist_ok=True)
         (spec.added_nodes_dir / f"node-{number}").touch()
-    programs = ["images", "volumes"] if "images" in places else ["volumes"] if places else []
+    programs = []
+    if "images" in places:
+        programs.append("images")
+    if places:
+        programs.append("volumes")
     with ExitStack() as on_failure:
         if "images" in places:
-            (store := Store(spec.image_store)).open()
+            store = Store(spec.image_store)
+            store.open()
             on_failure.callback(_remove_images, store, store.layers.names())
         notes = parts.unpack(programs, spec.data_dir, file, places)
         if engine_images.PART in places:
@@ -128,13 +137,14 @@ def unpack(spec: ClusterSpec, file: IO[bytes], places: parts.Places) -> list[str
 
 
 def _remove_images(store: Store, layers_before: set[str]) -> None:
-    for each in store.images():
-        store.remove(each.image.id)
+    for entry in store.images():
+        store.remove(entry.image.id)
     store.layers.sweep(store.layers.names() - layers_before)
 
 
 def _require_unused(directory: Path) -> None:
-    is_interrupted = (run := progress.read(directory)) is not None and run.is_new
+    marker = progress.read(directory)
+    is_interrupted = marker is not None and marker.is_new
     if not is_interrupted and load(directory) is not None:
         raise ClusterError(
             f"--from: there is a cluster in {directory} already; choose another --name, start it"
@@ -142,7 +152,7 @@ def _require_unused(directory: Path) -> None:
         )
 
 
-def _settings(
+def _spec_of_copy(
     original: ClusterSpec, name: str, overrides: Mapping[str, Any], backup: archive.Backup
 ) -> ClusterSpec:
     """Return the archive's settings without those of its machine, changed by flags."""
@@ -150,15 +160,26 @@ def _settings(
         raise ClusterError(
             "--from: this is the backup of a multi-machine cluster; use `pybernetes restore --copy`"
         )
-    spec = replace(original, name=name, context=data_dirs.context_of(original.data_dir))
-    spec = replace(spec, api_address=LOOPBACK, api_port=ports.free_port(), load_balancer_cidr="")
-    spec = replace(spec, backup_to="", docker_login="", etcd_servers="", stores=spec.stores or 1)
-    spec = replace(spec, privileged=preflight.is_privileged() and spec.runtime != "fake")
-    if engine_images.PART in backup.parts:  # engines always use images
+    spec = replace(
+        original,
+        name=name,
+        context=data_dirs.context_of(original.data_dir),
+        api_address=LOOPBACK,
+        api_port=ports.free_port(),
+        load_balancer_cidr="",
+        backup_to="",
+        docker_login="",
+        etcd_servers="",
+        stores=original.stores or 1,
+        privileged=preflight.is_privileged() and original.runtime != "fake",
+    )
+    if engine_images.PART in backup.parts:  # Docker and containerd always use images
         spec = replace(spec, images="always")
     if original.privileged and not spec.privileged:
         spec = replace(spec, rootless_network=ISOLATED, runtime="process", no_masquerade="")
-    spec = replace(spec, **{field: overrides[field] for field in overrides.keys() & FIXED})
+    spec = replace(
+        spec, **{field: overrides[field] for field in overrides.keys() & CREATION_FIELDS}
+    )
     spec = reconcile(spec, replace(spec, **overrides), frozenset(overrides))
     if "images" in backup.parts and (spec.runtime != "process" or spec.images == "never"):
         raise ClusterError("--from: the archive's images need the process runtime, with images")
@@ -169,19 +190,18 @@ def _settings(
     return spec
 
 
-def _with_addresses(
+def _reserve_addresses(
     spec: ClusterSpec, overrides: Mapping[str, Any]
 ) -> tuple[ClusterSpec, list[socket.socket]]:
-    """Choose ports, and the archive's networks if they are free."""
+    """Choose networks and ports; return the spec with them, and the sockets that reserve them."""
     fixed = overrides.keys() & networks.FLAGS.keys()
     validate(spec)
     preflight.check_flags(spec, overrides)
+    # The archive's own networks rank first, so no address changes if they are free.
     ranks = {**data_dirs.networks_last_used(), spec.pod_cidr: -1.0}
     spec, reservations = networks.choose(spec, fixed, data_dirs.cidrs_taken(), ranks)
     spec = replace(spec, has_own_pod_cidr="pod_cidr" in fixed)
-    if (
-        not ports.take(spec.api_port, reservations, spec.api_address)
-        and "api_port" not in overrides
-    ):
+    has_api_port = ports.take(spec.api_port, reservations, spec.api_address)
+    if not has_api_port and "api_port" not in overrides:
         spec = replace(spec, api_port=ports.free_port(claims=reservations))
     return replace(spec, ports=ports.choose(spec, claims=reservations)), reservations

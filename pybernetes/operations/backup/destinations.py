@@ -33,7 +33,7 @@ class Destination(Protocol):
         """Return an archive as a seekable file."""
 
     def head(self, name: str, size_bytes: int) -> bytes | None:
-        """Return a file's first bytes: none if it is missing, and None if reading is denied."""
+        """Return a file's first bytes; empty if it is missing, and None if reading is denied."""
 
     def names(self, prefix: str) -> list[str]:
         """Return the names that start with a prefix, sorted."""
@@ -43,7 +43,7 @@ class Destination(Protocol):
 
 
 class Directory:
-    """A directory, which is created if necessary."""
+    """A Destination in a directory, which is created if necessary."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -59,7 +59,7 @@ class Directory:
             raise ClusterError(f"{path} is not a regular file")
         self._path.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._remove_abandoned(name)
-        descriptor, partial = tempfile.mkstemp(PARTIAL, f"{name}.", self._path)
+        descriptor, partial = tempfile.mkstemp(prefix=f"{name}.", suffix=PARTIAL, dir=self._path)
         try:
             with errors_at(path), open(descriptor, "w+b") as file:
                 with suppress(OSError):  # some network file systems have no locks
@@ -87,7 +87,8 @@ class Directory:
         return path.open("rb")
 
     def head(self, name: str, size_bytes: int) -> bytes | None:
-        if not (path := self._path / name).is_file():
+        path = self._path / name
+        if not path.is_file():
             return b""
         try:
             with path.open("rb") as file:

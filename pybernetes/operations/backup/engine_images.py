@@ -1,6 +1,7 @@
-"""The images of a saved cluster whose runtime is Docker or containerd, in the part `engine-images`.
+"""Saves and loads the images of a cluster whose runtime is Docker or containerd (the "engine").
 
-An engine is shared with other programs, so only the images that objects name are saved.
+The engine's own image archive becomes the part `engine-images` of the cluster's archive; see
+`parts`. An engine is shared with other programs, so only the images that objects name are saved.
 """
 
 import re
@@ -21,6 +22,7 @@ from pybernetes.services.nodeagent.runtime.docker import loaded
 
 from ..docker_loads import record_loaded
 from ..images import ctr_images
+from ..local_images import EngineImage
 from . import outside, parts
 
 PART: Final = "engine-images"
@@ -33,31 +35,33 @@ DIFFERENT: Final = (
 )
 _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 _IMAGE: Final = re.compile(rb'"(?:image|reference)":"([!#-\[\]-~]+)"')
+"""A JSON field that may name an image. Its value is printable ASCII without escapes."""
 
 
 def named_in(value: bytes) -> set[str]:
     """Return the fully qualified images of a stored object."""
-    return _qualified(each.decode() for each in _IMAGE.findall(value))
+    return _qualified_names(name.decode() for name in _IMAGE.findall(value))
 
 
-def _qualified(names: Iterable[str]) -> set[str]:
-    found = set()
+def _qualified_names(names: Iterable[str]) -> set[str]:
+    qualified = set()
     for name in names:
         with suppress(ValueError):  # any field may be called `image`
-            found.add(str(parse(name)))
-    return found
+            qualified.add(str(parse(name)))
+    return qualified
 
 
-def packed(spec: ClusterSpec, runtime: str, named: Collection[str]) -> parts.Frames:
+def pack(spec: ClusterSpec, runtime: str, named: Collection[str]) -> parts.Frames:
     """Yield the frames of those `named` images that the engine has. Raises ClusterError."""
-    export = (
-        ("docker", "image", "save") if runtime == "docker" else (*ctr_images(spec), "export", "-")
-    )
-    tags = _tags(spec, runtime)
+    if runtime == "docker":
+        export = ["docker", "image", "save"]
+    else:
+        export = [*ctr_images(spec), "export", "-"]
+    tags = _list_tags(spec, runtime)
     names = sorted(tags.keys() & named)
     if not names:
         return
-    for frame in parts.compressed(_output((*export, *names))):
+    for frame in parts.compress(_stream_output((*export, *names))):
         yield PART, frame
     loaded_names = [
         name
@@ -65,26 +69,33 @@ def packed(spec: ClusterSpec, runtime: str, named: Collection[str]) -> parts.Fra
         if loaded.is_recorded(spec.image_store, parse(name), f"sha256:{tags[name]}")
     ]
     if loaded_names:
-        for frame in parts.compressed([orjson.dumps(loaded_names)]):
+        for frame in parts.compress([orjson.dumps(loaded_names)]):
             yield LOADED_PART, frame
 
 
-def _tags(spec: ClusterSpec, runtime: str) -> dict[str, str]:
+def _list_tags(spec: ClusterSpec, runtime: str) -> dict[str, str]:
     """Return the engine's fully qualified tags, each with its image's digest."""
-    docker = ("docker", "image", "ls", "--no-trunc", "--format={{.Repository}}:{{.Tag}} {{.ID}}")
-    output = b"".join(
-        _output(docker if runtime == "docker" else (*ctr_images(spec), "ls"))
-    ).decode()
-    rows = (line.partition(" ") for line in output.splitlines())
-    return {
-        name: digest[0]
-        for tag, _, rest in rows
-        if (digest := _DIGEST.search(rest))
-        for name in _qualified([tag])
-    }
+    if runtime == "docker":
+        command = [
+            "docker",
+            "image",
+            "ls",
+            "--no-trunc",
+            "--format={{.Repository}}:{{.Tag}} {{.ID}}",
+        ]
+    else:
+        command = [*ctr_images(spec), "ls"]
+    digests = {}
+    for line in b"".join(_stream_output(command)).decode().splitlines():
+        tag, _, other_columns = line.partition(" ")
+        if digest := _DIGEST.search(other_columns):
+            for name in _qualified_names([tag]):
+                digests[name] = digest[0]
+    return digests
 
 
-def _output(command: Sequence[str]) -> Iterator[bytes]:
+def _stream_output(command: Sequence[str]) -> Iterator[bytes]:
+    """Run a command, and yield its output in chunks. Raises ClusterError."""
     with TemporaryFile() as errors:
         try:
             child = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors)
@@ -107,55 +118,60 @@ def load(spec: ClusterSpec, source: parts.Source) -> list[str]:
     from .. import images
 
     runtime = images.runtime_of(spec)
-    present = _tags(spec, runtime) if runtime in ("docker", "cri") else {}
+    present = _list_tags(spec, runtime) if runtime in ("docker", "cri") else {}
     with NamedTemporaryFile(dir=spec.data_dir, prefix="images.", suffix=".partial") as file:
         with parts.decoding():
             file.writelines(source.contents(PART))
         saved = remove_tags(file.file, present)
         if saved.keys() - present.keys():
-            images.load_image(spec, file.name, "")
+            images.load_image(spec, file.name, name="")
     differing = [name for name in saved.keys() & present.keys() if present[name] not in saved[name]]
     if runtime == "docker" and LOADED_PART in source.places:
         # The copy must not pull these either, although Docker had them before.
         with parts.decoding():
             loaded_names = orjson.loads(b"".join(source.contents(LOADED_PART)))
-        record_loaded(spec, sorted(present.keys() & loaded_names))
+        present_names = sorted(present.keys() & loaded_names)
+        record_loaded(spec, [EngineImage("docker", name) for name in present_names])
     return outside.listing(DIFFERENT, sorted(differing))
 
 
 def remove_tags(file: IO[bytes], unwanted: Collection[str]) -> dict[str, set[str]]:
-    """Edit an image archive in place; return all tags that it had, with their images' digests.
+    """Remove tags from an image archive in place; return all its former tags with their digests.
 
     An engine reads either `manifest.json` or `index.json`, and identifies an image by the digest of
     its configuration or of its manifest. Raises ClusterError.
     """
     digests: dict[str, set[str]] = {}
 
-    def is_wanted(tag: str, blob: str) -> bool:
-        names = _qualified([tag])
+    def record_tag(tag: str, blob: str) -> bool:
+        """Add a tag to `digests`; return whether it stays in the archive."""
+        names = _qualified_names([tag])
         for name in names:
             digests.setdefault(name, set()).update(_DIGEST.findall(blob))
         return not any(name in unwanted for name in names)
 
-    def manifest(entries: list[Json]) -> list[Json]:
-        for each in entries:
-            tags = each.get("RepoTags") or ()
-            each["RepoTags"] = [tag for tag in tags if is_wanted(tag, each["Config"])]
-        return [each for each in entries if each["RepoTags"]]
+    def edit_manifest(entries: list[Json]) -> list[Json]:
+        for entry in entries:
+            tags = entry.get("RepoTags") or ()
+            entry["RepoTags"] = [tag for tag in tags if record_tag(tag, entry["Config"])]
+        return [entry for entry in entries if entry["RepoTags"]]
 
-    def index(tree: Json) -> Json:
-        tree["manifests"] = [
-            each
-            for each in tree["manifests"]
-            if is_wanted(each.get("annotations", {}).get(OCI_NAME, ""), each["digest"])
+    def edit_index(index: Json) -> Json:
+        index["manifests"] = [
+            entry
+            for entry in index["manifests"]
+            if record_tag(entry.get("annotations", {}).get(OCI_NAME, ""), entry["digest"])
         ]
-        return tree
+        return index
 
-    edits: dict[str, Callable[[Any], Any]] = {"manifest.json": manifest, "index.json": index}
+    edits: dict[str, Callable[[Any], Any]] = {
+        "manifest.json": edit_manifest,
+        "index.json": edit_index,
+    }
     file.seek(0)
     try:
         with tarfile.open(fileobj=file, mode="r:") as archive:
-            members = [each for each in archive if each.name in edits]
+            members = [member for member in archive if member.name in edits]
         for member in members:
             file.seek(member.offset_data)
             edited = edits[member.name](orjson.loads(file.read(member.size)))

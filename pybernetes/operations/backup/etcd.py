@@ -18,6 +18,7 @@ from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 from .archive import Leases
 
 ALL_KEYS = (b"\0", b"\0")
+"""The start and end of the range that means every key in the etcd API."""
 REGISTRY = (b"/registry/", b"/registry0")
 """The API server's keys. An external etcd may have others, which are not the cluster's."""
 LOADING = b"/registry/pybernetes-restore"
@@ -27,12 +28,15 @@ PROBE_S = 5.0
 """The quorum probe timeout; longer than a leader election."""
 CALL_S = 60.0
 PAGE_KEYS = 512
-SHRINK = 8
+PAGE_SHRINK_FACTOR = 8
 """A page that exceeds the message size limit is read again with this many times fewer keys."""
-TXN_KEYS, TXN_BYTES = 100, 1 << 20
+TXN_KEYS = 100
+TXN_BYTES = 1 << 20
 """Transaction size limits, below etcd's defaults of 128 operations and 1.5 MiB."""
 TTL_MIN_S = 2
-RIGHTS = "the user of the client certificate needs a role that reads and writes /registry/"
+PERMISSION_ADVICE = (
+    "the user of the client certificate needs a role that reads and writes /registry/"
+)
 
 
 class Unavailable(ClusterError):
@@ -67,10 +71,10 @@ class Connection:
             except grpc.RpcError as error:
                 if error.code() != grpc.StatusCode.RESOURCE_EXHAUSTED or limit == 1:
                     raise
-                limit = max(1, limit // SHRINK)
+                limit = max(1, limit // PAGE_SHRINK_FACTOR)
                 continue
-            if found := [each for each in page.kvs if each.key != LOADING]:
-                yield found
+            if records := [record for record in page.kvs if record.key != LOADING]:
+                yield records
             if not page.more:
                 return
             start = page.kvs[-1].key + b"\0"
@@ -85,7 +89,8 @@ class Connection:
 
     async def count(self, keys: tuple[bytes, bytes]) -> int:
         """Return the number of keys in a range."""
-        request = pb.RangeRequest(key=keys[0], range_end=keys[1], count_only=True)
+        start, end = keys
+        request = pb.RangeRequest(key=start, range_end=end, count_only=True)
         return int((await self._kv.Range(request, timeout=CALL_S)).count)
 
     async def require_writable(self) -> None:
@@ -106,7 +111,7 @@ class Connection:
     async def require_empty(self, restore_id: str) -> None:
         """Raise ClusterError if there are keys, unless the restore with this ID wrote them."""
         marker = await self._kv.Range(pb.RangeRequest(key=LOADING), timeout=CALL_S)
-        if [each.value for each in marker.kvs] == [restore_id.encode()]:
+        if [record.value for record in marker.kvs] == [restore_id.encode()]:
             return
         if count := await self.count(await self._visible_keys()):
             raise ClusterError(
@@ -119,12 +124,13 @@ class Connection:
         await self.require_empty(restore_id)
         await self._kv.Put(pb.PutRequest(key=LOADING, value=restore_id.encode()), timeout=CALL_S)
         first, last = await self._visible_keys()
+        # Delete what an earlier attempt has written, except for the marker.
         for start, end in ((first, LOADING), (LOADING + b"\0", last)):
             request = pb.DeleteRangeRequest(key=start, range_end=end)
             await self._kv.DeleteRange(request, timeout=CALL_S)
-        ordered = sorted(keys, key=lambda each: (each.lease, each.mod_revision))
-        for old, group in groupby(ordered, key=lambda each: each.lease):
-            lease = old and await self._grant(leases[old])
+        ordered = sorted(keys, key=lambda record: (record.lease, record.mod_revision))
+        for old_lease, group in groupby(ordered, key=lambda record: record.lease):
+            lease = await self._grant(leases[old_lease]) if old_lease else 0
             try:
                 for puts in _transactions(group, lease):
                     await self._kv.Txn(pb.TxnRequest(success=puts), timeout=CALL_S)
@@ -139,15 +145,16 @@ class Connection:
 
 
 def _transactions(keys: Iterable[KeyValue], lease: int) -> Iterator[list[pb.RequestOp]]:
+    """Yield the puts of these keys, in batches that each fit into a transaction."""
     puts: list[pb.RequestOp] = []
     size = 0
-    for each in keys:
-        added = len(each.key) + len(each.value)
+    for record in keys:
+        added = len(record.key) + len(record.value)
         if puts and (len(puts) == TXN_KEYS or size + added > TXN_BYTES):
             yield puts
             puts = []
             size = 0
-        put = pb.PutRequest(key=each.key, value=each.value, lease=lease)
+        put = pb.PutRequest(key=record.key, value=record.value, lease=lease)
         puts.append(pb.RequestOp(request_put=put))
         size += added
     yield puts
@@ -164,19 +171,19 @@ async def connect(servers: Servers) -> AsyncIterator[Connection]:
                 response = await pb_grpc.KVStub(channel).Range(request, timeout=PROBE_S)
             except grpc.RpcError as error:
                 if error.code() == grpc.StatusCode.PERMISSION_DENIED:
-                    raise _refused(address, error) from None
+                    raise _cluster_error(address, error) from None
                 failures.append(f"{address}: {error.details()}")
                 continue
             try:
                 yield Connection(channel, response.header.revision)
             except grpc.RpcError as error:
-                raise _refused(address, error) from None
+                raise _cluster_error(address, error) from None
             return
     raise Unavailable(f"the store does not respond, or has no quorum: {'; '.join(failures)}")
 
 
-def _refused(address: str, error: grpc.RpcError) -> ClusterError:
-    advice = f"; {RIGHTS}" if error.code() == grpc.StatusCode.PERMISSION_DENIED else ""
+def _cluster_error(address: str, error: grpc.RpcError) -> ClusterError:
+    advice = f"; {PERMISSION_ADVICE}" if error.code() == grpc.StatusCode.PERMISSION_DENIED else ""
     return ClusterError(f"the store at {address}: {error.details()}{advice}")
 
 

@@ -1,4 +1,7 @@
-"""DATA/last-backup.json: a machine's last successful backup, and its last scheduled failure."""
+"""Records a machine's last successful backup, and its last scheduled failure.
+
+The record is a file in the data directory. The backup schedule and `pybernetes status` read it.
+"""
 
 import fcntl
 import json
@@ -35,8 +38,9 @@ def read(spec: ClusterSpec) -> History:
     """Return the history; an empty one if the file is missing or damaged."""
     try:
         content = json.loads((spec.data_dir / FILE).read_bytes())
-        types: Any = {each.name: type(each.default) for each in fields(History)}
-        history = History(**{k: v for k, v in content.items() if type(v) is types.get(k)})
+        types: Any = {field.name: type(field.default) for field in fields(History)}
+        valid = {name: value for name, value in content.items() if type(value) is types.get(name)}
+        history = History(**valid)
         if history.scheduled_time:
             timestamps.parse(history.scheduled_time)
     except (FileNotFoundError, ValueError, AttributeError):
@@ -71,7 +75,9 @@ def due_s(spec: ClusterSpec, history: History, now_s: float) -> float:
     if history.scheduled_to != spec.backup_to or not history.scheduled_time:
         return now_s
     last_s = timestamps.parse(history.scheduled_time).timestamp()
-    return now_s if last_s > now_s else last_s + spec.backup_interval_s  # the clock was set back
+    if last_s > now_s:  # the clock was set back
+        return now_s
+    return last_s + spec.backup_interval_s
 
 
 def format_history(spec: ClusterSpec, history: History) -> list[str]:

@@ -3,6 +3,9 @@
 The part `images` lists them, and `layer-N` is a layer in the OCI format. A layer that is packed
 again from its files has another digest than in the registry. It is stored under that digest, so an
 archive cannot change what the user's other clusters find in the shared store.
+
+An image "has owners" if its files keep the UIDs and GIDs from its layers: as real IDs, or as
+records for containers that run under the tracer. Otherwise, all its files belong to one user.
 """
 
 import asyncio
@@ -32,8 +35,9 @@ from pybernetes.primitives.batches import batches
 from . import parts
 
 INDEX: Final = "images"
-ON_HOST, IS_HOST_ROOT = user_namespace.host_ids(), privileges.is_host_root()
-"""Known before this program enters a user namespace."""
+# These two are read at import, before this program enters a user namespace.
+HOST_IDS = user_namespace.host_ids()
+IS_HOST_ROOT = privileges.is_host_root()
 
 Digest = Annotated[str, msgspec.Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
 
@@ -44,6 +48,7 @@ class Layer(msgspec.Struct, frozen=True):
     chain: Annotated[str, msgspec.Meta(pattern=r"\A\w+\Z")]
     """Its name in the store from which it was packed, without OWNERS_SUFFIX."""
     number: int
+    """The N of the part `layer-N`."""
     diff_id: Digest
 
 
@@ -56,31 +61,44 @@ class Image(msgspec.Struct, frozen=True):
     names: dict[str, tuple[str, tuple[str, ...]]]
     """The manifest digest and the hashes of the credentials, by name."""
     layers: Annotated[list[Layer], msgspec.Meta(min_length=1)]
-    """The lowest first."""
+    """The image's layers, the lowest first."""
     has_owners: bool
 
 
 def pack(data_dir: Path) -> None:
     """Pack the images that have a name. Raises OSError if one is lost that cannot be pulled."""
     store = Store(data_dir / "images")
-    packed = dict[str, Layer]()
+    packed: dict[str, Layer] = {}
     images = []
-    loaded = _loaded(store)
+    loaded = _loaded_names(store)
     for entry in store.images():
         image = entry.image
-        found = {name: each for name in entry.names if (each := store.find(name))}
-        names = {name: (it.digest, it.keys) for name, it in found.items() if it.id == image.id}
+        names = {}
+        for name in entry.names:
+            tagged = store.find(name)
+            if tagged and tagged.id == image.id:
+                names[name] = (tagged.digest, tagged.keys)
         with ExitStack() as locks:
-            if not (names and store.lock_layers(image, locks)):  # or it was replaced meanwhile
-                continue
+            if not (names and store.lock_layers(image, locks)):
+                continue  # it has no name, or was replaced meanwhile
             for name in image.layers:
                 if name not in packed:
                     packed[name] = _pack_layer(store.layer(name), len(packed) + 1)
             is_recorded = layer_store.is_recorded(store.layer(image.layers[0]))
-        stack = [packed[name] for name in reversed(image.layers)]
-        is_owned = IS_HOST_ROOT or is_recorded or has_owners(image.layers[0])
-        images.append(Image(image.id, image.size_bytes, {**image.document}, names, stack, is_owned))
-    if lost := (loaded & _loaded(store)).difference(*(each.names for each in images)):
+        images.append(
+            Image(
+                id=image.id,
+                size_bytes=image.size_bytes,
+                document=dict(image.document),
+                names=names,
+                layers=[packed[name] for name in reversed(image.layers)],
+                has_owners=IS_HOST_ROOT or is_recorded or has_owners(image.layers[0]),
+            )
+        )
+    # A name that was added or removed during the packing does not count as lost.
+    expected_names = loaded & _loaded_names(store)
+    packed_names = {name for saved in images for name in saved.names}
+    if lost := expected_names - packed_names:
         raise OSError(
             f"the layers of {', '.join(sorted(lost))} were deleted or replaced; `pybernetes load`"
             " restores an image, and `pybernetes images prune` forgets it"
@@ -88,19 +106,20 @@ def pack(data_dir: Path) -> None:
     parts.emit_values(INDEX, images)
 
 
-def _loaded(store: Store) -> set[str]:
-    return {
-        each["name"] for each in layer_store.records(store.path / "names") if not each.get("digest")
-    }
+def _loaded_names(store: Store) -> set[str]:
+    """Return the names of the images that were not pulled from a registry."""
+    records = layer_store.records(store.path / "names")
+    return {record["name"] for record in records if not record.get("digest")}
 
 
 def _pack_layer(directory: Path, number: int) -> Layer:
     digest = hashlib.sha256()
 
     def contents() -> Iterator[bytes]:
-        # A layer with records is recognised by its name.
+        # REAL_OWNERS suits every layer, since one with recorded owners is recognised by its name.
         for batch in batches(pack_layer(directory, REAL_OWNERS), parts.FRAME_BYTES):
-            digest.update(content := b"".join(batch))
+            content = b"".join(batch)
+            digest.update(content)
             yield content
 
     parts.emit(f"layer-{number}", contents())
@@ -109,25 +128,29 @@ def _pack_layer(directory: Path, number: int) -> Layer:
 
 def unpack(data_dir: Path, source: parts.Source) -> None:
     """Add the images to a new cluster, and unpack the layers that the user does not have."""
-    images = sorted(source.values(INDEX, Image), key=lambda each: each.has_owners)
-    # The images without owners come first, and must get no records.
+    images = sorted(source.values(INDEX, Image), key=lambda image: image.has_owners)
+    # The images without owners come first. They must get neither subordinate IDs nor records, so
+    # the store switches to keeping owners only at the first image that has them.
     store = UnpackingStore(data_dir / "images", REAL_OWNERS)  # the caller has opened it
     try:
         for image in images:
-            if image.has_owners and user_namespace.host_ids() != ON_HOST:
+            is_entry_unrecorded = user_namespace.host_ids() != HOST_IDS  # see `parts.main`
+            if image.has_owners and is_entry_unrecorded:
                 # From now on, layers are named with OWNERS_SUFFIX.
-                user_namespace.record_entry(ON_HOST)
+                user_namespace.record_entry(HOST_IDS)
             elif image.has_owners and not store.owners.are_recorded:
                 store = UnpackingStore(store.path, detect_owner_keeping())
-            asyncio.run(_add(store, image, source))
+            asyncio.run(_add_image(store, image, source))
     except ImageError as error:
         raise OSError(str(error)) from error
     store.flush()
-    if IS_HOST_ROOT and not all(each.has_owners for each in images):
+    if IS_HOST_ROOT and not all(image.has_owners for image in images):
         print("The archive's images were stored without owners, so root owns all their files.")
 
 
-async def _add(store: UnpackingStore, saved: Image, source: parts.Source) -> None:
+async def _add_image(store: UnpackingStore, saved: Image, source: parts.Source) -> None:
+    """Add an image and its names, with the store's own layers if it has them all."""
+
     async def content(blob: Blob) -> AsyncGenerator[bytes, None]:
         for frame in source.frames(f"layer-{blob.digest}"):
             yield frame
@@ -137,16 +160,17 @@ async def _add(store: UnpackingStore, saved: Image, source: parts.Source) -> Non
     )
     with ExitStack() as locks:
         for suffix in (OWNERS_SUFFIX, ""):
-            image = replace(image, layers=tuple(x.chain + suffix for x in reversed(saved.layers)))
+            layer_names = tuple(layer.chain + suffix for layer in reversed(saved.layers))
+            image = replace(image, layers=layer_names)
             loses_owners = saved.has_owners and user_namespace.has_subordinate_ids() and not suffix
             if not loses_owners and store.reuse(image, locks):
                 break
         else:
-            blobs = [Blob(str(each.number), 0) for each in saved.layers]
-            diff_ids = [each.diff_id for each in saved.layers]
-            image = replace(
-                image, layers=await layers.ensure(store, blobs, diff_ids, content, locks)
-            )
+            # In place of a digest, each blob has the number of its part, for `content`.
+            blobs = [Blob(str(layer.number), 0) for layer in saved.layers]
+            diff_ids = [layer.diff_id for layer in saved.layers]
+            layer_names = await layers.ensure(store, blobs, diff_ids, content, locks)
+            image = replace(image, layers=layer_names)
         store.add(image)
         for name, (digest, keys) in saved.names.items():
             store.tag(replace(image, digest=digest, keys=keys), [name])

@@ -1,4 +1,8 @@
-"""Names what a cluster uses outside its data directory, which copies of it would share. Pure."""
+"""Lists the volumes and host ports that a cluster uses outside its data directory. Pure.
+
+An archive cannot contain them, and copies of the cluster would share them. So `save` and `up
+--from` print these lists as warnings.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
@@ -14,7 +18,7 @@ from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 from .relocation import PODS, SERVICES, VOLUMES, name_of, objects
 
 PREFIXES: Final = (PODS, SERVICES, VOLUMES)
-"""The keys that are read."""
+"""The prefixes of the store's keys that this module reads."""
 LISTED_MAX: Final = 20
 SOURCES: Final = {
     "hostPath": ("path",),
@@ -33,42 +37,47 @@ def volumes(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
         path = volume["spec"].get("local", {}).get("path", "")
         is_provisioned = local_volumes.NODE in volume["metadata"].get("labels", {})
         if not (is_provisioned and path.endswith(f"/local-volumes/{name}")):
-            lines.append(f"{_source(volume['spec']) or 'an external volume'} (PV {name})")
+            lines.append(f"{_describe_source(volume['spec']) or 'an external volume'} (PV {name})")
+    # The pods and nodes that use each source. The inner dictionary is an ordered set.
     users: defaultdict[str, dict[str, None]] = defaultdict(dict)
     for pod in _pods(keys):
-        for source in filter(None, map(_source, pod["spec"].get("volumes", ()))):
+        for source in filter(None, map(_describe_source, pod["spec"].get("volumes", ()))):
             users[source]["pod {}/{}".format(*name_of(pod))] = None
     for node in spec.kind_nodes:
-        for each in node["mounts"]:
-            users[f"extraMount {each!r}"][f"node {node['name']}"] = None
+        for mount in node["mounts"]:
+            users[f"extraMount {mount!r}"][f"node {node['name']}"] = None
     for source, (first, *others) in users.items():
-        lines.append(f"{source} ({first}{f' and {len(others)} more' if others else ''})")
+        more = f" and {len(others)} more" if others else ""
+        lines.append(f"{source} ({first}{more})")
     return lines
 
 
 def host_ports(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[str]:
     """Describe the fixed ports on which a cluster listens at an address of the host."""
-    found = dict.fromkeys(ingress_ports.parse(spec.ingress).values(), "--ingress")
+    users = dict.fromkeys(ingress_ports.parse(spec.ingress).values(), "--ingress")
     for node in spec.kind_nodes:
-        found |= {each[1]: f"extraPortMapping of {node['name']}" for each in node["port_mappings"]}
+        for _, host_port, *_ in node["port_mappings"]:
+            users[host_port] = f"extraPortMapping of {node['name']}"
     for _, service in objects(keys, SERVICES):
         user = "Service {}/{}".format(*name_of(service))
-        if name_of(service) != ingress_ports.SERVICE:  # its ports on 127.0.0.1 are chosen
-            ports = (each.get("nodePort") for each in service["spec"].get("ports", ()))
-            found |= dict.fromkeys(filter(None, ports), f"NodePort of {user}")
+        if name_of(service) != ingress_ports.SERVICE:  # its ports on 127.0.0.1 are not fixed
+            for port in service["spec"].get("ports", ()):
+                if node_port := port.get("nodePort"):
+                    users[node_port] = f"NodePort of {user}"
         text = service["metadata"].get("annotations", {}).get(published_ports.ANNOTATION, "")
-        with suppress(ValueError):  # there is none
-            found |= {each.host_port: f"published {user}" for each in published_ports.parse(text)}
+        with suppress(ValueError):  # the Service publishes no port
+            users |= {port.host_port: f"published {user}" for port in published_ports.parse(text)}
     for pod in _pods(keys):
         containers = (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"])
-        for port in (port for each in containers for port in each.get("ports", ())):
-            if number := port.get("hostPort"):
-                found[number] = "pod {}/{}".format(*name_of(pod))
-    return [f"{port} ({found[port]})" for port in sorted(found)]
+        for container in containers:
+            for port in container.get("ports", ()):
+                if number := port.get("hostPort"):
+                    users[number] = "pod {}/{}".format(*name_of(pod))
+    return [f"{port} ({users[port]})" for port in sorted(users)]
 
 
 def listing(title: str, lines: Sequence[str]) -> list[str]:
-    """Return a title with indented lines; nothing if there are none."""
+    """Return one message with a title and indented lines, or no message if there are no lines."""
     more = [f"and {len(lines) - LISTED_MAX} more"] if len(lines) > LISTED_MAX else []
     return ["\n  ".join((title, *lines[:LISTED_MAX], *more))] if lines else []
 
@@ -81,8 +90,10 @@ def _pods(keys: Iterable[KeyValue]) -> Iterator[Json]:
             yield pod
 
 
-def _source(volume: Json) -> str:
+def _describe_source(volume: Json) -> str:
+    """Describe a volume's source, such as `hostPath '/data'`; empty if it is not in SOURCES."""
     for kind, fields in SOURCES.items():
         if kind in volume:
-            return f"{kind} {':'.join(filter(None, map(volume[kind].get, fields)))!r}"
+            values = filter(None, map(volume[kind].get, fields))
+            return f"{kind} {':'.join(values)!r}"
     return ""

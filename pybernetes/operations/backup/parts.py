@@ -1,9 +1,14 @@
 """The parts of a saved cluster: byte streams with its volumes and images, in Zstandard frames.
 
-Programs of their own pack and unpack them, because a rootless user can read and own the files of
-all container users only in a user namespace. `pack DATA_DIR` prints frames, each after a line with
-its part and size. `unpack DATA_DIR DESCRIPTOR` reads the frames' places in the open archive from
-standard input, and prints warnings. Both exit with the cause of a failure.
+Two programs pack and unpack them: the modules `volumes` and `images`. They are child processes,
+because a rootless user can read and own the files of all container users only in a user namespace.
+Each has two commands, and exits with the cause of a failure:
+
+- `pack DATA_DIR` prints frames, each after a line with its part and size.
+- `unpack DATA_DIR DESCRIPTOR` reads the frames' places in the open archive from standard input, and
+  prints warnings.
+
+The parent calls `pack` and `unpack`. The programs use `main`, `emit` and `Source`.
 """
 
 import os
@@ -43,26 +48,26 @@ Frames = Generator[tuple[str, bytes], None, None]
 """Frames, each with its part."""
 
 
-def compressed(contents: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield a frame for each content."""
+def compress(contents: Iterable[bytes]) -> Iterator[bytes]:
+    """Compress each byte string into a frame, in parallel; yield the frames in order."""
     pending: deque[Future[bytes]] = deque()
     with ThreadPoolExecutor(THREADS) as pool:
-        for each in contents:
-            pending.append(pool.submit(zstd.compress, each, LEVEL))
+        for content in contents:
+            pending.append(pool.submit(zstd.compress, content, LEVEL))
             if len(pending) > THREADS:
                 yield pending.popleft().result()
-        yield from (each.result() for each in pending)
+        yield from (future.result() for future in pending)
 
 
 def emit(part: str, contents: Iterable[bytes]) -> None:
-    """In `pack`, write a part."""
-    for frame in compressed(contents):
+    """Write a part to standard output, for a program's command `pack`."""
+    for frame in compress(contents):
         sys.stdout.buffer.write(f"{part} {len(frame)}\n".encode())
         sys.stdout.buffer.write(frame)
 
 
 class Source:
-    """In `unpack`, the parts of a verified archive."""
+    """Reads the parts of a verified archive."""
 
     def __init__(self, descriptor: int, places: Places) -> None:
         self._descriptor = descriptor
@@ -77,7 +82,8 @@ class Source:
     def contents(self, part: str) -> Iterator[bytes]:
         """Yield the content of each frame. Raises ValueError."""
         for frame in self.frames(part):
-            content = (reader := zstd.ZstdDecompressor()).decompress(frame, FRAME_BYTES_MAX)
+            reader = zstd.ZstdDecompressor()
+            content = reader.decompress(frame, FRAME_BYTES_MAX)
             if not reader.eof:
                 raise ValueError(f"a frame of the part {part!r} is incomplete or too large")
             yield content
@@ -90,22 +96,17 @@ class Source:
 
 
 def emit_values(part: str, values: Iterable[object]) -> None:
-    """In `pack`, write a part for `Source.values`."""
+    """Like `emit`, for values that `Source.values` will read."""
     encode = msgspec.msgpack.encode
     frames = batches(map(encode, values), FRAME_BYTES)
     emit(part, (encode([*map(msgspec.Raw, frame)]) for frame in frames))
 
 
 def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -> None:
-    """Run the command of a program."""
-    # Linux only; `backup` imports this module on macOS too
-    from pybernetes.engine.host.restrictions import restriction
-    from pybernetes.linux import users
-
+    """Call a program's `pack` or `unpack`, as its command line says."""
     command, data_dir, *descriptor = sys.argv[1:]
     try:
-        if os.geteuid() != 0 and not restriction(network=False):  # or else it owns every file
-            users.enter_own()
+        _enter_user_namespace_unrecorded()
         if command == "pack":
             pack(Path(data_dir))
             sys.stdout.flush()
@@ -117,7 +118,24 @@ def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -
     except (OSError, ClusterError) as error:
         cause = getattr(error, "strerror", None)
         path = getattr(error, "filename", None)
-        sys.exit(f"{str(path)!r}: {cause}" if isinstance(path, Path) else cause or str(error))
+        if isinstance(path, Path):
+            sys.exit(f"{str(path)!r}: {cause}")
+        sys.exit(cause or str(error))
+
+
+def _enter_user_namespace_unrecorded() -> None:
+    """Gain access to the files of the user's subordinate IDs, if there can be any.
+
+    Unlike `become_root_if_possible`, this does not call `user_namespace.record_entry`, after which
+    every new layer is named as having owners. `images.unpack` calls it once that is true.
+    """
+    # Linux only; `backup` imports this module on macOS too
+    from pybernetes.engine.host.restrictions import restriction
+    from pybernetes.linux import users
+
+    # Root needs no namespace, and a user who cannot have one owns every file.
+    if os.geteuid() != 0 and not restriction(network=False):
+        users.enter_own()
 
 
 def end_with_parent(descriptor: int) -> None:
@@ -126,7 +144,8 @@ def end_with_parent(descriptor: int) -> None:
     `descriptor` is a pipe or socket to the parent, which shows whether it has ended already.
     """
     die_with_parent()
-    (poller := select.poll()).register(descriptor, 0)
+    poller = select.poll()
+    poller.register(descriptor, 0)  # a hang-up is reported even with an empty event mask
     if poller.poll(0):
         sys.exit(1)
 
@@ -140,9 +159,9 @@ def decoding() -> Iterator[None]:
         raise ClusterError(f"the archive is damaged: {error}") from None
 
 
-def packed(program: str, data_dir: Path) -> Frames:
+def pack(program: str, data_dir: Path) -> Frames:
     """Yield the frames that a program packs. Raises ClusterError."""
-    with _running(program, f"cannot save the {program}", "pack", data_dir) as child:
+    with _run_program(program, f"cannot save the {program}", "pack", data_dir) as child:
         assert child.stdout is not None
         while header := child.stdout.readline().split():
             yield header[0].decode(), child.stdout.read(int(header[1]))
@@ -155,20 +174,24 @@ def unpack(programs: Iterable[str], data_dir: Path, file: IO[bytes], places: Pla
         for program in programs:
             subject = f"cannot unpack the {program}"
             child = stack.enter_context(
-                _running(program, subject, "unpack", data_dir, file.fileno())
+                _run_program(program, subject, "unpack", data_dir, file.fileno())
             )
             assert child.stdin is not None
             assert child.stdout is not None
             with suppress(BrokenPipeError), child.stdin:  # it has failed, and reports why
                 child.stdin.write(msgspec.json.encode(places))
             outputs.append(child.stdout)
-        return [line for each in outputs for line in each.read().decode().splitlines()]
+        return [line for output in outputs for line in output.read().decode().splitlines()]
 
 
 @contextmanager
-def _running(
+def _run_program(
     program: str, subject: str, command: str, data_dir: Path, *descriptors: int
 ) -> Iterator[subprocess.Popen[bytes]]:
+    """Start a program, and wait for it after the block.
+
+    If it fails, this raises a ClusterError that starts with `subject`.
+    """
     argv = (*own_process.command(f"{__package__}.{program}"), command, data_dir, *descriptors)
     pipe = subprocess.PIPE
     with subprocess.Popen(

@@ -14,6 +14,8 @@ FILE = "restore.partial"
 
 A directory that contains only files with this suffix still counts as empty.
 """
+RENAMED_FIELDS: dict[str, str] = {"is_copy": "is_drill"}
+"""The current names of the fields that release 0.3.0 wrote."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +27,9 @@ class Progress:
     is_replacing: bool = False
     """Whether the data directory has been changed."""
     is_recovery: bool = False
+    """Whether the command is `recover`."""
     is_drill: bool = False
+    """Whether the command is `restore --copy`."""
     is_new: bool = False
     """Whether `up --from` is creating the cluster."""
 
@@ -34,11 +38,11 @@ def read(data_dir: Path) -> Progress | None:
     """Return the record, if there is one."""
     try:
         record = json.loads((data_dir / FILE).read_bytes())
-        return Progress(**{"is_drill" if x == "is_copy" else x: record[x] for x in record})  # 0.3.0
+        return Progress(**{RENAMED_FIELDS.get(name, name): record[name] for name in record})
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (ValueError, TypeError):  # damaged, so assume the worst
-        return Progress("", "ARCHIVE", is_replacing=True)
+        return Progress(id="", archive="ARCHIVE", is_replacing=True)
 
 
 def write(data_dir: Path, progress: Progress) -> None:

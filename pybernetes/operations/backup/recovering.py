@@ -1,4 +1,8 @@
-"""`pybernetes recover`: a new store from one survivor's data, like etcd's --force-new-cluster."""
+"""`pybernetes recover`: a new store from one survivor's data, like etcd's --force-new-cluster.
+
+It is for a store that has lost its quorum for good. This machine's data is first saved as an
+archive, and the new store is written from that, so an interrupted recovery can be run again.
+"""
 
 import secrets
 import shutil
@@ -30,12 +34,12 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
             "the store is an external etcd: recover it with its own tools, or restore a backup"
         )
     with replacing.exclusive(spec.data_dir):
-        run = progress.read(spec.data_dir)
-        if run is None or not run.is_recovery:
+        marker = progress.read(spec.data_dir)
+        if marker is None or not marker.is_recovery:
             progress.refuse_half_restored(spec.data_dir)
-            run = _begin(spec, is_confirmed=is_confirmed)
-        backup = restoring.read(run.archive, None)
-        replaced_dir = Path(run.archive).parent
+            marker = _begin(spec, is_confirmed=is_confirmed)
+        backup = restoring.read(marker.archive, None)
+        replaced_dir = Path(marker.archive).parent
         if any(replaced_dir.glob("store-*")):  # left by an interrupted run
             replaced_dir = replacing.new_directory(spec.data_dir)
         shutil.copy(spec.data_dir / "cluster.json", replaced_dir)
@@ -62,13 +66,16 @@ def _begin(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
     systemd.stop(spec.data_dir)  # it has no supervisor now, so the pods keep running
     target = Directory(replacing.new_directory(spec.data_dir))
     saving.save(spec, target, ARCHIVE, saving.read_offline(spec, warns=False).state)
-    run = Progress(secrets.token_hex(16), target.url(ARCHIVE), is_replacing=True, is_recovery=True)
-    progress.write(spec.data_dir, run)
+    marker = Progress(
+        secrets.token_hex(16), target.url(ARCHIVE), is_replacing=True, is_recovery=True
+    )
+    progress.write(spec.data_dir, marker)
     sync_directory(spec.data_dir)
-    return run
+    return marker
 
 
 def _refuse_quorum(spec: ClusterSpec) -> None:
+    """Raise ClusterError if the store has a quorum, with or without this machine."""
     if etcd.has_quorum(stores.servers(spec)):
         raise ClusterError("the store has a quorum: there is nothing to recover")
     restored = {spec.fenced_by: "the restored machine"} if spec.fenced_by else {}

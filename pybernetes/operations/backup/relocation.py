@@ -64,7 +64,7 @@ class Changes:
 def relocation(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
     """Return a function that moves the addresses and paths in a text to another cluster."""
     moves = _moves(old, new, {})
-    move_paths = _paths(old, new)
+    move_paths = _path_mover(old, new)
     return lambda text: move_paths(moves.apply(text, lambda _: None))
 
 
@@ -72,27 +72,33 @@ def _moves(old: ClusterSpec, new: ClusterSpec, more: Mapping[str, str]) -> Moves
     return Moves({old.pod_cidr: new.pod_cidr, old.service_cidr: new.service_cidr, **more})
 
 
-def _paths(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
-    old_dir, new_dir = (orjson.dumps(f"{each.data_dir}/nodes/node-")[:-1] for each in (old, new))
+def _path_mover(old: ClusterSpec, new: ClusterSpec) -> Callable[[bytes], bytes]:
+    """Return a function that moves JSON strings with node paths to the new data directory."""
+    # The slice drops the closing quote, so these match the start of a JSON string.
+    old_dir, new_dir = (orjson.dumps(f"{spec.data_dir}/nodes/node-")[:-1] for spec in (old, new))
     return lambda text: text.replace(old_dir, new_dir)
 
 
 def objects(keys: Iterable[KeyValue], prefix: bytes) -> Iterable[tuple[KeyValue, Json]]:
     """Yield the records of one resource with their objects. Raises ClusterError."""
-    for each in (each for each in keys if each.key.startswith(prefix)):
-        resource = prefix.split(b"/")[-2].decode()
-        if each.value.startswith(ENCRYPTED):
+    for record in keys:
+        if not record.key.startswith(prefix):
+            continue
+        if record.value.startswith(ENCRYPTED):
+            resource = prefix.split(b"/")[-2].decode()
             raise ClusterError(f"a cluster whose {resource} are encrypted cannot be copied")
-        yield each, orjson.loads(each.value)
+        yield record, orjson.loads(record.value)
 
 
 def relocate(
     keys: Sequence[KeyValue], old: ClusterSpec, new: ClusterSpec, pod_cidr: str
 ) -> Changes:
-    """Change the keys in place. Raises ClusterError.
+    """Move the addresses and paths in all records, in place. Raises ClusterError.
 
     `pod_cidr` is the range in which the new cluster's pods are.
     """
+    # An archive's spec has no data directory. The first Node reveals it, and also the network in
+    # which the pods really were.
     networks = {}
     for _, node in objects(keys, NODES):
         root = node["metadata"].get("annotations", {}).get(local_volumes.ROOT)
@@ -100,7 +106,7 @@ def relocate(
             old = replace(old, data_dir=Path(root).parent.parent.parent)
             networks[node["spec"].get("podCIDR", old.pod_cidr)] = pod_cidr
     moves = _moves(old, new, networks)
-    move_paths = _paths(old, new)
+    move_paths = _path_mover(old, new)
     changed = []
     left = []
     for record in keys:
@@ -112,12 +118,14 @@ def relocate(
         if value != record.value and not record.key.startswith(ASSIGNED):
             changed.append(_title(record))
         record.value = move_paths(value)
-        doubts += _in_base64(record, moves)
+        doubts += _encoded_entries_with_addresses(record, moves)
         if doubts and not record.key.startswith(EVENTS):
             left.append(f"{_title(record)}: {', '.join(dict.fromkeys(doubts))}")
-    if twice := [key for key, count in Counter(each.key for each in keys).items() if count > 1]:
-        raise ClusterError(f"--from: two objects would be named {twice[0].decode()}")
-    return Changes([f"{a} to {b}" for a, b in moves.networks.items()], changed, left)
+    key_counts = Counter(record.key for record in keys)
+    if duplicates := [key for key, count in key_counts.items() if count > 1]:
+        raise ClusterError(f"--from: two objects would be named {duplicates[0].decode()}")
+    moved_networks = [f"{source} to {target}" for source, target in moves.networks.items()]
+    return Changes(networks=moved_networks, changed=changed, left=left)
 
 
 def renew_pod_uids(keys: Sequence[KeyValue], new_uid: Callable[[], str]) -> list[str]:
@@ -126,7 +134,7 @@ def renew_pod_uids(keys: Sequence[KeyValue], new_uid: Callable[[], str]) -> list
     Raises ClusterError.
     """
     uids = {pod["metadata"]["uid"].encode(): new_uid().encode() for _, pod in objects(keys, PODS)}
-    renew = partial(_UID.sub, lambda found: uids.get(found[0], found[0]))
+    renew = partial(_UID.sub, lambda match: uids.get(match[0], match[0]))
     renamed = []
     for record in keys:
         if _rename(record, renew(record.key)):
@@ -146,7 +154,7 @@ def _rename(record: KeyValue, key: bytes) -> bool:
     return True
 
 
-def _in_base64(record: KeyValue, moves: Moves) -> Iterator[str]:
+def _encoded_entries_with_addresses(record: KeyValue, moves: Moves) -> Iterator[str]:
     """Yield the entries of a Secret or of `binaryData` that have an address of the original."""
     field = "data" if record.key.startswith(SECRETS) else "binaryData"
     if moves.networks and record.key.startswith((SECRETS, CONFIG_MAPS)):
@@ -170,28 +178,33 @@ def power_off(keys: Sequence[KeyValue], spec: ClusterSpec) -> list[Name]:
     """
     nodes = set(map(spec.node_name, spec.node_numbers if spec.runtime != "fake" else ()))
     ready = []
-    holders = set()
+    pod_names = set()
     for record, pod in objects(keys, PODS):
         if pod["spec"].get("nodeName") in nodes:
-            holders.add(pod["metadata"]["name"])
-            for each in pod.get("status", {}).get("conditions", ()):
-                if each["type"] in ("Ready", "ContainersReady") and each["status"] == "True":
-                    each["status"] = "False"
-                    if each["type"] == "Ready" and not _needs_signer(pod):
+            pod_names.add(pod["metadata"]["name"])
+            for condition in pod.get("status", {}).get("conditions", ()):
+                is_readiness = condition["type"] in ("Ready", "ContainersReady")
+                if is_readiness and condition["status"] == "True":
+                    condition["status"] = "False"
+                    if condition["type"] == "Ready" and not _needs_signer(pod):
                         ready.append(name_of(pod))
             record.value = orjson.dumps(pod)
     for record, lease in objects(keys, LEASES):
         # controller-runtime's identity is POD_UUID; one that is only the pod's name stays valid
         pod_name, separator, _ = lease.get("spec", {}).get("holderIdentity", "").partition("_")
-        if separator and pod_name in holders:
+        if separator and pod_name in pod_names:
             lease["spec"]["holderIdentity"] = ""
             record.value = orjson.dumps(lease)
     return ready
 
 
 def _needs_signer(pod: Json) -> bool:
-    projections = (each.get("projected", {}) for each in pod["spec"].get("volumes", ()))
-    return any("podCertificate" in it for each in projections for it in each.get("sources") or ())
+    """Return whether a pod mounts a pod certificate, which a signer must issue first."""
+    return any(
+        "podCertificate" in source
+        for volume in pod["spec"].get("volumes", ())
+        for source in volume.get("projected", {}).get("sources") or ()
+    )
 
 
 def name_of(tree: Json) -> Name:

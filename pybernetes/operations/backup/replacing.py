@@ -1,4 +1,7 @@
-"""Steps of `restore`, `recover` and rejoining. Nothing is deleted, and each can be repeated."""
+"""The steps that replace a machine's store, shared by `restore`, `recover` and rejoining.
+
+Old data is moved aside, not deleted, and each step can be repeated after an interruption.
+"""
 
 import asyncio
 import fcntl
@@ -57,7 +60,8 @@ def stop_control_plane(spec: ClusterSpec) -> None:
 
 def new_directory(data_dir: Path) -> Path:
     """Create a directory for the files that are replaced."""
-    return Path(tempfile.mkdtemp("", f"replaced.{SystemClock().now():%Y%m%dT%H%M%SZ}.", data_dir))
+    prefix = f"replaced.{SystemClock().now():%Y%m%dT%H%M%SZ}."
+    return Path(tempfile.mkdtemp(prefix=prefix, dir=data_dir))
 
 
 def set_aside(data_dir: Path, target: Path, names: Iterable[str] = ()) -> None:
@@ -73,14 +77,14 @@ def write_store(spec: ClusterSpec, backup: Backup) -> None:
     members = stores.members(spec)
     if not members:
         return
-    ordered = sorted(backup.keys, key=lambda each: each.mod_revision)
+    ordered = sorted(backup.keys, key=lambda record: record.mod_revision)
     revision = first_revision(backup.manifest.revision, SystemClock().now().timestamp())
-    keys = ((each.key, each.value, each.lease) for each in ordered)
+    keys = ((record.key, record.value, record.lease) for record in ordered)
     state = backups.state_of(keys, backup.leases, revision)
     token = secrets.token_hex(8)  # a new cluster ID, so that former members cannot take part
-    for each in members:
+    for member in members:
         restore_options = backups.Restore(
-            name=each.name, members=each.peers, data_dir=each.directory, is_tls=True
+            name=member.name, members=member.peers, data_dir=member.directory, is_tls=True
         )
         try:
             asyncio.run(backups.write_member(state, restore_options, token))

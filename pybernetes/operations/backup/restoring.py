@@ -1,4 +1,8 @@
-"""`pybernetes restore`: checks an archive and the machine, then replaces the data directory."""
+"""`pybernetes restore`: checks an archive and the machine, then replaces the data directory.
+
+Three specs appear throughout: `original` is the one in the backup, `old` belongs to the stopped
+cluster in the data directory, if there is one, and `spec` is the result.
+"""
 
 import asyncio
 import secrets
@@ -57,7 +61,10 @@ REPLACED = (
 
 A new backup ID keeps retention from deleting earlier archives.
 """
-NODE_VARIABLES = tuple(environment_prefix(f"pybernetes-{it}") for it in control_plane.NODE_SERVICES)
+NODE_VARIABLES = tuple(
+    environment_prefix(f"pybernetes-{service}") for service in control_plane.NODE_SERVICES
+)
+"""The prefixes of the environment variables that configure the services of one machine's nodes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +77,9 @@ class Request:
     """The ClusterSpec fields that were set by flags."""
     etcd_files: Mapping[str, Path]
     replaces: bool
+    """--replace: take the place of control-plane machines that still respond."""
     is_drill: bool
+    """--copy: create an independent cluster, with new CAs and no other machines."""
 
 
 def restore(directory: Path, request: Request) -> ClusterSpec:
@@ -87,7 +96,7 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
         spec = _as_machine(spec, original, old, machines, request)
     spec = takeover.new_epoch(spec, (original, old or original), SystemClock().now().timestamp())
     spec = _check_and_choose_ports(replace(spec, store_member=spec.machine))
-    shared = _shared(shared, spec, original, request)
+    shared = _files_to_install(shared, spec, original, request)
     others = peers.servers(spec, machines, roster.saved_copy(old) if old else {})
     if not (request.is_drill or request.replaces):
         _refuse_responding(others)
@@ -116,7 +125,7 @@ def read(location: str, spec: ClusterSpec | None) -> Backup:
     """Verify and load an archive, with the S3 credentials of `spec` if this process has none."""
     if spec is not None:
         settings.default_to_saved_credentials(spec)
-    with opened(location) as file:
+    with open_archive(location) as file:
         backup = archive.read(file, location)
     if backup.parts:
         raise ClusterError(
@@ -126,7 +135,7 @@ def read(location: str, spec: ClusterSpec | None) -> Backup:
     return backup
 
 
-def opened(location: str) -> AbstractContextManager[IO[bytes]]:
+def open_archive(location: str) -> AbstractContextManager[IO[bytes]]:
     """Return an archive as a file. Raises ClusterError, OSError."""
     directory, name = locations.split(location)
     if not name:
@@ -142,20 +151,23 @@ def _as_machine(
     request: Request,
 ) -> ClusterSpec:
     """Choose the address, name and subnet of a multi-machine cluster's restored machine."""
-    before = old if old is not None and old.machine else None
-    if before is None:
+    old_machine = old if old is not None and old.machine else None
+    if old_machine is None:
         spec = replace(spec, ports={})
-        if "api_address" not in request.given and not _is_local(spec):
+        if "api_address" not in request.given and not _has_local_address(spec):
             spec = replace(spec, api_address=networks.default_address())
-    name = request.given.get("machine", before.machine if before else "")
-    subnet = before.first_subnet if before else 0
+    name = request.given.get("machine", old_machine.machine if old_machine else "")
+    subnet = old_machine.first_subnet if old_machine else 0
     machines = machines or {"": takeover.only_machine(original)}
     spec = takeover.as_machine(spec, machines, name, local.default_name(), subnet)
     is_same = (spec.machine, spec.api_address) == (original.machine, original.api_address)
-    return replace(spec, provider_id=original.provider_id) if is_same and not before else spec
+    if is_same and not old_machine:
+        return replace(spec, provider_id=original.provider_id)
+    return spec
 
 
-def _is_local(spec: ClusterSpec) -> bool:
+def _has_local_address(spec: ClusterSpec) -> bool:
+    """Return whether the API server's address is one of this machine's, other than loopback."""
     try:
         preflight.check_address(spec, "--api-address")
     except ClusterError:
@@ -198,12 +210,15 @@ def _check_and_choose_ports(spec: ClusterSpec) -> ClusterSpec:
     return spec
 
 
-def _shared(shared: Shared, spec: ClusterSpec, original: ClusterSpec, request: Request) -> Shared:
+def _files_to_install(
+    shared: Shared, spec: ClusterSpec, original: ClusterSpec, request: Request
+) -> Shared:
     """Return the files and variables to install: those that fit this machine and its store."""
-    shared = for_machine(shared, spec, original, "pki/" if request.is_drill else ETCD_PKI)
+    shared = for_machine(shared, spec, original, dropped="pki/" if request.is_drill else ETCD_PKI)
     content = external_etcd.check(spec, spec, request.etcd_files)
-    for name in external_etcd.FLAGS if spec.etcd_servers.startswith("https:") else ():
-        shared.files[ETCD_PKI + name] = content.get(name) or (spec.etcd_pki / name).read_bytes()
+    if spec.etcd_servers.startswith("https:"):
+        for name in external_etcd.FLAGS:
+            shared.files[ETCD_PKI + name] = content.get(name) or (spec.etcd_pki / name).read_bytes()
     return shared
 
 
@@ -214,7 +229,9 @@ def for_machine(
     files = {name: data for name, data in shared.files.items() if not name.startswith(dropped)}
     variables = shared.environment
     if original.machine not in ("", spec.machine):
-        variables = {k: v for k, v in variables.items() if not k.startswith(NODE_VARIABLES)}
+        variables = {
+            name: value for name, value in variables.items() if not name.startswith(NODE_VARIABLES)
+        }
     # The spec already has the values of the other settings.
     paths = {"scheduler_config": shared.settings.get("scheduler_config", "")}
     return Shared(paths, variables, files)
@@ -223,11 +240,12 @@ def for_machine(
 def _write(
     spec: ClusterSpec, old: ClusterSpec | None, shared: Shared, backup: Backup, request: Request
 ) -> ClusterSpec:
+    """Put the backup in place. Until that is complete, a marker file keeps the cluster down."""
     earlier = progress.read(spec.data_dir) or Progress(secrets.token_hex(16), request.location)
     if spec.etcd_servers:
         asyncio.run(_load_etcd(spec, shared, backup, earlier))
-    run = Progress(earlier.id, request.location, is_replacing=True, is_drill=request.is_drill)
-    progress.write(spec.data_dir, run)
+    marker = Progress(earlier.id, request.location, is_replacing=True, is_drill=request.is_drill)
+    progress.write(spec.data_dir, marker)
     sync_directory(spec.data_dir)
     if old is not None:
         _set_aside(old)
@@ -256,11 +274,11 @@ def _set_aside(old: ClusterSpec) -> None:
     print(f"What the backup replaces is kept in {replaced_dir}")
 
 
-async def _load_etcd(spec: ClusterSpec, shared: Shared, backup: Backup, run: Progress) -> None:
+async def _load_etcd(spec: ClusterSpec, shared: Shared, backup: Backup, marker: Progress) -> None:
     """Load the external etcd. A failure leaves the data directory's cluster as it was."""
     with temporary_directory(prefix="etcd.", suffix=PARTIAL, parent=spec.data_dir) as scratch:
         staged = control_plane_files.install(replace(spec, data_dir=scratch), shared)
         async with etcd.connect(stores.servers(staged)) as store:
-            await store.require_empty(run.id)
-            progress.write(spec.data_dir, run)
-            await store.load(run.id, backup.keys, backup.leases)
+            await store.require_empty(marker.id)
+            progress.write(spec.data_dir, marker)
+            await store.load(marker.id, backup.keys, backup.leases)

@@ -22,7 +22,7 @@ def back_up_on_schedule(spec: ClusterSpec) -> bool:
     """Write an archive to --backup-to, then delete old ones; record and return the result."""
     try:
         settings.use_saved_credentials(spec)
-        prefix = f"{saving.name_prefix(spec)}{_id(spec)}-"
+        prefix = f"{saving.name_prefix(spec)}{_read_or_create_id(spec)}-"
         target = destination(spec.backup_to, spec.data_dir)
         name = saving.archive_name(prefix)
         time = saving.save(spec, target, name).manifest.time
@@ -30,15 +30,16 @@ def back_up_on_schedule(spec: ClusterSpec) -> bool:
     except (ClusterError, OSError) as error:
         history.record_failure(spec, str(error))
         return False
-    done = {"scheduled_time": time, "scheduled_to": spec.backup_to}
+    schedule_fields = {"scheduled_time": time, "scheduled_to": spec.backup_to}
     try:
-        for each in expired(target.names(prefix), prefix, name, spec.backup_keep):
-            target.delete(each)
-        history.update(spec, **done, failing=False)
+        for old_name in expired(target.names(prefix), prefix, name, spec.backup_keep):
+            target.delete(old_name)
+        history.update(spec, **schedule_fields, failing=False)
     except (ClusterError, OSError) as error:
-        # No early retry: each would add an archive that may be locked too.
+        # The backup counts as done, so that it is not retried early. Each retry would add an
+        # archive that may be locked against deletion too.
         history.record_failure(
-            spec, f"it was saved, but old ones were not deleted: {error}", **done
+            spec, f"it was saved, but old ones were not deleted: {error}", **schedule_fields
         )
         return False
     return True
@@ -56,7 +57,7 @@ def expired(names: Iterable[str], prefix: str, newest: str, keep: int) -> list[s
     return complete[keep - 1 :] + [name for name in others if re.fullmatch(partial, name)]
 
 
-def _id(spec: ClusterSpec) -> str:
+def _read_or_create_id(spec: ClusterSpec) -> str:
     file = spec.data_dir / ID_FILE
     if not file.exists():
         replace_file(file, secrets.token_hex(ID_BYTES).encode())

@@ -32,6 +32,7 @@ CONFIG = Config(
 TRANSFER = TransferConfig(use_threads=False, preferred_transfer_client="classic")
 CHUNK_BYTES = 1 << 20
 EMPTY = ("NoSuchKey", "InvalidRange")
+"""The error codes for a missing object and for an empty one."""
 UNREADABLE = ("AccessDenied", "InvalidObjectState")
 """The error codes for write-only credentials, and for an object in cold storage."""
 
@@ -43,7 +44,7 @@ class Bucket:
         self._bucket, _, prefix = location.removeprefix(S3).partition("/")
         self._prefix = f"{prefix.rstrip('/')}/" if prefix.strip("/") else ""
         self._scratch = scratch or tempfile.gettempdir()
-        with self._errors(""):
+        with self._convert_errors(""):
             self._client = boto3.Session().client("s3", config=CONFIG)
         for operation in ("PutObject", "UploadPart"):
             self._client.meta.events.register(f"before-call.s3.{operation}", _add_md5)
@@ -57,7 +58,7 @@ class Bucket:
         with errors_at(self._scratch), tempfile.TemporaryFile(dir=self._scratch) as file:
             yield file
             file.seek(0)
-            with self._errors(name):
+            with self._convert_errors(name):
                 key = self._prefix + name
                 self._client.upload_fileobj(file, self._bucket, key, Config=TRANSFER)
 
@@ -65,38 +66,41 @@ class Bucket:
     def open(self, name: str) -> Iterator[IO[bytes]]:
         """Download an archive to a temporary file."""
         with errors_at(self._scratch), tempfile.TemporaryFile(dir=self._scratch) as file:
-            with self._errors(name):
+            with self._convert_errors(name):
                 key = self._prefix + name
                 self._client.download_fileobj(self._bucket, key, file, Config=TRANSFER)
             yield file
 
     def head(self, name: str, size_bytes: int) -> bytes | None:
         key = self._prefix + name
-        first = f"bytes=0-{size_bytes - 1}"
-        with self._errors(name):
+        byte_range = f"bytes=0-{size_bytes - 1}"
+        with self._convert_errors(name):
             try:
-                body = self._client.get_object(Bucket=self._bucket, Key=key, Range=first)["Body"]
+                body = self._client.get_object(Bucket=self._bucket, Key=key, Range=byte_range)[
+                    "Body"
+                ]
             except exceptions.ClientError as error:
-                if (code := error.response["Error"].get("Code")) not in (*EMPTY, *UNREADABLE):
+                code = error.response["Error"].get("Code")
+                if code not in (*EMPTY, *UNREADABLE):
                     raise
                 return b"" if code in EMPTY else None
             with closing(body):
                 return bytes(body.read(size_bytes))
 
     def names(self, prefix: str) -> list[str]:
-        with self._errors(""):
+        with self._convert_errors(""):
             pages = self._client.get_paginator("list_objects_v2").paginate(
                 Bucket=self._bucket, Prefix=self._prefix + prefix, Delimiter="/"
             )
-            keys = [each["Key"] for page in pages for each in page.get("Contents", ())]
+            keys = [entry["Key"] for page in pages for entry in page.get("Contents", ())]
         return sorted(key.removeprefix(self._prefix) for key in keys)
 
     def delete(self, name: str) -> None:
-        with self._errors(name):
+        with self._convert_errors(name):
             self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
 
     @contextmanager
-    def _errors(self, name: str) -> Iterator[None]:
+    def _convert_errors(self, name: str) -> Iterator[None]:
         try:
             yield
         except exceptions.NoCredentialsError:
@@ -114,7 +118,10 @@ class Bucket:
 
 
 def _add_md5(params: dict[str, Any], **_: object) -> None:
-    """Object Lock refuses an upload without a checksum, and every service accepts this one."""
+    """Add the header Content-MD5 to an upload.
+
+    Object Lock refuses an upload without a checksum, and every service accepts this one.
+    """
     body = params["body"]
     digest = hashlib.md5(usedforsecurity=False)
     start = body.tell()

@@ -1,4 +1,8 @@
-"""Writes one archive: from a store that has a quorum, or from a stopped member's directory."""
+"""Writes one archive: from a store that has a quorum, or from a stopped member's directory.
+
+`save` writes a backup, with the objects, CAs and settings. `save_whole` adds volumes and images,
+for `pybernetes save`. It pauses the containers that use a PV, so that objects and volumes agree.
+"""
 
 import asyncio
 import os
@@ -83,17 +87,20 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
         )
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
     runtime = choice.runtime if choice else spec.runtime
-    spec = replace(spec, runtime=runtime) if runtime == "process" else spec
+    if runtime == "process":
+        spec = replace(spec, runtime=runtime)
     state = read_offline(spec).state if is_down and spec.stores else None
 
     async def copy(content: _Content) -> tuple[int, float]:
+        """Save the objects and volumes; return how many containers paused, and for how long."""
         activity.doing("pausing the pods that have a PVC")
-        async with nullcontext(0) if is_down else frozen(spec) as paused:
+        async with nullcontext(0) if is_down else freeze_volumes(spec) as paused:
             started_s = time.monotonic()  # it may have waited for another save
             await _copy_keys(spec, content, state)
             _require_directories(spec, content.kept)
-            with closing(parts.packed("volumes", spec.data_dir)) as frames:
-                while frame := await in_thread(next, frames, None):  # the nodes' calls stay alive
+            with closing(parts.pack("volumes", spec.data_dir)) as frames:
+                # Read in a thread, so that the event loop keeps the Freeze calls alive.
+                while frame := await in_thread(next, frames, None):
                     content.add_frame("volumes", *frame)
         return paused, time.monotonic() - started_s
 
@@ -106,16 +113,16 @@ def save_whole(spec: ClusterSpec, target: Destination, name: str, *, is_down: bo
             raise ClusterError("the cluster was started while it was being saved; try again")
         unsaved = outside.volumes(content.kept, spec)
         if runtime == "process":
-            content.add_images(parts.packed("images", spec.data_dir))
+            content.add_images(parts.pack("images", spec.data_dir))
         elif runtime in ("docker", "cri"):
-            content.add_images(engine_images.packed(spec, runtime, content.images))
+            content.add_images(engine_images.pack(spec, runtime, content.images))
         saved = content.finish(target.url(name))
     return replace(saved, paused=paused, paused_s=paused_s, unsaved=unsaved)
 
 
 def _require_directories(spec: ClusterSpec, keys: Iterable[KeyValue]) -> None:
     """Raise ClusterError if a PV has lost its directory, since a copy would start it empty."""
-    live = {each.key for each in keys if b'"deletionTimestamp"' not in each.value}
+    live = {record.key for record in keys if b'"deletionTimestamp"' not in record.value}
     for marker in spec.data_dir.glob(f"nodes/*/{provisioned.USED}/*"):
         path = provisioned.root_of(marker.parents[1]) / marker.name
         if f"/registry/persistentvolumes/{path.name}".encode() in live and not path.exists():
@@ -129,8 +136,9 @@ def is_down(spec: ClusterSpec) -> bool:
 
 def _was_killed(spec: ClusterSpec) -> bool:
     """Return whether services have run since the boot, and nothing has cleaned up after them."""
-    booted_s = SystemClock().now().timestamp() - float(Path("/proc/uptime").read_text().split()[0])
-    return any(each.stat().st_mtime > booted_s for each in spec.run.glob("*.pid"))
+    uptime_s = float(Path("/proc/uptime").read_text().split()[0])
+    booted_s = SystemClock().now().timestamp() - uptime_s
+    return any(pid_file.stat().st_mtime > booted_s for pid_file in spec.run.glob("*.pid"))
 
 
 def check_replaceable(target: Destination, name: str) -> str:
@@ -159,9 +167,10 @@ def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
             problems.append(str(error))
     if not replicas:
         raise ClusterError("\n".join([*problems, f"See {store_data.GUIDE}."]))
-    for problem in problems if warns else ():
-        print(f"Warning: a store member is left out: {problem}")
-    return max(replicas, key=lambda each: (each.term, each.index))
+    if warns:
+        for problem in problems:
+            print(f"Warning: a store member is left out: {problem}")
+    return max(replicas, key=lambda replica: (replica.term, replica.index))
 
 
 class _Content:
@@ -172,11 +181,11 @@ class _Content:
         self._file = file
         self._format = format
         self._shared = control_plane.collect(spec)
-        self._open = ExitStack()
-        self._keys = 0
+        self._cleanup = ExitStack()
+        self._key_count = 0
         self.leases: set[int] = set()
         self.kept: list[KeyValue] = []
-        """For a saved cluster, the keys that `outside` reads."""
+        """For `save_whole`: the records of pods, Services and PVs, which `outside` reads."""
         self.images: set[str] = set()
         """For a saved cluster, the images that its objects name."""
 
@@ -191,22 +200,22 @@ class _Content:
         )
         settings = control_plane.encode(self._spec, self._shared)
         self.writer = archive.Writer(self._file, self._manifest, settings)
-        self._open.callback(self.writer.close)
+        self._cleanup.callback(self.writer.close)
 
     def add(self, keys: Sequence[KeyValue]) -> None:
         """Add a page of keys."""
         has_config = self._shared.environment.get(ENCRYPTION) in self._shared.files
-        if not has_config and any(each.value.startswith(ENCRYPTED) for each in keys):
+        if not has_config and any(record.value.startswith(ENCRYPTED) for record in keys):
             raise ClusterError(
                 "the store has encrypted objects, which a backup could not restore without the"
                 f" encryption configuration: {ENCRYPTION} must name that file"
             )
-        self.leases.update(each.lease for each in keys if each.lease)
-        self._keys += len(keys)
+        self.leases.update(record.lease for record in keys if record.lease)
+        self._key_count += len(keys)
         self.writer.add_page(keys)
         if self._format == archive.FORMAT_WITH_PARTS:
-            self.kept += (each for each in keys if each.key.startswith(outside.PREFIXES))
-            self.images.update(*(engine_images.named_in(each.value) for each in keys))
+            self.kept += (record for record in keys if record.key.startswith(outside.PREFIXES))
+            self.images.update(*(engine_images.named_in(record.value) for record in keys))
 
     def add_frame(self, subject: str, part: str, frame: bytes) -> None:
         """Add the next frame of a part, and report it."""
@@ -222,15 +231,15 @@ class _Content:
 
     def finish(self, url: str) -> Saved:
         """Complete and verify the archive."""
-        if not self._keys:
+        if not self._key_count:
             raise ClusterError("the store is empty: there is nothing to back up")
         self.writer.finish()
         activity.doing("verifying the archive")
         archive.verify(self._file, url)
-        return Saved(self._manifest, self._keys, self._file.seek(0, os.SEEK_END))
+        return Saved(self._manifest, self._key_count, self._file.seek(0, os.SEEK_END))
 
     def close(self) -> None:
-        self._open.close()
+        self._cleanup.close()
 
 
 async def _copy_keys(spec: ClusterSpec, content: _Content, state: State | None) -> None:
@@ -260,9 +269,9 @@ def _copy_state(state: State, content: _Content) -> None:
 def _pages(keys: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:
     page: list[KeyValue] = []
     size = 0
-    for each in keys:
-        page.append(each)
-        size += each.ByteSize()
+    for record in keys:
+        page.append(record)
+        size += record.ByteSize()
         if size >= PAGE_BYTES:
             yield page
             page = []
@@ -272,17 +281,21 @@ def _pages(keys: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:
 
 
 @asynccontextmanager
-async def frozen(spec: ClusterSpec) -> AsyncIterator[int]:
+async def freeze_volumes(spec: ClusterSpec) -> AsyncIterator[int]:
     """Keep the local PVs unchanged for a block; yield the number of paused containers.
 
     Raises ClusterError, also after the block if a node has not kept its PVs unchanged.
     """
     async with AsyncExitStack() as stack:  # always in one order, so two saves cannot deadlock
-        yield sum([await stack.enter_async_context(_node(spec, n)) for n in spec.node_numbers])
+        paused = 0
+        for number in spec.node_numbers:
+            paused += await stack.enter_async_context(_freeze_node(spec, number))
+        yield paused
 
 
 @asynccontextmanager
-async def _node(spec: ClusterSpec, number: int) -> AsyncIterator[int]:
+async def _freeze_node(spec: ClusterSpec, number: int) -> AsyncIterator[int]:
+    """Hold a node's Freeze call open for a block; yield the number of paused containers."""
     administrator = TlsFiles.of_admin(spec.pki)
     async with dial(plan.node_process(spec, number).health, administrator) as channel:
         call: Any = pb_grpc.NodeAgentStub(channel).Freeze()

@@ -26,7 +26,7 @@ class Schedule:
     """Starts one backup at a time. The last one's time is on disk, so restarts do not delay it."""
 
     def __init__(self) -> None:
-        self._worker = 0
+        self._worker_pid = 0
         self._started_s = 0.0
         self._retry_at_s = 0.0
         self._waits_until_s = time.monotonic() + START_S
@@ -37,10 +37,12 @@ class Schedule:
         self, spec: ClusterSpec, close_inherited: Callable[[], None], *, is_ready: bool
     ) -> None:
         """Start or reap the worker; never blocks. `close_inherited` runs first in the fork."""
-        if self._worker and not self._reap(spec):
+        if self._worker_pid and not self._reap(spec):
             return
         if spec is not self._spec:
-            self._spec, self._history, self._retry_at_s = spec, history.read(spec), 0.0
+            self._spec = spec
+            self._history = history.read(spec)
+            self._retry_at_s = 0.0
         is_starting = not is_ready and time.monotonic() < self._waits_until_s
         if not spec.backup_to or is_starting or time.monotonic() < self._retry_at_s:
             return
@@ -50,29 +52,30 @@ class Schedule:
         self._started_s = time.monotonic()
         self._retry_at_s = self._started_s + min(RETRY_MAX_S, spec.backup_interval_s)
         try:
-            self._worker = forks.fork(lambda: _work(spec, close_inherited))
+            self._worker_pid = forks.fork(lambda: _work(spec, close_inherited))
         except OSError as error:
             history.record_failure(spec, f"cannot fork: {error.strerror}")
 
     def stop(self) -> None:
         """Kill the worker, if there is one; the next backup deletes its partial file."""
-        if self._worker:
-            os.kill(self._worker, signal.SIGKILL)
-            self._worker = 0
+        if self._worker_pid:
+            os.kill(self._worker_pid, signal.SIGKILL)
+            self._worker_pid = 0
 
     def _reap(self, spec: ClusterSpec) -> bool:
-        """Return whether the worker has exited."""
+        """Reap the worker, after killing it if it is overdue; return whether it has exited."""
         is_late = time.monotonic() > self._started_s + DURATION_MAX_S
         if is_late:
-            os.kill(self._worker, signal.SIGKILL)
-        pid, status = os.waitpid(self._worker, os.WNOHANG)
+            os.kill(self._worker_pid, signal.SIGKILL)
+        pid, status = os.waitpid(self._worker_pid, os.WNOHANG)
         if pid == 0:
             return False
         code = os.waitstatus_to_exitcode(status)
         if code not in (0, FAILED):
             reason = f"{forks.describe_exit(code)}; see logs/supervisor.log"
             history.record_failure(spec, f"it took over {DURATION_MAX_S} s" if is_late else reason)
-        self._worker, self._history = 0, history.read(spec)
+        self._worker_pid = 0
+        self._history = history.read(spec)
         return True
 
 

@@ -83,7 +83,7 @@ def save_credentials(spec: ClusterSpec) -> None:
     If it has none, keep the old ones.
     """
     file = spec.data_dir / CREDENTIALS
-    variables = _variables()
+    variables = _aws_variables()
     if not spec.backup_to.startswith(S3):
         file.unlink(missing_ok=True)
     elif variables or not file.exists():
@@ -95,7 +95,7 @@ def save_credentials(spec: ClusterSpec) -> None:
 
 def default_to_saved_credentials(spec: ClusterSpec) -> None:
     """Use the saved AWS_* variables if this process has none. Raises ClusterError."""
-    if not _variables():
+    if not _aws_variables():
         use_saved_credentials(spec)
 
 
@@ -104,7 +104,7 @@ def use_saved_credentials(spec: ClusterSpec) -> None:
     file = spec.data_dir / CREDENTIALS
     if not file.exists():
         return
-    for name in _variables():
+    for name in _aws_variables():
         del os.environ[name]
     try:
         os.environ.update(json.loads(file.read_bytes()))
@@ -112,5 +112,5 @@ def use_saved_credentials(spec: ClusterSpec) -> None:
         raise ClusterError(f"{file} is damaged; repeat `pybernetes up --backup-to`") from None
 
 
-def _variables() -> dict[str, str]:
+def _aws_variables() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if name.startswith(AWS_PREFIX)}

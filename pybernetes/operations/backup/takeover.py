@@ -1,4 +1,9 @@
-"""Derives a restored cluster's spec, epoch and keys from a backup. Pure."""
+"""Derives a restored cluster's spec, epoch and keys from a backup. Pure.
+
+Each restore raises the cluster's epoch. A control-plane machine that learns of a higher epoch is
+"fenced": it stops its control plane. A drill (`restore --copy`) is an independent cluster, which
+must not know the original's other machines.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -33,20 +38,29 @@ OLD_SERVER_KEYS = (
     LEASES + b"kube-scheduler\0",
     LEASES + b"kube-controller-manager\0",
 )
-"""Records that name the former API servers and leaders. Prefixes; a key ends with a zero byte."""
+"""The key prefixes of the records that name the former API servers and leaders.
+
+A prefix that ends with a zero byte matches only that exact key.
+"""
 SECRETS = b"/registry/secrets/kube-system/"
 OTHER_MACHINE_KEYS = (
     SECRETS + b"pybernetes-machines\0",
     SECRETS + b"join-token-",
     SECRETS + b"bootstrap-token-",
 )
+"""The key prefixes of the list of machines, and of the tokens with which machines join."""
 
 
 def restored_spec(
     original: ClusterSpec, old: ClusterSpec | None, overrides: Mapping[str, Any]
 ) -> ClusterSpec:
     """Return the backup's spec, changed by that of the stopped cluster and then by flags."""
-    stores = 0 if overrides.get("etcd_servers") else (old and old.stores) or original.stores or 1
+    if overrides.get("etcd_servers"):
+        stores = 0
+    elif old is not None and old.stores:
+        stores = old.stores
+    else:
+        stores = original.stores or 1
     spec = replace(original, backup_to="", provider_id="", etcd_servers="", stores=stores)
     if old is not None:
         spec = replace(spec, **{name: getattr(old, name) for name in MACHINE_FIELDS})
@@ -62,7 +76,7 @@ def restored_spec(
 
 
 def only_machine(original: ClusterSpec) -> Machine:
-    """Return a record of the machine that made a backup without a roster."""
+    """Return a record of the machine that made a backup which lists no machines."""
     return Machine(
         name=original.node_name(1),
         state=core.MEMBER,
@@ -80,13 +94,13 @@ def as_machine(
     Without a `name`, it succeeds the machine that had its address, or else is called `host_name`.
     """
     former = list(core.present(machines).values())
-    at_address = (each.name for each in former if each.report.address == spec.api_address)
+    at_address = (machine.name for machine in former if machine.report.address == spec.api_address)
     name = name or next(at_address, host_name)
-    for each in former:
-        if name == each.name:
-            return replace(spec, machine=name, first_subnet=each.subnet, nodes=each.nodes)
-        if name in each.node_names:
-            raise ClusterError(f"--machine-name: {name} is a Node of the machine {each.name}")
+    for machine in former:
+        if name == machine.name:
+            return replace(spec, machine=name, first_subnet=machine.subnet, nodes=machine.nodes)
+        if name in machine.node_names:
+            raise ClusterError(f"--machine-name: {name} is a Node of the machine {machine.name}")
     subnet = core.free_subnet(preferred_subnet, former)
     return replace(spec, machine=name, first_subnet=subnet, nodes=1)
 
@@ -96,7 +110,7 @@ def new_epoch(spec: ClusterSpec, specs: Iterable[ClusterSpec], now_s: float) -> 
 
     The epoch is a timestamp: a counter would give two restores of one archive the same epoch.
     """
-    highest = max(max(each.epoch, each.fenced_epoch) for each in specs)
+    highest = max(max(earlier.epoch, earlier.fenced_epoch) for earlier in specs)
     return replace(
         spec,
         epoch=max(highest + 1, int(now_s * 1000)),
@@ -113,9 +127,10 @@ def restored_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_drill: bool
         NODES + spec.node_name(number).encode() for number in range(1, spec.nodes + 1)
     }
     forgets_nodes = is_drill and not spec.has_simulated
-    return [
-        each
-        for each in keys
-        if not (each.key + b"\0").startswith(dropped)
-        and not (forgets_nodes and each.key.startswith(NODES) and each.key not in local_node_keys)
-    ]
+
+    def is_dropped(key: bytes) -> bool:
+        if (key + b"\0").startswith(dropped):
+            return True
+        return forgets_nodes and key.startswith(NODES) and key not in local_node_keys
+
+    return [record for record in keys if not is_dropped(record.key)]

@@ -1,7 +1,12 @@
 """The program that packs and unpacks a cluster's local PVs; see `parts`.
 
-The part `volumes-N` has the trees of node N, and `volume-bytes` the size of all their data. Owners
-that a tracer has recorded are packed as if they were real.
+The part `volumes-N` has the directory trees of node N, and `volume-bytes` the size of all their
+data.
+
+An archive may be unpacked by a user with other privileges. So each PV's directory has a "mark", an
+extended attribute that says whether its files have their real owners or all have one owner.
+Containers without namespaces run under a tracer, which only records owners; those are packed as if
+they were real.
 """
 
 import errno
@@ -33,10 +38,11 @@ SIZE: Final = "volume-bytes"
 MARK_XATTR: Final = volume_owners.ATTRIBUTE.encode()
 """The attribute of a PV's directory that says whether its files have their real owners."""
 IS_HOST_ROOT: Final = privileges.is_host_root()
-"""Known before this program enters a user namespace."""
+"""Whether the user is the host's root. It is read before this program enters a user namespace."""
 FREE_BYTES_MIN: Final = 64 << 20
-"""What unpacking must leave for the store."""
+"""The disk space that unpacking must leave free for the store."""
 NAMED_MAX: Final = 3
+"""How many of the files that could not be restored are named in the warning."""
 
 
 def pack(data_dir: Path) -> None:
@@ -46,7 +52,7 @@ def pack(data_dir: Path) -> None:
     """
     size_bytes = 0
 
-    def marked(items: Iterable[TreeItem], marks: dict[str, bytes]) -> Iterator[TreeItem]:
+    def mark_and_count(items: Iterable[TreeItem], marks: dict[str, bytes]) -> Iterator[TreeItem]:
         nonlocal size_bytes
         for item in items:
             if isinstance(item, FileChunk):
@@ -63,7 +69,7 @@ def pack(data_dir: Path) -> None:
         recorded = [name for name in names if recorded_volumes.marker(root / name).exists()]
         marks = {name: recorded_volumes.owners_mark(root / name) for name in recorded}
         items = recorded_stream.as_seen(tree_reader.read_trees(root, names, now_ns), marks)
-        parts.emit_values(part, marked(items, marks))
+        parts.emit_values(part, mark_and_count(items, marks))
     parts.emit_values(SIZE, [size_bytes])
 
 
@@ -98,7 +104,8 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         root = data_dir / "nodes" / part.replace("volumes", "node") / "local-volumes"
         root.mkdir(parents=True, mode=0o700)
         stop_inheritance(root)
-        tree_writer.write_trees(root, _for_this_user(source.values(part, item_type), owners), note)
+        items = _adapt_owners(source.values(part, item_type), owners)
+        tree_writer.write_trees(root, items, note)
         if owners.are_recorded:
             for volume in root.iterdir():
                 recorded_volumes.mark(volume)
@@ -107,7 +114,7 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
         print(f"Devices or extended attributes are left out, such as of {', '.join(refused)}.")
 
 
-def _for_this_user(items: Iterable[TreeItem], owners: OwnerKeeping) -> Iterator[TreeItem]:
+def _adapt_owners(items: Iterable[TreeItem], owners: OwnerKeeping) -> Iterator[TreeItem]:
     """Give files the nearest IDs that this process has, or records, and mark the PVs."""
     last_uid, last_gid = users.last_ids()
     may_chown = os.geteuid() == 0 and privileges.can_switch_users() and not owners.are_recorded

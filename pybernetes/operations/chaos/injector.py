@@ -48,7 +48,8 @@ class Injector:
 
     async def run(self, schedule: Sequence[Fault]) -> None:
         """Return when every target has recovered, or has exceeded RECOVERY_TIMEOUT_S."""
-        self._started_s, self._remaining = time.monotonic(), len(schedule)
+        self._started_s = time.monotonic()
+        self._remaining = len(schedule)
         try:
             async with TaskGroup() as tasks:
                 for fault in schedule:
@@ -62,9 +63,9 @@ class Injector:
         await asyncio.sleep(self._started_s + fault.at_s - time.monotonic())
         started_s = time.monotonic()
         try:
-            killed = await self._hold(fault)
+            killed_pid = await self._hold(fault)
         except NotRunning:
-            self._progress(f"{fault.label}: skipped, it is not running")
+            self._log_progress(f"{fault.label}: skipped, it is not running")
             return
         finally:
             self._remaining -= 1
@@ -76,24 +77,31 @@ class Injector:
             async with asyncio.timeout(RECOVERY_TIMEOUT_S):
                 if (fault.kind, fault.target) == (KILL, SUPERVISOR):
                     await self._replace_supervisor()
-                await self._wait_until(lambda status: self._is_ready(status, fault.target, killed))
+                await self._wait_until(
+                    lambda status: self._is_ready(status, fault.target, killed_pid)
+                )
                 recovered_s = time.monotonic()
         self.outcomes.append(Outcome(fault, started_s, ended_s, recovered_s))
 
     async def _hold(self, fault: Fault) -> int:
         """Inject a fault for its duration; return the pid of the killed process, or 0."""
-        killed = faults.kill(self._spec, fault.target) if fault.kind == KILL else 0
+        killed_pid = faults.kill(self._spec, fault.target) if fault.kind == KILL else 0
         if fault.kind == FREEZE:
             faults.freeze(self._spec, fault.target)
-        self._progress(fault.label + (f" for {fault.duration_s:.1f} s" if fault.duration_s else ""))
+        self._log_progress(
+            fault.label + (f" for {fault.duration_s:.1f} s" if fault.duration_s else "")
+        )
         try:
-            await (self._fill if fault.kind == DISK else asyncio.sleep)(fault.duration_s)
+            if fault.kind == DISK:
+                await self._keep_disk_full(fault.duration_s)
+            else:
+                await asyncio.sleep(fault.duration_s)
         finally:
             if fault.kind == FREEZE:
                 faults.thaw(self._spec, fault.target)
-        return killed
+        return killed_pid
 
-    async def _fill(self, duration_s: float) -> None:
+    async def _keep_disk_full(self, duration_s: float) -> None:
         until_s = time.monotonic() + duration_s
         with faults.DiskFiller(self._spec.data_dir) as filler:
             while time.monotonic() < until_s:
@@ -107,14 +115,14 @@ class Injector:
                 try:
                     await asyncio.to_thread(faults.resume, self._spec, SUPERVISOR, self._command)
                 except ClusterError as error:  # other faults are in effect
-                    self._progress(str(error).splitlines()[0])
+                    self._log_progress(str(error).splitlines()[0])
                     await asyncio.sleep(RETRY_S)
 
-    def _is_ready(self, status: Status, target: str, killed: int) -> bool:
+    def _is_ready(self, status: Status, target: str, killed_pid: int) -> bool:
         """Return whether a target has recovered; for the disk or supervisor, the whole cluster."""
-        for each in status["processes"]:
-            if each["name"] == target:
-                return bool(each["state"] == "ready" and each["pid"] != killed)
+        for process in status["processes"]:
+            if process["name"] == target:
+                return bool(process["state"] == "ready" and process["pid"] != killed_pid)
         return not control.unready(self._spec, status)
 
     async def _wait_until(self, predicate: Callable[[Status], bool]) -> None:
@@ -127,5 +135,5 @@ class Injector:
                             return
             await asyncio.sleep(RETRY_S)
 
-    def _progress(self, text: str) -> None:
+    def _log_progress(self, text: str) -> None:
         self._log(f"  {time.monotonic() - self._started_s:5.1f} s  {text}")

@@ -1,4 +1,4 @@
-"""The table of faults, recovery times and failed requests. Pure."""
+"""Formats the result of `pybernetes chaos`: faults, recovery times and failed requests. Pure."""
 
 import math
 import statistics
@@ -35,29 +35,36 @@ def format_table(outcomes: Sequence[Outcome], requests: Mapping[str, Sequence[Re
 
     A failed request counts for every fault that it overlaps, up to that fault's recovery.
     """
-    failed = {name: [each for each in sent if each.error] for name, sent in requests.items()}
+    failed = {
+        name: [request for request in sent if request.error] for name, sent in requests.items()
+    }
     groups: dict[str, list[Outcome]] = {}
-    for each in outcomes:
-        groups.setdefault(each.fault.label.rstrip("0123456789").rstrip("-"), []).append(each)
-    rows = [["FAULT", "COUNT", "RECOVERY MEDIAN", "MAX", *(f"FAILED {x.upper()}" for x in failed)]]
+    for outcome in outcomes:
+        label = outcome.fault.label.rstrip("0123456789").rstrip("-")  # store-2 counts as store
+        groups.setdefault(label, []).append(outcome)
+    failure_titles = [f"FAILED {name.upper()}" for name in failed]
+    rows = [["FAULT", "COUNT", "RECOVERY MEDIAN", "MAX", *failure_titles]]
     for label, group in sorted(groups.items()):
-        hit = [
-            str(sum(_overlaps(each, group) for each in failures)) for failures in failed.values()
-        ]
-        rows.append([label, *_recovery(group), *hit])
+        row = [label, *_recovery_cells(group)]
+        for failures in failed.values():
+            row.append(str(sum(_overlaps(request, group) for request in failures)))
+        rows.append(row)
     totals = [f"{len(failed[name])} of {len(sent)}" for name, sent in requests.items()]
-    rows.append(["all", *_recovery(outcomes), *totals])
+    rows.append(["all", *_recovery_cells(outcomes), *totals])
     widths = [max(map(len, column)) + 2 for column in zip(*rows, strict=True)]
     return "\n".join("".join(map(str.ljust, row, widths)).rstrip() for row in rows)
 
 
-def _recovery(outcomes: Sequence[Outcome]) -> list[str]:
-    times_s = [each.recovered_s - each.ended_s for each in outcomes] or [0.0]
+def _recovery_cells(outcomes: Sequence[Outcome]) -> list[str]:
+    """Return the number of faults, and their median and longest recovery time, as table cells."""
+    times_s = [outcome.recovered_s - outcome.ended_s for outcome in outcomes] or [0.0]
     figures = (statistics.median(times_s), max(times_s))
-    return [str(len(outcomes)), *("never" if math.isinf(x) else f"{x:.2f} s" for x in figures)]
+    cells = ("never" if math.isinf(time_s) else f"{time_s:.2f} s" for time_s in figures)
+    return [str(len(outcomes)), *cells]
 
 
 def _overlaps(request: Request, outcomes: Sequence[Outcome]) -> bool:
     return any(
-        x.started_s <= request.ended_s and request.started_s <= x.recovered_s for x in outcomes
+        outcome.started_s <= request.ended_s and request.started_s <= outcome.recovered_s
+        for outcome in outcomes
     )

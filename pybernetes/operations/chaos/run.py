@@ -36,7 +36,7 @@ def run(
         raise ClusterError(f"--seconds: Invalid value: {seconds}: must be in (0, {SECONDS_MAX}]")
     for kind in kinds:
         if kind not in KINDS:
-            supported = ", ".join(f'"{each}"' for each in KINDS)
+            supported = ", ".join(f'"{name}"' for name in KINDS)
             raise ClusterError(
                 f'--faults: Unsupported value: "{kind}": supported values: {supported}'
             )
@@ -61,20 +61,21 @@ async def _run(spec: ClusterSpec, seed: int, planned: Sequence[Fault], url: str)
     http: list[Request] = []
     async with connect(spec.kubeconfig) as client, load.session() as session:
         if url:
-            await _check(session, url)
+            await _check_url(session, url)
         print(f"Seed {seed}: {len(planned)} faults. --seed {seed} repeats them.", flush=True)
         async with TaskGroup() as tasks:
             loads = [tasks.create_task(load.repeat(lambda: client.get(Namespace, "default"), api))]
             if url:
                 loads.append(tasks.create_task(load.repeat(lambda: load.fetch(session, url), http)))
             await injector.run(planned)
-            for each in loads:
-                each.cancel()
-    print("\n" + format_table(injector.outcomes, {"API": api, **({"HTTP": http} if url else {})}))
-    return int(any(math.isinf(each.recovered_s) for each in injector.outcomes))
+            for task in loads:
+                task.cancel()
+    requests = {"API": api, "HTTP": http} if url else {"API": api}
+    print("\n" + format_table(injector.outcomes, requests))
+    return int(any(math.isinf(outcome.recovered_s) for outcome in injector.outcomes))
 
 
-async def _check(session: aiohttp.ClientSession, url: str) -> None:
+async def _check_url(session: aiohttp.ClientSession, url: str) -> None:
     try:
         async with asyncio.timeout(load.TIMEOUT_S):
             await load.fetch(session, url)

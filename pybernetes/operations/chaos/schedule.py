@@ -29,7 +29,7 @@ REST_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault."""
+    """A fault to inject, `at_s` seconds after the start of the run."""
 
     at_s: float
     kind: str

@@ -1,4 +1,4 @@
-"""The result of one check."""
+"""The result of one check of `pybernetes doctor`."""
 
 from typing import Final, NamedTuple
 
@@ -20,5 +20,7 @@ class Check(NamedTuple):
 
 
 def check(name: str, restriction: Restriction | None, otherwise: str, status: str = ERROR) -> Check:
-    """Return a check that has `status` if there is a restriction, and else passes."""
-    return Check(name, status, *restriction) if restriction else Check(name, OK, otherwise)
+    """Return a check with `status` for a restriction; without one, it passes with `otherwise`."""
+    if restriction:
+        return Check(name, status, restriction.cause, restriction.fix)
+    return Check(name, OK, otherwise)

@@ -1,4 +1,4 @@
-"""Checks a running cluster: its processes, and the network as a pod sees it."""
+"""The checks of `pybernetes doctor` for a running cluster: its processes and its pod network."""
 
 import asyncio
 from collections.abc import Iterator, Mapping
@@ -37,7 +37,11 @@ def checks(
     outside: tuple[str, int] | None,
     host_fix: str,
 ) -> Iterator[Check]:
-    """Yield the checks. `host_fix` is for a firewall or route that blocks pods, if there is one."""
+    """Yield the checks.
+
+    `outside` is a host and port that a pod should reach. `host_fix` is the advice for a firewall or
+    route that blocks pods; empty if none does.
+    """
     supervisor = cluster_status["supervisor"]
     if problem := status.PROBLEMS.get(supervisor["state"]):
         severity = WARNING if supervisor["state"] == "outdated" else ERROR
@@ -59,17 +63,17 @@ def checks(
         yield Check("pod", WARNING, "not tested: no node runs containers")
     else:
         kubectl = pasting.kubectl_for(spec)
-        for each in _from_pod(spec, {"egress": outside} if outside else {}, host_fix):
-            yield each._replace(fix=pasting.with_kubectl(each.fix, kubectl))
+        for check in _check_from_pod(spec, {"egress": outside} if outside else {}, host_fix):
+            yield check._replace(fix=pasting.with_kubectl(check.fix, kubectl))
 
 
-def _from_pod(
-    spec: ClusterSpec, more: Mapping[str, tuple[str, int]], host_fix: str
+def _check_from_pod(
+    spec: ClusterSpec, extra_targets: Mapping[str, tuple[str, int]], host_fix: str
 ) -> Iterator[Check]:
     has_network = spec.has_rootless_network and (not failure(spec.run) or is_traced())
     has_dns = spec.privileged or has_network
     try:
-        errors = asyncio.run(run_probes(spec, more, has_dns=has_dns))
+        errors = asyncio.run(run_probes(spec, extra_targets, has_dns=has_dns))
     except PodError as error:
         yield Check("pod", ERROR, *error.args)
         return

@@ -1,4 +1,10 @@
-"""Findings of `pybernetes why` for a local cluster: host faults, and the lack of --full."""
+"""Adds what only the host knows to the findings of `pybernetes why`, for a local cluster.
+
+These are firewall rules and routes that block pods, and hints for typical errors in a container's
+log. Many of those come from a rootless cluster that was started without `--full`: its pods share
+the host's network, have one user ID, and may run on the host's files. "Traced" pods run under
+ptrace, because the host allows no namespaces.
+"""
 
 import re
 from collections.abc import Iterator
@@ -38,27 +44,25 @@ _FILE_ERROR: Final = re.compile(
 
 def of_host(spec: ClusterSpec) -> list[Finding]:
     """Return the firewall rules and routes that block the cluster's pods."""
-    from pybernetes.cluster import (
-        host_network,  # `console` imports this module on other platforms too
-    )
+    # Linux only; `console` imports this module on other platforms too
+    from pybernetes.cluster import host_network
 
     node = Ref.to(Node.resource, "", spec.node_name(1))
     return [
-        Finding(ERROR, reason, f"On the host, {each.cause}.", (node,), steps=(each.fix,))
+        Finding(
+            ERROR, reason, f"On the host, {restriction.cause}.", (node,), steps=(restriction.fix,)
+        )
         for reason, restrictions in (
             ("HostFirewall", host_network.firewall_restrictions(spec)),
             ("HostRoute", host_network.route_restrictions(spec)),
         )
-        for each in restrictions
+        for restriction in restrictions
     ]
 
 
 async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) -> Finding:
     """Add a hint about the cluster's settings or the host if a log shows a typical error."""
-    for each in NAMESPACES:
-        if finding.next.endswith(f"host: {each.fix}"):
-            advice = finding.next.removesuffix(f": {each.fix}")
-            finding = replace(finding, steps=tuple(map(str, on_host(advice, _fix(each, spec)))))
+    finding = _with_local_fix(finding, spec)
     log = "\n".join(finding.log)
     cause = ""
     step = on_host("Run pods as Kubernetes does", USE_FULL)
@@ -75,6 +79,16 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
     return with_cause(finding, cause, step) if cause else finding
 
 
+def _with_local_fix(finding: Finding, spec: ClusterSpec) -> Finding:
+    """Replace the general fix for forbidden namespaces with the one for this cluster."""
+    for restriction in NAMESPACES:
+        if finding.next.endswith(f"host: {restriction.fix}"):
+            advice = finding.next.removesuffix(f": {restriction.fix}")
+            steps = on_host(advice, _fix_with_restart(restriction, spec))
+            finding = replace(finding, steps=tuple(map(str, steps)))
+    return finding
+
+
 def moved_ports(spec: ClusterSpec, service: Service) -> Iterator[str]:
     """Yield where the host reaches the ports of a Service that a rootless cluster cannot bind."""
     from pybernetes.linux import high_ports, rootless_network
@@ -82,18 +96,19 @@ def moved_ports(spec: ClusterSpec, service: Service) -> Iterator[str]:
     if not spec.has_rootless_network or service.spec.cluster_ip in ("", "None"):
         return
     moved = high_ports.of(spec.run)
-    for host in [x.ip for x in service.status.load_balancer.ingress] or [service.spec.cluster_ip]:
-        for each in service.spec.ports:
-            real = each.port
+    load_balancer_ips = [ingress.ip for ingress in service.status.load_balancer.ingress]
+    for host in load_balancer_ips or [service.spec.cluster_ip]:
+        for port in service.spec.ports:
+            host_port = port.port
             if moved:
-                real = moved.real(host, real, is_tcp=each.protocol != "UDP")
+                host_port = moved.real(host, host_port, is_tcp=port.protocol != "UDP")
             elif not rootless_network.failure(spec.run):
-                real = rootless_network.port_on_host(real)
-            if real != each.port:
-                yield f"Without root, the host reaches port {each.port} at {host}:{real}."
+                host_port = rootless_network.port_on_host(host_port)
+            if host_port != port.port:
+                yield f"Without root, the host reaches port {port.port} at {host}:{host_port}."
 
 
-def _fix(restriction: Restriction, spec: ClusterSpec) -> str:
+def _fix_with_restart(restriction: Restriction, spec: ClusterSpec) -> str:
     from pybernetes.cluster.host_isolation import with_restart
 
     return with_restart(restriction, spec).fix
@@ -111,7 +126,9 @@ async def _rootless_restriction(
     traced = finding.wants_log.traced_because
     if _ADDRESS_ERROR.search(log):
         if traced and spec.has_rootless_network:
-            return Restriction("its traced pods have loopback addresses", _fix(traced, spec))
+            return Restriction(
+                "its traced pods have loopback addresses", _fix_with_restart(traced, spec)
+            )
         return _loopback_restriction(spec)
     if traced or not (is_about_users or is_about_files):  # the tracer needs no subordinate IDs
         return None
@@ -122,7 +139,7 @@ async def _rootless_restriction(
         return restriction
     namespace, name, container, *_ = finding.wants_log
     with suppress(errors.NotFound, errors.Forbidden):
-        status = _status(await client.get(Pod, name, namespace), container)
+        status = _container_status(await client.get(Pod, name, namespace), container)
         if _is_on_image(status):
             return restriction or _owner_restriction(spec, status)
     return None
@@ -135,7 +152,8 @@ def _loopback_restriction(spec: ClusterSpec) -> Restriction | None:
     holder = rootless.running(spec)
     if holder is None:
         return Restriction(f"without --full, {cause}", USE_FULL)
-    if not holder[1].pods.is_loopback:
+    _, network = holder
+    if not network.pods.is_loopback:
         return None
     if spec.has_own_pod_cidr:
         return Restriction(f"with --pod-cidr, {cause}", "pybernetes up --full --name other")
@@ -157,9 +175,9 @@ def _owner_restriction(spec: ClusterSpec, status: ContainerStatus) -> Restrictio
     return Restriction(cause, fix)
 
 
-def _status(pod: Pod, container: str) -> ContainerStatus:
+def _container_status(pod: Pod, container: str) -> ContainerStatus:
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-    return next((each for each in statuses if each.name == container), ContainerStatus())
+    return next((status for status in statuses if status.name == container), ContainerStatus())
 
 
 def _is_on_image(status: ContainerStatus) -> bool:
@@ -168,6 +186,6 @@ def _is_on_image(status: ContainerStatus) -> bool:
 
 def _unused_image(pod: Pod, container: str) -> str:
     """Return the image of a container that ran on the host's files, and so has no image digest."""
-    status = _status(pod, container)
+    status = _container_status(pod, container)
     is_ours = status.container_id.startswith("process://")
     return status.image if is_ours and not _is_on_image(status) else ""

@@ -1,4 +1,9 @@
-"""Checks this Linux host for the current user. The checks need no cluster, and change nothing."""
+"""The checks of `pybernetes doctor` for this Linux host and the current user.
+
+They need no cluster, and change nothing. A `Restriction` is something that the host forbids, with
+its fix. Where namespaces are forbidden, pods may be "traced": they run under ptrace, without
+isolation.
+"""
 
 import os
 import resource
@@ -41,9 +46,10 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     """Yield the checks for a cluster of this user, or for a new one."""
     namespaces = host_isolation.namespace_restriction()
     is_traced = bool(namespaces) and host_isolation.is_traced()
-    yield _namespaces(namespaces, spec if is_up else None, is_traced=is_traced)
+    yield _check_namespaces(namespaces, spec if is_up else None, is_traced=is_traced)
     is_confined = namespaces in (UNPRIVILEGED_CONTAINER, SANDBOX)  # where sudo changes nothing
-    if not (is_privileged := preflight.is_privileged()) and not is_confined:
+    is_privileged = preflight.is_privileged()
+    if not is_privileged and not is_confined:
         ids = host_isolation.user_id_restriction(spec)
         if ids and is_traced:
             ids = ids._replace(cause=f"{ids.cause} once pods are isolated")
@@ -54,34 +60,37 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     yield check("cgroups", cgroups, "limits are enforced", WARNING)
     yield check("logout", host_isolation.linger_restriction(), "clusters keep running", WARNING)
     is_bridged = spec.privileged if spec else is_privileged
-    yield from _firewall(spec if is_up else None, is_bridged=is_bridged)
+    yield from _check_firewall(spec if is_up else None, is_bridged=is_bridged)
     if not is_confined:
-        yield _policies(will_load=is_bridged and not is_up)
-    yield from _routes(spec, is_privileged=is_privileged)
-    yield from _file_systems(spec)
+        yield _check_network_policies(will_load=is_bridged and not is_up)
+    yield from _check_routes(spec, is_privileged=is_privileged)
+    yield from _check_file_systems(spec)
     yield file_limit()
     yield check("inotify", _inotify_restriction(), "instances and watches are free", WARNING)
 
 
-def _namespaces(
-    found: Restriction | None, running: ClusterSpec | None, *, is_traced: bool
+def _check_namespaces(
+    restriction: Restriction | None, running: ClusterSpec | None, *, is_traced: bool
 ) -> Check:
     """Report a restriction. For a running cluster, the check of its pods decides how bad it is."""
-    if found is None:
+    if restriction is None:
         outdated = host_isolation.restart_restriction(running) if running else None
         return check("namespaces", outdated, "available", WARNING)
-    cause, fix = host_isolation.with_restart(found, running)
-    if cause == APPARMOR.cause and os.path.exists(file := apparmor.file_for(own_process.script())):
-        cause += f", and the profile {file} is not in effect"
+    cause, fix = host_isolation.with_restart(restriction, running)
+    if cause == APPARMOR.cause:
+        profile = apparmor.file_for(own_process.script())
+        if os.path.exists(profile):
+            cause += f", and the profile {profile} is not in effect"
     if is_traced:
         return Check("namespaces", WARNING, f"{cause}, so pods run without isolation", fix)
     return Check("namespaces", WARNING if running else ERROR, f"{cause}. {WITHOUT_PRIVILEGES}", fix)
 
 
-def _firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
+def _check_firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
     if running and (restrictions := host_network.firewall_restrictions(running)):
-        return [Check("firewall", ERROR, *each) for each in restrictions]
-    if not (names := ", ".join(host_network.firewalls())):
+        return [Check("firewall", ERROR, *restriction) for restriction in restrictions]
+    names = ", ".join(host_network.firewalls())
+    if not names:
         return [Check("firewall", OK, "none found")]
     if not is_bridged:
         return [Check("firewall", OK, f"{names}; a rootless cluster needs no rules")]
@@ -89,7 +98,7 @@ def _firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
     return [Check("firewall", OK, f"{names}; {state}")]
 
 
-def _policies(*, will_load: bool) -> Check:
+def _check_network_policies(*, will_load: bool) -> Check:
     from pybernetes.services.proxy.firewall import host_firewall, pod_network
 
     if pod_network.is_bridge_filtered():
@@ -102,10 +111,11 @@ def _policies(*, will_load: bool) -> Check:
     return Check("policies", WARNING, f"{cause}, so NetworkPolicies do not separate pods", fix)
 
 
-def _routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:
+def _check_routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:
     if spec:
         route_checks = [
-            Check("routes", ERROR, *each) for each in host_network.route_restrictions(spec)
+            Check("routes", ERROR, *restriction)
+            for restriction in host_network.route_restrictions(spec)
         ]
         return route_checks or [
             Check("routes", OK, f"pods {rootless.pod_cidr(spec)}, Services {spec.service_cidr}")
@@ -118,7 +128,7 @@ def _routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:
     return [Check("routes", OK, f"a new cluster gets {pods} and {services}")]
 
 
-def _file_systems(spec: ClusterSpec | None) -> list[Check]:
+def _check_file_systems(spec: ClusterSpec | None) -> list[Check]:
     try:
         problems = file_systems.cluster_problems(spec or _new_full_cluster())
     except (ClusterError, OSError) as error:  # no home directory, or another user's cluster
@@ -154,15 +164,16 @@ def _inotify_restriction() -> Restriction | None:
     """Try to get some instances and a watch: the kernel does not report how many are in use."""
     with ExitStack() as instances:
         for _ in range(INOTIFY_FREE_MIN):
-            if (instance := libc.inotify_init1(os.O_CLOEXEC)) < 0:
-                return _raise_inotify_limit("instances")
+            instance = libc.inotify_init1(os.O_CLOEXEC)
+            if instance < 0:
+                return _low_inotify_limit("instances")
             instances.callback(os.close, instance)
         if libc.inotify_add_watch(instance, b"/", IN_DELETE_SELF) < 0:
-            return _raise_inotify_limit("watches")
+            return _low_inotify_limit("watches")
     return None
 
 
-def _raise_inotify_limit(limit_name: str) -> Restriction:
+def _low_inotify_limit(limit_name: str) -> Restriction:
     with open(f"/proc/sys/fs/inotify/max_user_{limit_name}") as file:
         limit = int(file.read())
     return Restriction(

@@ -22,33 +22,37 @@ def checks() -> list[Check]:
         package = metadata.distribution("pybernetes")
     except metadata.PackageNotFoundError:
         cause = "Pybernetes is not installed as a package, so its requirements are unknown"
-        return [Check("packages", WARNING, cause, _install(str(Path(__file__).parents[3])))]
-    errors = list(_unmet(package, set()))
+        return [Check("packages", WARNING, cause, _install_command(str(Path(__file__).parents[3])))]
+    errors = list(_check_requirements(package, set()))
     for conflict in overwritten_modules.find():
         errors.append(Check("packages", ERROR, conflict.cause, conflict.fix))
     return errors or [Check("packages", OK, "all have supported versions")]
 
 
-def _install(requirement: str) -> str:
-    """Return a command for this environment, which may not be active; uv's have no pip."""
+def _install_command(requirement: str) -> str:
+    """Return the command that installs a requirement into this environment, active or not.
+
+    An environment that uv has created has no pip.
+    """
     if util.find_spec("pip"):
         return shlex.join([sys.executable, "-m", "pip", "install", requirement])
     return shlex.join(["uv", "pip", "install", "--python", sys.executable, requirement])
 
 
-def _unmet(package: metadata.Distribution, seen: set[str]) -> Iterator[Check]:
+def _check_requirements(package: metadata.Distribution, seen: set[str]) -> Iterator[Check]:
+    """Yield an error for each unmet requirement of a package, and of its dependencies."""
     for needed in map(Requirement, package.requires or ()):
         if needed.marker and not needed.marker.evaluate({"extra": ""}):
             continue
         try:
-            found = metadata.distribution(needed.name)
+            installed = metadata.distribution(needed.name)
         except metadata.PackageNotFoundError:
-            found = None
-        if not (found and needed.specifier.contains(found.version, prereleases=True)):
+            installed = None
+        if not (installed and needed.specifier.contains(installed.version, prereleases=True)):
             wanted = f"{needed.name}{needed.specifier}"
-            state = f"{found.version} is installed" if found else "it is not installed"
+            state = f"{installed.version} is installed" if installed else "it is not installed"
             cause = f"{package.name} {package.version} needs {wanted}, but {state}"
-            yield Check("packages", ERROR, cause, _install(wanted))
+            yield Check("packages", ERROR, cause, _install_command(wanted))
         elif needed.name not in seen:
             seen.add(needed.name)
-            yield from _unmet(found, seen)
+            yield from _check_requirements(installed, seen)

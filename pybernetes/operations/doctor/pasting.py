@@ -1,4 +1,7 @@
-"""Adapts advised commands to the user's shell: its PATH, its kubectl context, and sudo."""
+"""Rewrites the commands in our advice, so that they work when the user pastes them into a shell.
+
+That shell may lack `pybernetes` on its PATH, have another kubectl context, or need sudo.
+"""
 
 import os
 import re
@@ -12,7 +15,9 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.host_restrictions import FULL_PATH
 
 _PYBERNETES: Final = re.compile(r"(^|`|[:;&] |--scope )pybernetes(?= [a-z])")
+"""The word pybernetes at the start of a command. The group is the text before it."""
 _COMMAND: Final = re.compile(r"(?:^|(?<=: ))(?:kubectl|sh -exc|echo) .*")
+"""An advised command that may call kubectl, up to the end of the line."""
 _KUBECTL: Final = re.compile(
     r"""(?<=^sh -exc )'(?P<script>[^']*)'$|'[^']*'|"[^"]*"|(?:^|(?<=[&;|] ))kubectl"""
 )
@@ -22,9 +27,14 @@ _KUBECTL: Final = re.compile(
 def with_program(advice: str) -> str:
     """Return advice that runs `pybernetes` as the user has: with sudo, or by its path."""
     path = own_process.script()  # another installation on the PATH lacks its AppArmor profile
-    if not path or (os.path.realpath(shutil.which("pybernetes") or "") == path and not is_sudo()):
+    if not path:
         return advice
-    advice = _PYBERNETES.sub(lambda match: match[1] + shlex.join(_as_user(path)), advice)
+    is_on_path = os.path.realpath(shutil.which("pybernetes") or "") == path
+    if is_on_path and not is_sudo():
+        return advice
+    advice = _PYBERNETES.sub(
+        lambda match: match[1] + shlex.join(_with_sudo_if_needed(path)), advice
+    )
     return advice.replace(FULL_PATH, shlex.quote(path))
 
 
@@ -46,7 +56,7 @@ def kubectl_for(spec: ClusterSpec) -> list[str]:
     selected = None if is_sudo() else current.of_kubeconfig()
     if selected and selected.data_dir == spec.data_dir:
         return ["kubectl"]
-    return _as_user("kubectl", "--kubeconfig", str(spec.kubeconfig))
+    return _with_sudo_if_needed("kubectl", "--kubeconfig", str(spec.kubeconfig))
 
 
 def is_sudo() -> bool:
@@ -54,5 +64,5 @@ def is_sudo() -> bool:
     return os.geteuid() == 0 and "SUDO_USER" in os.environ
 
 
-def _as_user(*command: str) -> list[str]:
+def _with_sudo_if_needed(*command: str) -> list[str]:
     return ["sudo", *command] if is_sudo() else [*command]

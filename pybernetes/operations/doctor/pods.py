@@ -33,6 +33,7 @@ TIMEOUT_S: Final = 120
 PYTHON_PATHS: Final = ("/usr", "/lib", "/lib64", "/nix/store", "/etc/ld.so.cache", sys.base_prefix)
 
 Targets = Mapping[str, tuple[str, int]]
+"""The host and port that the client tries, by the name of the check."""
 T = TypeVar("T", Pod, EndpointSlice)
 
 
@@ -40,7 +41,7 @@ class PodError(Exception):
     """A pod did not run. The arguments are the cause and the fix."""
 
 
-async def run_probes(spec: ClusterSpec, more: Targets, *, has_dns: bool) -> dict[str, str]:
+async def run_probes(spec: ClusterSpec, extra_targets: Targets, *, has_dns: bool) -> dict[str, str]:
     """Return each target's error, empty if it works. Raises PodError, ApiError, ClusterError."""
     async with open_connection(spec.kubeconfig) as connection:
         client = connection.client
@@ -53,7 +54,7 @@ async def run_probes(spec: ClusterSpec, more: Targets, *, has_dns: bool) -> dict
             targets = {"pod-to-pod": (server_ip, probe.PORT), "service": (service, probe.PORT)}
             if has_dns:
                 targets |= {"dns": (probe_run.name, 0), "api": (spec.kubernetes_address, 443)}
-            return await probe_run.probe(spec.node_name(1), {**targets, **more})
+            return await probe_run.probe(spec.node_name(1), {**targets, **extra_targets})
         finally:
             for kind in (Service, Pod):
                 await client.delete_collection_raw(
@@ -70,7 +71,7 @@ def _provide_image(spec: ClusterSpec, runtime: str) -> str:
 
         with tempfile.NamedTemporaryFile(prefix="pybernetes-", buffering=0) as archive:
             archive.write(pause.archive(platform.machine()))
-            load_image(spec, archive.name, "")
+            load_image(spec, archive.name, name="")
     return pause.IMAGE
 
 
@@ -103,7 +104,7 @@ class _ProbeRun:
         """Run the client; return each target's error, empty if it works."""
         name = (await self._create_pod("client", node, "probe", json.dumps(targets)))["name"]
         client = await self._wait_for_pod(name, "Succeeded")
-        return {**dict.fromkeys(targets, ""), **json.loads(_message(client) or "{}")}
+        return {**dict.fromkeys(targets, ""), **json.loads(_termination_message(client) or "{}")}
 
     async def _create_pod(self, role: str, node: str, *arguments: str) -> Json:
         """Create a pod; return its metadata."""
@@ -119,15 +120,17 @@ class _ProbeRun:
         """Return a pod that has reached `phase` or reported its errors. Raises PodError."""
 
         def is_decided(pod: Pod) -> bool:
-            states = (each.state.waiting for each in pod.status.container_statuses)
-            is_blocked = any(each and each.message for each in states)
+            states = (status.state.waiting for status in pod.status.container_statuses)
+            is_blocked = any(waiting and waiting.message for waiting in states)
             return is_blocked or pod.status.phase in (phase, "Failed")
 
         pod = await self._wait(Pod, f"app={name}", is_decided)
-        if pod and (pod.status.phase == phase or _message(pod).startswith("{")):
+        # A failed client has done its job if its termination message is the JSON of its errors.
+        if pod and (pod.status.phase == phase or _termination_message(pod).startswith("{")):
             return pod
         diagnosis = await report.of_object(self._connection, {}, Pod.resource, name, NAMESPACE)
-        for finding in diagnosis.findings:
+        if diagnosis.findings:
+            finding = diagnosis.findings[0]
             details = " ".join([finding.summary, *finding.evidence, *finding.log])
             raise PodError(details, "pybernetes why" if name in finding.next else finding.next)
         raise PodError(f"a pod did not start within {TIMEOUT_S} s", "pybernetes status --verbose")
@@ -148,7 +151,7 @@ class _ProbeRun:
 
 
 def _pod_spec(node: str, image: str, arguments: Sequence[str]) -> Json:
-    paths = [each for each in dict.fromkeys(PYTHON_PATHS) if image and os.path.exists(each)]
+    paths = [path for path in dict.fromkeys(PYTHON_PATHS) if image and os.path.exists(path)]
     volumes = {f"host-{number}": path for number, path in enumerate(paths)}
     program = Path(probe.__file__).read_text()
     container = {
@@ -174,10 +177,10 @@ def _pod_spec(node: str, image: str, arguments: Sequence[str]) -> Json:
 
 
 def _has_ready_endpoint(endpoints: EndpointSlice) -> bool:
-    return any(each.conditions.ready for each in endpoints.endpoints)
+    return any(endpoint.conditions.ready for endpoint in endpoints.endpoints)
 
 
-def _message(pod: Pod) -> str:
+def _termination_message(pod: Pod) -> str:
     """Return the termination message of a pod's only container."""
-    terminations = (each.state.terminated for each in pod.status.container_statuses)
-    return next((each.message for each in terminations if each), "")
+    terminations = (status.state.terminated for status in pod.status.container_statuses)
+    return next((termination.message for termination in terminations if termination), "")

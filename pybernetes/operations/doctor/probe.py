@@ -66,7 +66,7 @@ def probe(targets: dict[str, tuple[str, int]]) -> dict[str, str]:
                 errors[name] = str(error)
                 time.sleep(1 if name == "egress" else RETRY_S)
 
-    threads = [threading.Thread(target=repeat, args=(each,), daemon=True) for each in targets]
+    threads = [threading.Thread(target=repeat, args=(name,), daemon=True) for name in targets]
     deadline = time.monotonic() + DEADLINE_S
     for thread in threads:
         thread.start()

@@ -19,28 +19,29 @@ from .checks import ERROR, OK, WARNING, Check
 def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: bool) -> int:
     """Print all checks; return 1 if one has failed, and else 0. Raises ClusterError."""
     checks = []
-    select = partial(hints.for_cluster, directory=spec.data_dir if spec else None)
-    for each in _checks(spec, outside):
-        each = each._replace(
-            message=select(each.message), fix=pasting.with_program(select(each.fix))
+    add_cluster_flag = partial(hints.for_cluster, directory=spec.data_dir if spec else None)
+    for check in _run_checks(spec, outside):
+        check = check._replace(
+            message=add_cluster_flag(check.message),
+            fix=pasting.with_program(add_cluster_flag(check.fix)),
         )
-        checks.append(each)
+        checks.append(check)
         if not as_json:
-            print(printable(f"{each.status:<9}{each.name:<12}{each.message}"), flush=True)
-            if each.fix:
-                print(printable(f"{'':<21}Fix: {each.fix}"))
+            print(printable(f"{check.status:<9}{check.name:<12}{check.message}"), flush=True)
+            if check.fix:
+                print(printable(f"{'':<21}Fix: {check.fix}"))
     if as_json:
-        print(json.dumps({"checks": [each._asdict() for each in checks]}))
-    return int(any(each.status == ERROR for each in checks))
+        print(json.dumps({"checks": [check._asdict() for check in checks]}))
+    return int(any(check.status == ERROR for check in checks))
 
 
-def _checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterator[Check]:
+def _run_checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterator[Check]:
     installed = packages.checks()
     if installed[0].status == ERROR:  # the other checks import those packages
         yield from installed
         return
     if sys.platform != "linux":
-        yield from (*installed, _docker_only())
+        yield from (*installed, _check_runtime_without_linux())
         return
     from .. import status
     from . import host
@@ -48,34 +49,39 @@ def _checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterat
     cluster_status = status.observe(spec) if spec else None
     if outside and not cluster_status:
         raise ClusterError("--outside needs a running cluster; start one with `pybernetes up`")
-    on_host = [*installed, _runtime(spec), *host.checks(spec, is_up=cluster_status is not None)]
+    on_host = [
+        *installed,
+        _check_runtime(spec),
+        *host.checks(spec, is_up=cluster_status is not None),
+    ]
     yield from on_host
     if spec and cluster_status:
         from . import cluster
 
-        fixes = (each.fix for each in on_host if each.name in ("firewall", "routes"))
-        yield from cluster.checks(spec, cluster_status, outside, next(filter(None, fixes), ""))
+        fixes = (check.fix for check in on_host if check.name in ("firewall", "routes"))
+        host_fix = next(filter(None, fixes), "")
+        yield from cluster.checks(spec, cluster_status, outside, host_fix)
     elif others := hints.for_running_clusters("doctor"):
         yield Check("cluster", OK, f"no pod was tested; for that, run {' or '.join(others)}")
     else:
         yield Check("cluster", OK, "none is running, so no pod was tested")
 
 
-def _runtime(spec: ClusterSpec | None) -> Check:
+def _check_runtime(spec: ClusterSpec | None) -> Check:
     requested_runtime = spec.runtime if spec else "auto"
     if requested_runtime not in ("auto", "docker"):
         return Check("runtime", OK, f"{requested_runtime}: the cluster was started with it")
     recorded = recorded_runtime(spec.image_store) if spec and requested_runtime == "auto" else None
     if recorded and recorded.runtime != "docker":
         return Check("runtime", OK, f"{recorded.runtime}: {recorded.reason}")
-    now = asyncio.run(detect_runtime())
-    if (recorded or requested_runtime == "docker") and now.runtime != "docker":
+    detected = asyncio.run(detect_runtime())
+    if (recorded or requested_runtime == "docker") and detected.runtime != "docker":
         fix = "start or repair Docker, or run: pybernetes down && pybernetes up --runtime process"
-        return Check("runtime", ERROR, f"the cluster uses Docker, but {now.reason}", fix)
-    return Check("runtime", OK, f"{now.runtime}: {now.reason}")
+        return Check("runtime", ERROR, f"the cluster uses Docker, but {detected.reason}", fix)
+    return Check("runtime", OK, f"{detected.runtime}: {detected.reason}")
 
 
-def _docker_only() -> Check:
+def _check_runtime_without_linux() -> Check:
     if asyncio.run(detect_runtime()).engine_answered:
         return Check("runtime", OK, "Docker responds; use `pybernetes up --in-docker`")
     cause = f"no Docker engine responds, so on {sys.platform} only `--runtime fake` works"

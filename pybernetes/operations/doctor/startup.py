@@ -25,10 +25,11 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
     elif not spec.privileged and spec.images == "always":
         from pybernetes.cluster.host_isolation import namespace_restriction, user_id_restriction
 
-        if (ids := user_id_restriction(spec)) and not namespace_restriction():
-            restrictions.append(ids)
+        missing_ids = user_id_restriction(spec)
+        if missing_ids and not namespace_restriction():
+            restrictions.append(missing_ids)
     restrictions += file_system_restrictions(spec)
-    yield from (f"Warning: {each}" for each in restrictions)
+    yield from (f"Warning: {restriction}" for restriction in restrictions)
 
 
 def file_system_restrictions(spec: ClusterSpec) -> list[Restriction]:
@@ -67,10 +68,13 @@ def rootless_note(spec: ClusterSpec) -> str:
 
 
 def _without_namespaces(spec: ClusterSpec, restriction: Restriction, *, can_trace: bool) -> str:
+    """Return the note for a host without namespaces, where ptrace can emulate containers or not."""
     if can_trace:
         lacks = "isolation, resource limits or NetworkPolicies"
         if not spec.has_rootless_network:
             lacks += " (without --full, also no ports of their own or cluster DNS)"
         return f"Pods have no {lacks}, because {restriction}"
-    who = "No pod can start" if spec.images == "always" else "Pods with an image or a volume wait"
-    return f"Warning: {who}: ptrace is not allowed, and {restriction}\n{WITHOUT_PRIVILEGES}."
+    effect = (
+        "No pod can start" if spec.images == "always" else "Pods with an image or a volume wait"
+    )
+    return f"Warning: {effect}: ptrace is not allowed, and {restriction}\n{WITHOUT_PRIVILEGES}."

@@ -1,4 +1,8 @@
-"""The API server, with the flags and defaults of kube-apiserver. Arguments: VERSION FLAGS."""
+"""Runs our API server as the `kube-apiserver` of controller-runtime's envtest.
+
+Its arguments are `VERSION FLAGS...`. kube-apiserver's flags and defaults are converted to our
+`Config`; a flag that we cannot honour is ignored with a warning.
+"""
 
 import gc
 import os
@@ -15,6 +19,7 @@ from . import flags, program
 
 PROGRAM = "kube-apiserver"
 CONTROLLERS = "PYBERNETES_ENVTEST_CONTROLLERS"
+"""The environment variable that names the controllers to run in this process, if any."""
 DEFAULTS = {
     "addons": "false",
     "enable-bootstrap-token-auth": "false",
@@ -25,28 +30,30 @@ DEFAULTS = {
 
 def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Config:
     """Return the settings for kube-apiserver's arguments. Raises ValueError."""
-    given = {flag: [value] for flag, value in DEFAULTS.items()} | flags.parse(arguments)
-    if "authentication-config" not in given:  # its `anonymous` field excludes the flag
-        given.setdefault("anonymous-auth", ["true"])
-    if "authorization-config" not in given:
-        given.setdefault("authorization-mode", ["AlwaysAllow"])
-    if directory := flags.take(given, "cert-dir"):
-        given.setdefault("tls-cert-file", [os.path.join(directory, "apiserver.crt")])
-        given.setdefault("tls-private-key-file", [os.path.join(directory, "apiserver.key")])
-    if "tls-cert-file" not in given:
+    options = {flag: [value] for flag, value in DEFAULTS.items()} | flags.parse(arguments)
+    if "authentication-config" not in options:  # its `anonymous` field excludes the flag
+        options.setdefault("anonymous-auth", ["true"])
+    if "authorization-config" not in options:
+        options.setdefault("authorization-mode", ["AlwaysAllow"])
+    if directory := flags.take(options, "cert-dir"):
+        options.setdefault("tls-cert-file", [os.path.join(directory, "apiserver.crt")])
+        options.setdefault("tls-private-key-file", [os.path.join(directory, "apiserver.key")])
+    if "tls-cert-file" not in options:
         raise ValueError("--cert-dir or --tls-cert-file is required")
-    if flags.take(given, "insecure-port", "0") != "0":
+    if flags.take(options, "insecure-port", "0") != "0":
         raise ValueError("--insecure-port was removed in Kubernetes 1.24")
-    if "NodeRestriction" not in ",".join(given.get("enable-admission-plugins", ())):
-        given.setdefault("disable-admission-plugins", []).append("NodeRestriction")
-    minor = releases.minor_of(flags.take(given, "emulated-version", version).removeprefix("kube="))
-    given["emulated-version"] = [f"1.{minor}"]
-    given["feature-gates"] = [*_gates(minor, flags.take_list(given, "feature-gates"), warnings)]
-    warnings += _api_warnings(releases.Release(minor), flags.take_list(given, "runtime-config"))
-    warnings += _fixed_settings(given)
-    own = [*flags.for_service(Config, given, warnings)]
-    config = configuration.parse(Config, PROGRAM, own, {})
-    if names := _controllers():
+    if "NodeRestriction" not in ",".join(options.get("enable-admission-plugins", ())):
+        options.setdefault("disable-admission-plugins", []).append("NodeRestriction")
+    minor = releases.minor_of(
+        flags.take(options, "emulated-version", version).removeprefix("kube=")
+    )
+    options["emulated-version"] = [f"1.{minor}"]
+    options["feature-gates"] = [*_gates(minor, flags.take_list(options, "feature-gates"), warnings)]
+    warnings += _api_warnings(releases.Release(minor), flags.take_list(options, "runtime-config"))
+    warnings += _drop_fixed_flags(options)
+    our_arguments = [*flags.for_service(Config, options, warnings)]
+    config = configuration.parse(Config, PROGRAM, our_arguments, {})
+    if names := _requested_controllers():
         from pybernetes.services.controller.config import Config as ControllerConfig
 
         with configuration.checking(CONTROLLERS, ",".join(names)):
@@ -54,7 +61,7 @@ def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Co
     return replace(config, grpc_listen=config.listen)
 
 
-def _controllers() -> tuple[str, ...]:
+def _requested_controllers() -> tuple[str, ...]:
     return tuple(os.environ.get(CONTROLLERS, "").replace(",", " ").split())
 
 
@@ -77,8 +84,8 @@ def _api_warnings(release: releases.Release, entries: Sequence[str]) -> Iterator
     from pybernetes.schema import scheme
 
     served = {"api/ga", "api/v1"}
-    for each in scheme.load().resources():
-        resource = each.resource
+    for definition in scheme.load().resources():
+        resource = definition.resource
         if release.serves(resource.group, resource.plural, resource.version):
             served |= {resource.api_version, f"{resource.api_version}/{resource.plural}"}
     for entry in entries:
@@ -89,15 +96,16 @@ def _api_warnings(release: releases.Release, entries: Sequence[str]) -> Iterator
             yield f"--runtime-config={entry} is ignored: alpha and beta APIs are not served"
 
 
-def _fixed_settings(given: flags.Flags) -> Iterator[str]:
+def _drop_fixed_flags(options: flags.Flags) -> Iterator[str]:
     """Remove the flags of which we support one value, and name those that have another."""
-    if flags.take(given, "allow-privileged", "true") != "true":
+    if flags.take(options, "allow-privileged", "true") != "true":
         yield "--allow-privileged=false is ignored: privileged containers are always allowed"
-    signing_key = given.get("service-account-signing-key-file", [""])[-1]
-    for file in given.pop("service-account-key-file", ()):
+    signing_key = options.get("service-account-signing-key-file", [""])[-1]
+    for file in options.pop("service-account-key-file", ()):
         if os.path.splitext(file)[0] != os.path.splitext(signing_key)[0]:
             yield f"--service-account-key-file={file} is ignored: the signing key verifies tokens"
-    if len(issuers := given.get("service-account-issuer", [])) > 1:
+    issuers = options.get("service-account-issuer", [])
+    if len(issuers) > 1:
         yield f"--service-account-issuer takes one value: using {issuers[0]}"
         del issuers[1:]
 
@@ -107,10 +115,12 @@ def _serve(config: Config) -> int:
     from pybernetes.services.apiserver.workers import first
 
     start = first.start
-    if (names := _controllers()) or config.tls_ca is None:
+    names = _requested_controllers()
+    if names or config.tls_ca is None:
         from . import controllers
 
         start = partial(controllers.start, names)
+    # `program.run` has disabled the garbage collector for the imports.
     gc.freeze()
     gc.enable()
     return run_with(PROGRAM, config, start)

@@ -1,4 +1,7 @@
-"""Writes the directory that KUBEBUILDER_ASSETS names."""
+"""Writes the directory for KUBEBUILDER_ASSETS, where controller-runtime's envtest finds programs.
+
+`etcd` and `kube-apiserver` are shell scripts that run our services; `kubectl` links to the user's.
+"""
 
 import hashlib
 import os
@@ -38,8 +41,8 @@ def write(release: Release, parent: Path) -> Path:
         for name, script in scripts.items():
             Path(staging, name).touch(mode=0o755)
             Path(staging, name).write_bytes(os.fsencode(script))
-        # not one of our own links, which would end up pointing to itself
-        path = [each for each in os.get_exec_path() if Path(each).resolve().parent != parent]
+        # Skip our own directories on the PATH, or the link could end up pointing to itself.
+        path = [entry for entry in os.get_exec_path() if Path(entry).resolve().parent != parent]
         if kubectl := shutil.which("kubectl", path=os.pathsep.join(path)):
             Path(staging, "kubectl").symlink_to(os.path.abspath(kubectl))
         for file in list(staging.iterdir()):
@@ -48,7 +51,10 @@ def write(release: Release, parent: Path) -> Path:
 
 
 def _script(help: str, module: str, *arguments: str) -> str:
-    """The shell prints the help, because envtest reads it before each start to find flags."""
+    """Return a shell script that runs one of this package's modules.
+
+    The shell prints the help, because envtest reads it before each start to find flags.
+    """
     command = shlex.join((*own_process.command(f"{__package__}.{module}"), *arguments))
     return (
         "#!/bin/sh\n"

@@ -1,4 +1,4 @@
-"""Starts the API server with a client CA of its own, and controllers in the same process."""
+"""Starts envtest's API server with an extra client CA, and controllers in the same process."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -16,13 +16,17 @@ from pybernetes.services.controller.config import Config as ControllerConfig
 async def start(
     names: tuple[str, ...], config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack
 ) -> Service:
-    """Start both. envtest keeps the key of its client CA, so we need another to authenticate."""
+    """Start the API server and the controllers in `names`; return the server.
+
+    envtest does not share the key of its client CA, so the controllers' certificate needs another
+    CA.
+    """
     directory = resources.enter_context(temporary_directory(prefix="pybernetes-envtest-"))
     client = issue(
         make_ca(directory), "system:kube-controller-manager", ("system:masters",), (), directory
     )
     bundle = directory / "client-cas.crt"
-    bundle.write_bytes(b"\n".join(each.read_bytes() for each in (config.tls_ca, client.ca) if each))
+    bundle.write_bytes(b"\n".join(ca.read_bytes() for ca in (config.tls_ca, client.ca) if ca))
     server = await apiserver.start(replace(config, tls_ca=bundle), tasks, resources)
     if names:
         settings = ControllerConfig(

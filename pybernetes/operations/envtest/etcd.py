@@ -1,4 +1,4 @@
-"""The store, with the flags that envtest gives to etcd."""
+"""Runs our store as the `etcd` of controller-runtime's envtest, with etcd's flags."""
 
 import gc
 import sys
@@ -15,18 +15,23 @@ PROGRAM = "etcd"
 
 def configure(arguments: Sequence[str], warnings: list[str]) -> Config:
     """Return the settings for etcd's arguments. Raises ValueError."""
-    given = flags.parse(arguments)
-    listen = _address(given, "listen-client-urls")
-    peer = _address(given, "listen-peer-urls")
-    name = flags.take(given, "name", "default")
-    defaults = {"listen": listen, "metrics-listen": listen, "peer-listen": peer, "name": name}
-    defaults["initial-cluster"] = f"{name}={peer}"
-    given = {flag: [value] for flag, value in defaults.items()} | given
-    return configuration.parse(Config, PROGRAM, [*flags.for_service(Config, given, warnings)], {})
+    options = flags.parse(arguments)
+    listen = _take_address(options, "listen-client-urls")
+    peer = _take_address(options, "listen-peer-urls")
+    name = flags.take(options, "name", "default")
+    defaults = {
+        "listen": listen,
+        "metrics-listen": listen,
+        "peer-listen": peer,
+        "name": name,
+        "initial-cluster": f"{name}={peer}",
+    }
+    options = {flag: [value] for flag, value in defaults.items()} | options
+    return configuration.parse(Config, PROGRAM, [*flags.for_service(Config, options, warnings)], {})
 
 
-def _address(given: flags.Flags, flag: str) -> str:
-    url = flags.take(given, flag)
+def _take_address(options: flags.Flags, flag: str) -> str:
+    url = flags.take(options, flag)
     if not url.startswith("http://") or "," in url:
         raise ValueError(f"--{flag}: Invalid value: {url!r}: must be one URL, http://HOST:PORT")
     return url.removeprefix("http://").rstrip("/")
@@ -36,6 +41,7 @@ def _serve(config: Config) -> int:
     from pybernetes.component.run import run_with
     from pybernetes.services.store.app import start
 
+    # `program.run` has disabled the garbage collector for the imports.
     gc.freeze()
     gc.enable()
     return run_with(PROGRAM, config, start)

@@ -13,15 +13,15 @@ Flags = dict[str, list[str]]
 def parse(arguments: Sequence[str]) -> Flags:
     """Parse `--name=value`, `--name value` and `--name`. Raises ValueError."""
     flags: Flags = {}
-    awaiting: list[str] = []
+    open_flag = None  # the previous flag, if the next argument may be its value
     for argument in filter(None, arguments):  # envtest's templates may yield empty arguments
         if argument.startswith("-") and argument != "-":
             name, has_value, value = argument.lstrip("-").partition("=")
             flags.setdefault(name, []).append(value if has_value else "true")
-            awaiting = [] if has_value else flags[name]
-        elif awaiting:
-            awaiting[-1] = argument
-            awaiting = []
+            open_flag = None if has_value else name
+        elif open_flag is not None:
+            flags[open_flag][-1] = argument
+            open_flag = None
         else:
             raise ValueError(f"unexpected argument {argument!r}")
     return flags
@@ -34,12 +34,16 @@ def take(flags: Flags, name: str, default: str = "") -> str:
 
 def take_list(flags: Flags, name: str) -> list[str]:
     """Remove a flag and return the comma-separated items of all its values."""
-    return [item.strip() for each in flags.pop(name, ()) for item in each.split(",") if item]
+    return [item.strip() for value in flags.pop(name, ()) for item in value.split(",") if item]
 
 
 def for_service(config: Any, flags: Flags, warnings: list[str]) -> Iterator[str]:
     """Yield the flags that a service has, and add a warning for each of the others."""
-    fields = {flag[2:]: each for each in dataclasses.fields(config) for flag in flags_of(each)}
+    fields = {
+        flag.removeprefix("--"): field
+        for field in dataclasses.fields(config)
+        for flag in flags_of(field)
+    }
     for name, values in flags.items():
         if name in fields:
             yield from (f"{flags_of(fields[name])[0]}={value}" for value in values)

@@ -1,4 +1,4 @@
-"""What both programs do around their service: report problems with flags, listen, and load."""
+"""The startup that envtest's `etcd` and `kube-apiserver` share: check flags, listen, serve."""
 
 import gc
 import os
@@ -22,7 +22,11 @@ C = TypeVar("C", bound=Config)
 
 
 def run(program: str, configure: Callable[[list[str]], C], serve: Callable[[C], int]) -> int:
-    """Return the exit code. `configure` adds warnings to its argument, and raises ValueError."""
+    """Configure a service, open its port and call `serve`; return the exit code.
+
+    `configure` adds warnings to its argument, and raises ValueError. `serve` must enable the
+    garbage collector again after its imports.
+    """
     gc.disable()  # imports create no garbage
     warnings: list[str] = []
     try:
@@ -44,7 +48,7 @@ def _listen(address: str) -> socket.socket:
 
 
 def _report(line: str) -> None:
-    """Also write to the standard error of the test if envtest discards ours, its default.
+    """Print an error, also to the test's standard error if envtest discards ours (its default).
 
     Without /proc, the terminal is the nearest substitute.
     """

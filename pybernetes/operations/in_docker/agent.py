@@ -1,4 +1,8 @@
-"""The container's main process: serves the tunnel, and stops the cluster on SIGTERM."""
+"""The main process of the container of `up --in-docker`.
+
+It serves the `tunnel`, through which the host reaches the container's loopback ports and learns
+which are listening. On SIGTERM it stops the cluster.
+"""
 
 import asyncio
 import hmac
@@ -27,11 +31,12 @@ GREETING_TIMEOUT_S = 10
 STOP_TIMEOUT_S = 50
 """The stop timeout; shorter than Docker's, after which the container is killed."""
 LISTEN = "0A"
+"""The state of a listening socket in /proc/net/tcp."""
 REACHED_FROM_LOOPBACK = ("0100007F", "0" * 8, "0" * 32)
 """127.0.0.1, 0.0.0.0 and :: in /proc/net."""
 
 
-def listening(table: Iterable[str]) -> Iterator[int]:
+def listening_ports(table: Iterable[str]) -> Iterator[int]:
     """Yield the ports in the rows of /proc/net/tcp or tcp6 that accept connections to 127.0.0.1."""
     for row in table:
         _, local, _, state, *_ = row.split()
@@ -44,7 +49,7 @@ def listening(table: Iterable[str]) -> Iterator[int]:
 
 def _sockets_in_use() -> tuple[str, ...]:
     """Return the numbers of TCP sockets in this network namespace."""
-    text = "".join(each.read_text() for each in Path("/proc/net").glob("sockstat*"))
+    text = "".join(file.read_text() for file in Path("/proc/net").glob("sockstat*"))
     return tuple(re.findall(r"TCP6?: inuse (\d+)", text))
 
 
@@ -55,11 +60,12 @@ def _ports(_version: object) -> list[int]:
     for name in ("tcp", "tcp6"):
         with suppress(FileNotFoundError), open(f"/proc/net/{name}") as table:  # IPv6 may be off
             next(table)
-            ports.update(listening(table))
+            ports.update(listening_ports(table))
     return sorted(ports - {tunnel.PORT})
 
 
 def _report(data: Path) -> bytes:
+    """Return a line of JSON with the listening ports, and the files that the host copies."""
     ports = _ports((_sockets_in_use(), time.monotonic() // RESCAN_S))
     files = {}
     for name in tunnel.FILES:
@@ -80,8 +86,10 @@ async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
             return
         sent = b""
         while not reader.at_eof():
-            if (report := _report(data_dirs.home())) != sent:
-                writer.write(sent := report)
+            report = _report(data_dirs.home())
+            if report != sent:
+                writer.write(report)
+                sent = report
             await writer.drain()
             await asyncio.sleep(POLL_S)
 

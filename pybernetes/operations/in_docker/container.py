@@ -1,4 +1,9 @@
-"""A cluster's container and volume, and commands and files in them."""
+"""Manages the Docker container in which `up --in-docker` runs a whole cluster.
+
+The cluster's data is in a Docker volume. The host's data directory only names the container, and
+has copies of the credentials and logs. Commands run inside with `docker exec`, and the paths in
+their output are rewritten to the host's.
+"""
 
 import hashlib
 import io
@@ -40,12 +45,12 @@ ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])"
 ORIGIN = "origin"
 """The file with the data directory's own path, by which a duplicate is recognised."""
 MODULES = "--mount=type=bind,source=/lib/modules,target=/lib/modules,readonly"
-"""For `modprobe`. Unlike --volume, it fails if the engine's host lacks the directory."""
+"""The mount that `modprobe` needs. Unlike --volume, it fails if the host lacks the directory."""
 
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """The content of `data_dirs.IN_DOCKER`."""
+    """A cluster's container. Its fields are saved in the file `data_dirs.IN_DOCKER`."""
 
     directory: Path
     """The data directory on the host."""
@@ -71,11 +76,10 @@ class Container:
 
     def is_running(self) -> bool:
         """Return whether the container runs."""
-        return bool(
-            shutil.which("docker")
-            and (inspection := self.inspect())
-            and inspection["State"]["Running"]
-        )
+        if not shutil.which("docker"):
+            return False
+        inspection = self.inspect()
+        return bool(inspection and inspection["State"]["Running"])
 
     def replace(self, image_name: str) -> None:
         """Create the container, unless it exists and has this image. The volume is kept."""
@@ -87,7 +91,7 @@ class Container:
                 print("The image has changed: restarting the cluster and its pods.", flush=True)
                 self.stop()
             docker("container", "rm", self.name)
-        # In the environment, so that the process list does not show it.
+        # The token is passed in the environment, so that the process list does not show it.
         os.environ[tunnel.TOKEN_VARIABLE] = secrets.token_hex(tunnel.TOKEN_BYTES)
         arguments = (
             f"--name={self.name}",
@@ -99,7 +103,7 @@ class Container:
             "--cgroupns=private",
             "--no-healthcheck",
             f"--stop-timeout={STOP_TIMEOUT_S}",
-            *(f"--add-host={each}:host-gateway" for each in HOST_NAMES),
+            *(f"--add-host={name}:host-gateway" for name in HOST_NAMES),
             f"--volume={self.name}:{VOLUME}",
             f"--publish={LOOPBACK}::{tunnel.PORT}",
             f"--env={data_dirs.VARIABLE}={DATA}",
@@ -149,8 +153,8 @@ class Container:
 
     def lines(self, arguments: Sequence[str]) -> Iterator[str]:
         """Run `pybernetes` inside; yield its output, with the host's paths. Raises Failed."""
-        variables = self._variables()
-        command = ("docker", "exec", *(f"--env={each}" for each in variables), self.name)
+        variables = self._prepare_variables()
+        command = ("docker", "exec", *(f"--env={name}" for name in variables), self.name)
         with (
             TemporaryFile("w+", errors="replace") as errors,
             subprocess.Popen(
@@ -162,10 +166,10 @@ class Container:
                 errors="replace",
             ) as process,
         ):
-            yield from map(self._on_host, process.stdout or ())
+            yield from map(self._rewrite_for_host, process.stdout or ())
             code = process.wait()
             errors.seek(0)
-            print(self._on_host(REPORT.sub("", errors.read())), end="", file=sys.stderr)
+            print(self._rewrite_for_host(REPORT.sub("", errors.read())), end="", file=sys.stderr)
         if code != 0:
             raise Failed(code)
 
@@ -181,14 +185,18 @@ class Container:
         command = ("docker", "exec", "--interactive", self.name, "sh", "-c", script, "sh")
         return subprocess.Popen((*command, *arguments), stdin=subprocess.PIPE)
 
-    def _on_host(self, text: str) -> str:
+    def _rewrite_for_host(self, text: str) -> str:
+        """Rewrite the paths and the advised commands in the container's output for the host."""
         directory = str(self.directory)
         flag = hints.flag_for(self.directory)
-        if text.startswith(("{", "[")):
-            directory, flag = (json.dumps(each)[1:-1] for each in (directory, flag))
-        return hints.with_flag(ON_HOST.sub(lambda _: directory, text.replace(HOST_FILES, "")), flag)
+        if text.startswith(("{", "[")):  # JSON, so the replacements need its escapes
+            directory = json.dumps(directory)[1:-1]
+            flag = json.dumps(flag)[1:-1]
+        text = text.replace(HOST_FILES, "")
+        text = ON_HOST.sub(lambda _: directory, text)
+        return hints.with_flag(text, flag)
 
-    def _variables(self) -> dict[str, str]:
+    def _prepare_variables(self) -> dict[str, str]:
         """Return the variables to pass on; copy the files that they name."""
         variables = {
             name: value
@@ -232,11 +240,13 @@ class Container:
             packed = subprocess.run(
                 command, capture_output=True, check=True, timeout=engine.TIMEOUT_S
             )
-            (logs := self.directory / "logs").mkdir(exist_ok=True)
+            logs = self.directory / "logs"
+            logs.mkdir(exist_ok=True)
             with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
-                for each in archive:
-                    if each.isfile() and (file := archive.extractfile(each)):
-                        (target := logs / Path(each.name).name).touch(each.mode)
+                for member in archive:
+                    if member.isfile() and (file := archive.extractfile(member)):
+                        target = logs / Path(member.name).name
+                        target.touch(member.mode)
                         target.write_bytes(file.read())
 
 

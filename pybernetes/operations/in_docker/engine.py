@@ -64,10 +64,12 @@ def require() -> None:
     endpoint = (
         os.environ.get("DOCKER_HOST") or attempt("context", "inspect", template).stdout.strip()
     )
-    if remote := of_endpoint(endpoint):
+    if remote := endpoint_restriction(endpoint):
         raise _refusal(remote)
     result = attempt("info", "--format={{json .}}")
-    if restriction := of_info(json.loads(result.stdout or "{}"), result.stderr.strip(), endpoint):
+    if restriction := info_restriction(
+        json.loads(result.stdout or "{}"), result.stderr.strip(), endpoint
+    ):
         raise _refusal(restriction)
 
 
@@ -75,7 +77,7 @@ def _refusal(restriction: Restriction) -> ClusterError:
     return ClusterError(f"cannot run a cluster in Docker: {restriction}")
 
 
-def of_endpoint(endpoint: str) -> Restriction | None:
+def endpoint_restriction(endpoint: str) -> Restriction | None:
     """Return a restriction if the engine is on another machine."""
     url = urlsplit(endpoint if "://" in endpoint else f"tcp://{endpoint}")
     if url.scheme in LOCAL_SCHEMES or (url.hostname or "localhost") in LOCAL_HOSTS:
@@ -84,7 +86,7 @@ def of_endpoint(endpoint: str) -> Restriction | None:
     return Restriction(cause, USE_LOCAL)
 
 
-def of_info(info: dict[str, list[str]], stderr: str, endpoint: str) -> Restriction | None:
+def info_restriction(info: dict[str, list[str]], stderr: str, endpoint: str) -> Restriction | None:
     """Return a restriction for the result of `docker info`."""
     if not info.get("ServerVersion"):
         if "host" in info or "Cannot connect to Podman" in stderr:

@@ -1,6 +1,8 @@
-"""The host process that forwards the container's loopback ports, and copies the credentials.
+"""The host's process for `up --in-docker`: forwards the container's ports and copies credentials.
 
-It holds the data directory's lock, as a supervisor does, and exits when the container stops.
+The agent in the container reports its listening ports and its files through the `tunnel`. The
+forwarder holds the data directory's lock, as a supervisor does, and exits when the container stops.
+Its arguments are `DATA_DIR TUNNEL_PORT`.
 """
 
 import asyncio
@@ -22,7 +24,8 @@ from . import ports, tunnel
 
 REPORT_BYTES_MAX = 4 << 20
 FIRST_REPORT_TIMEOUT_S = 60
-CONNECT_TIMEOUT_S, CONNECT_RETRY_S = 30, 0.2
+CONNECT_RETRY_S = 0.2
+CONNECT_TIMEOUT_S = 30
 """An engine in a VM, such as colima, opens a published port seconds after the container starts."""
 
 
@@ -75,9 +78,11 @@ class Forwarder:
             await asyncio.sleep(CONNECT_RETRY_S)
 
     async def _connect(self, port: int) -> tunnel.Stream:
-        stream = await asyncio.open_connection(LOOPBACK, self._tunnel_port, limit=REPORT_BYTES_MAX)
-        stream[1].write(f"{self._token} {port}\n".encode())
-        return stream
+        reader, writer = await asyncio.open_connection(
+            LOOPBACK, self._tunnel_port, limit=REPORT_BYTES_MAX
+        )
+        writer.write(f"{self._token} {port}\n".encode())
+        return reader, writer
 
     async def _forward(
         self, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -104,6 +109,7 @@ class Forwarder:
         ports.save(self._directory, {port: self._host_ports[port] for port in self._servers})
 
     def _copy(self, files: dict[str, str]) -> None:
+        """Write the container's files to the host's data directory, and update the kubeconfig."""
         before = data_dirs.mirrored(self._directory)
         for name in tunnel.FILES:
             path = self._directory / (
@@ -117,7 +123,10 @@ class Forwarder:
         self._spec = spec = data_dirs.mirrored(self._directory)
         if spec is not None:
             is_same = before and (before.api_port, before.context) == (spec.api_port, spec.context)
-            (kubeconfig.renew if is_same else kubeconfig.write)(spec)
+            if is_same:
+                kubeconfig.renew(spec)
+            else:
+                kubeconfig.write(spec)
         self._files = files
 
 

@@ -1,4 +1,7 @@
-"""Builds the container's image from deploy/Dockerfile and the installed package."""
+"""Builds the image for `up --in-docker`, from deploy/Dockerfile and the installed package.
+
+The tag is a hash of those files, so a changed package gets a new image.
+"""
 
 import hashlib
 import io
@@ -52,12 +55,15 @@ def ensure(base: str) -> str:
     if trusted := ca_file():  # like a proxy, it is not part of the image's name
         context["host-ca.pem"] = Path(trusted).read_bytes()
     wheel_name = f"pybernetes-{package.version}-py3-none-any.whl"
-    with zipfile.ZipFile(packed := io.BytesIO(), "w") as archive:
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
         for name, content in wheel.items():
             archive.writestr(name, content)
-    proxies = [each for each in PROXY_VARIABLES if each in os.environ]
-    values = [f"PACKAGE=/src/{wheel_name}", *([f"BASE={base}"] if base else ()), *proxies]
-    build(image, context | {wheel_name: packed.getvalue()}, values)
+    build_args = [f"PACKAGE=/src/{wheel_name}"]
+    if base:
+        build_args.append(f"BASE={base}")
+    build_args += [name for name in PROXY_VARIABLES if name in os.environ]
+    build(image, context | {wheel_name: packed.getvalue()}, build_args)
     return image
 
 
@@ -70,7 +76,7 @@ def ca_file() -> str:
 def _context(package: metadata.Distribution) -> dict[str, bytes]:
     """Return the files that the Dockerfile needs besides the wheel."""
     root = PACKAGE if (PACKAGE / BUILD_FILES[0]).exists() else PACKAGE.parent
-    dependencies = [each for each in package.requires or () if "extra ==" not in each]
+    dependencies = [line for line in package.requires or () if "extra ==" not in line]
     return {
         **{name: (root / name).read_bytes() for name in BUILD_FILES},
         "pyproject.toml": f"[project]\ndependencies = {json.dumps(dependencies)}\n".encode(),
@@ -79,7 +85,7 @@ def _context(package: metadata.Distribution) -> dict[str, bytes]:
 
 def _wheel(package: metadata.Distribution) -> dict[str, bytes]:
     """Return the files of a wheel. Unlike its dependencies, the package is pure Python."""
-    files = {str(each.relative_to(PACKAGE.parent)): each.read_bytes() for each in _files(PACKAGE)}
+    files = {str(path.relative_to(PACKAGE.parent)): path.read_bytes() for path in _files(PACKAGE)}
     info = {
         name: (package.read_text(name) or "").encode() for name in ("METADATA", "entry_points.txt")
     }
@@ -89,23 +95,25 @@ def _wheel(package: metadata.Distribution) -> dict[str, bytes]:
 
 
 def _files(directory: Path) -> Iterator[Path]:
-    for each in directory.iterdir():
-        if each.name != "__pycache__" and not each.name.startswith("."):
-            yield from _files(each) if each.is_dir() else [each]
+    for path in directory.iterdir():
+        if path.name != "__pycache__" and not path.name.startswith("."):
+            yield from _files(path) if path.is_dir() else [path]
 
 
-def build(image: str, context: dict[str, bytes], values: list[str]) -> None:
+def build(image: str, context: dict[str, bytes], build_args: list[str]) -> None:
     """Pipe the context to `docker build`; Docker's snap cannot read /tmp. Raises ClusterError."""
-    with tarfile.open(fileobj=(packed := io.BytesIO()), mode="w") as archive:
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, content in context.items():
-            (entry := tarfile.TarInfo(name)).size = len(content)
+            entry = tarfile.TarInfo(name)
+            entry.size = len(content)
             archive.addfile(entry, io.BytesIO(content))
     command = (
         "docker",
         "build",
         "--force-rm",
         f"--tag={image}",
-        *(f"--build-arg={each}" for each in values),
+        *(f"--build-arg={argument}" for argument in build_args),
         f"--file={BUILD_FILES[0]}",
         "-",
     )

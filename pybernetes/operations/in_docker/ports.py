@@ -1,4 +1,7 @@
-"""Chooses ports on the host's loopback. A port has the same number inside and outside if it can."""
+"""Chooses the ports on the host's loopback that lead into the container of `up --in-docker`.
+
+A port keeps the number that it has in the container, if that is free on the host.
+"""
 
 import json
 import socket
@@ -41,9 +44,9 @@ def choose(default: int, previous: int | None, used_ports: Collection[int]) -> i
 
 def listen(port: int, previous: int) -> socket.socket:
     """Return the host's listener for a port of the container. Raises OSError."""
-    for each in (port, previous, port_on_host(port)):
+    for candidate in (port, previous, port_on_host(port)):
         with suppress(OSError):
-            return socket.create_server((LOOPBACK, each))
+            return socket.create_server((LOOPBACK, candidate))
     return socket.create_server((LOOPBACK, 0))
 
 

@@ -28,9 +28,14 @@ The default is 256, and a connection needs two.
 Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-async def join(one: Stream, other: Stream) -> None:
+async def join(client: Stream, server: Stream) -> None:
     """Copy in both directions until both have ended or one fails; then close the streams."""
-    with closing(one[1]), closing(other[1]):
-        if not await relay(StreamPipe(*one), StreamPipe(*other), lambda to: to.writer.write_eof()):
-            one[1].transport.abort()
-            other[1].transport.abort()
+    _, client_writer = client
+    _, server_writer = server
+    with closing(client_writer), closing(server_writer):
+        has_ended_cleanly = await relay(
+            StreamPipe(*client), StreamPipe(*server), lambda pipe: pipe.writer.write_eof()
+        )
+        if not has_ended_cleanly:
+            client_writer.transport.abort()
+            server_writer.transport.abort()

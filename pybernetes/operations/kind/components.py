@@ -1,4 +1,9 @@
-"""Converts the control plane's extraArgs to the environment variables of our services. Pure."""
+"""Converts the control plane's extraArgs to the environment variables of our services. Pure.
+
+A kind config can pass flags to kube-apiserver and the other components, in kubeadm patches. Each
+flag is looked up in the `Config` class of our corresponding service. A flag that has no match there
+is ignored with a warning.
+"""
 
 import dataclasses
 import re
@@ -14,6 +19,7 @@ from pybernetes.services.nodeagent.core.volumes.extra_mounts import ExtraMount, 
 from .kubeadm import COMPONENTS, Settings
 
 SERVICES = dict(zip(COMPONENTS, ("apiserver", "controller", "scheduler", "store"), strict=True))
+"""Our service for each component of kubeadm's ClusterConfiguration."""
 FIXED = (
     "listen",
     "extra_listen",
@@ -49,7 +55,7 @@ FIXED = (
     "data_dir",
     "advertise_client_urls",
 )
-"""The settings that the cluster chooses."""
+"""The `Config` fields that the cluster sets itself, and that a patch cannot change."""
 RENAMED = {
     "default-(not-ready|unreachable)-toleration-seconds": "default-toleration-s",
     "node-monitor-grace-period": "node-monitor-grace-s",
@@ -66,26 +72,36 @@ Warn = Callable[[str], None]
 
 
 def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) -> dict[str, str]:
-    """Convert the arguments. `mounts` are those of the control plane's node. Raises ValueError."""
+    """Return the variables for all extraArgs. Raises ValueError.
+
+    `mounts` are the extraMounts of the control plane's node.
+    """
     variables: dict[str, str] = {}
-    for component in filter(settings.arguments.get, SERVICES):
+    for component in SERVICES:
+        if not settings.arguments.get(component):
+            continue
         config = import_module(f"pybernetes.services.{SERVICES[component]}.config").Config
-        fields = {flag[2:]: each for each in dataclasses.fields(config) for flag in flags_of(each)}
+        fields_by_flag = {
+            flag.removeprefix("--"): field
+            for field in dataclasses.fields(config)
+            for flag in flags_of(field)
+        }
         prefix = environment_prefix(f"pybernetes-{SERVICES[component]}")
         paths = settings.volumes.get(component, {}).items()
         volumes = [ExtraMount(Path(node_path), Path(inside)) for inside, node_path in paths]
         for name, values in settings.arguments[component].items():
             subject = f"{component}.extraArgs.{name}"
-            ours = next((new for old, new in RENAMED.items() if re.fullmatch(old, name)), name)
-            field = fields.get(ours) or fields.get(f"{name}-s")
+            our_name = next((new for old, new in RENAMED.items() if re.fullmatch(old, name)), name)
+            field = fields_by_flag.get(our_name) or fields_by_flag.get(f"{name}-s")
             if field is None or field.name in FIXED:
-                is_fixed = field or ours.replace("-", "_") in FIXED
+                is_fixed = field is not None or our_name.replace("-", "_") in FIXED
                 reason = "the cluster sets it" if is_fixed else "the cluster has no such setting"
                 warn(f"{subject} is ignored: {reason}")
                 continue
-            value = _value(subject, field, values, config, warn)
+            value = _convert_value(subject, field, values, config, warn)
             if Path in get_args(field.type) or field.name == "audit_log_path":
-                if (path := host_path(subject, value, volumes, mounts, warn)) is None:
+                path = host_path(subject, value, volumes, mounts, warn)
+                if path is None:
                     continue
                 value = path
             variable = variable_of(prefix, flags_of(field)[0])
@@ -96,17 +112,21 @@ def environment(settings: Settings, mounts: Sequence[ExtraMount], warn: Warn) ->
     return variables
 
 
-def _value(
+def _convert_value(
     subject: str, field: dataclasses.Field[Any], values: list[str], config: Any, warn: Warn
 ) -> str:
+    """Convert a flag's values to the text for a `Config` field. `subject` names it in messages."""
     if field.name == "controllers":
         entries = ",".join(values).replace(",", " ").split()
-        return ",".join(each for each in entries if _is_controller(subject, each, config, warn))
+        return ",".join(
+            entry for entry in entries if _check_controller(subject, entry, config, warn)
+        )
     if get_origin(field.type) is tuple:
         return ",".join(values)
     if len(values) > 1:
         warn(f"{subject} takes one value: using {values[0]}")
-    if not field.name.endswith("_s") or subject.endswith(("-s", "-seconds")):
+    is_go_duration = field.name.endswith("_s") and not subject.endswith(("-s", "-seconds"))
+    if not is_go_duration:
         return values[0]
     try:
         seconds = durations.parse(values[0]) / 1e9
@@ -115,7 +135,8 @@ def _value(
     return str(seconds if field.type is float else int(seconds))
 
 
-def _is_controller(subject: str, entry: str, config: Any, warn: Warn) -> bool:
+def _check_controller(subject: str, entry: str, config: Any, warn: Warn) -> bool:
+    """Return whether an entry of --controllers is valid; warn if it is not."""
     try:
         config(controllers=(entry,))
     except ValueError:
@@ -131,7 +152,11 @@ def host_path(
     mounts: Sequence[ExtraMount],
     warn: Warn,
 ) -> str | None:
-    """Return where a component's file is on the host; warn and return None if it is not."""
+    """Return where a component's file is on the host; warn and return None if it is not.
+
+    In kind, `volumes` lead from the component's pod to the node, and `mounts` from there to the
+    host.
+    """
     volume = resolve(volumes, Path(path))
     if path in ("", "-"):
         return path

@@ -1,4 +1,8 @@
-"""kind's cluster config (kind.x-k8s.io/v1alpha4): supported settings, and warnings for the rest."""
+"""Parses kind's cluster config (kind.x-k8s.io/v1alpha4), for `pybernetes kind create cluster`.
+
+The classes mirror the file. The functions derive each node's name, labels and taints from it, and
+warnings for the settings that we ignore. An `index` is a node's position in `Cluster.nodes`.
+"""
 
 import ipaddress
 import os
@@ -76,7 +80,7 @@ class Mount(_Strict, frozen=True, kw_only=True):
 
 
 class JsonPatch(_Strict, frozen=True, kw_only=True):
-    """A JSON 6902 patch for a kubeadm document. It applies to any version of that."""
+    """A JSON 6902 patch for a kubeadm document. It applies whatever its `version` is."""
 
     group: str = ""
     version: str = ""
@@ -149,7 +153,7 @@ def parse(text: bytes) -> Cluster:
         for key, value in labels(cluster, index).items():
             if problems := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"nodes[{index}].labels: {key}={value}: {'; '.join(problems)}")
-    values = patched(cluster, api_server_node(cluster)).values
+    values = kubeadm_settings(cluster, api_server_node(cluster)).values
     subnets = {key: values[key] for key in ("pod_subnet", "service_subnet") if key in values}
     networking = msgspec.structs.replace(cluster.networking, **subnets)
     return msgspec.structs.replace(cluster, networking=networking)
@@ -164,11 +168,16 @@ def node_names(name: str, cluster: Cluster) -> list[str]:
     for index, node in enumerate(cluster.nodes):
         role_counts[node.role] += 1
         number = role_counts[node.role] if role_counts[node.role] > 1 else ""
-        own = patched(cluster, index).values.get("name") or f"{name}-{node.role}{number}"
-        if own in names or not _NAME.fullmatch(own):
-            raise ClusterError(f"the node name {own!r} must be unique and match {_NAME.pattern}")
-        names.append(own)
-    if len(longest := max(names, key=len)) > NODE_NAME_MAX:
+        node_name = (
+            kubeadm_settings(cluster, index).values.get("name") or f"{name}-{node.role}{number}"
+        )
+        if node_name in names or not _NAME.fullmatch(node_name):
+            raise ClusterError(
+                f"the node name {node_name!r} must be unique and match {_NAME.pattern}"
+            )
+        names.append(node_name)
+    longest = max(names, key=len)
+    if len(longest) > NODE_NAME_MAX:
         raise ClusterError(
             f"the cluster name is too long: node {longest} may have {NODE_NAME_MAX} characters"
         )
@@ -180,45 +189,46 @@ def api_server_node(cluster: Cluster) -> int:
     return next(i for i, node in enumerate(cluster.nodes) if node.role == CONTROL_PLANE)
 
 
-def _patches(cluster: Cluster, index: int | None) -> list[kubeadm.Patch]:
+def _parse_patches(cluster: Cluster, index: int | None) -> list[kubeadm.Patch]:
     """Parse the patches of a node, or with None those of the cluster. Raises ValueError."""
-    prefix, owner = ("", cluster) if index is None else (f"nodes[{index}].", cluster.nodes[index])
+    owner = cluster if index is None else cluster.nodes[index]
+    prefix = "" if index is None else f"nodes[{index}]."
     patches: list[kubeadm.Patch] = []
     try:
         for number, text in enumerate(owner.kubeadm_config_patches):
             field = f"kubeadmConfigPatches[{number}]"
-            patches += (
-                each for part in _SEPARATOR.split(text) for each in kubeadm.merge_patch(part)
-            )
-        for number, each in enumerate(owner.json_patches):
+            for document in _SEPARATOR.split(text):
+                patches += kubeadm.merge_patch(document)
+        for number, patch in enumerate(owner.json_patches):
             field = f"kubeadmConfigPatchesJSON6902[{number}]"
-            patches += kubeadm.json_patch(each.kind, each.patch)
+            patches += kubeadm.json_patch(patch.kind, patch.patch)
     except ValueError as error:
         raise ValueError(f"{prefix}{field}: {error}") from error
     return patches
 
 
-def patched(cluster: Cluster, index: int) -> kubeadm.Settings:
+def kubeadm_settings(cluster: Cluster, index: int) -> kubeadm.Settings:
     """Return the result of a node's kubeadm patches, in kind's order. Raises ValueError.
 
     As with kubeadm, the other nodes inherit the first control-plane node's KubeletConfiguration.
     """
     first = api_server_node(cluster)
-    unused = kubeadm.JOIN if index == first else kubeadm.INIT
-    patches = [each for each in _patches(cluster, None) if each.kind != unused]
-    if index != first:
-        patches += (each for each in _patches(cluster, first) if each.kind == kubeadm.KUBELET)
-    patches += _patches(cluster, index)
-    return kubeadm.settings([x for x in patches if index == first or x.kind != kubeadm.CLUSTER])
+    unused_kind = kubeadm.JOIN if index == first else kubeadm.INIT
+    patches = [patch for patch in _parse_patches(cluster, None) if patch.kind != unused_kind]
+    if index == first:
+        return kubeadm.settings(patches + _parse_patches(cluster, index))
+    patches += (patch for patch in _parse_patches(cluster, first) if patch.kind == kubeadm.KUBELET)
+    patches += _parse_patches(cluster, index)
+    return kubeadm.settings([patch for patch in patches if patch.kind != kubeadm.CLUSTER])
 
 
 def labels(cluster: Cluster, index: int) -> dict[str, str]:
     """Return the labels of a node: its role, its `labels`, and those in kubeadm patches."""
     node = cluster.nodes[index]
-    node_labels = (
-        {f"node-role.kubernetes.io/{CONTROL_PLANE}": ""} if node.role == CONTROL_PLANE else {}
-    )
-    node_labels |= patched(cluster, index).labels
+    node_labels = {}
+    if node.role == CONTROL_PLANE:
+        node_labels[f"node-role.kubernetes.io/{CONTROL_PLANE}"] = ""
+    node_labels |= kubeadm_settings(cluster, index).labels
     for key, value in node.labels.items():
         node_labels[key] = str(value).lower() if isinstance(value, bool) else str(value)
     return node_labels
@@ -227,24 +237,28 @@ def labels(cluster: Cluster, index: int) -> dict[str, str]:
 def taints(cluster: Cluster, index: int) -> list[str]:
     """Return the taints of a node. As in kind, a cluster's only node takes pods."""
     roles = [node.role for node in cluster.nodes]
-    chosen = [TAINT] if roles[index] == CONTROL_PLANE and "worker" in roles else []
-    if (own := patched(cluster, index).taints) is not None:
-        chosen = own
-    return [each for each in chosen if each != TAINT or len(roles) > 1]
+    node_taints = kubeadm_settings(cluster, index).taints
+    if node_taints is None:
+        node_taints = [TAINT] if roles[index] == CONTROL_PLANE and "worker" in roles else []
+    return [taint for taint in node_taints if taint != TAINT or len(roles) > 1]
 
 
 def subnets(networking: Networking, *, is_privileged: bool) -> dict[str, str]:
     """Return the fields of ClusterSpec for the subnets that can be honoured."""
     requested = {"pod_cidr": networking.pod_subnet, "service_cidr": networking.service_subnet}
-    ranges = ((key, each) for key, text in requested.items() for each in _ranges(text))
-    fields = {key: x for key, x in ranges if is_privileged and re.fullmatch(r"[0-9.]+/16", x)}
-    services = _ranges(networking.service_subnet)
+    fields = {}
+    for field, text in requested.items():
+        for cidr in _split_cidrs(text):
+            if is_privileged and re.fullmatch(r"[0-9.]+/16", cidr):
+                fields[field] = cidr
+    services = _split_cidrs(networking.service_subnet)
     if networking.ip_family == "dual" or len(services) > 1:
-        fields["service_cidr_ipv6"] = next((x for x in services if ":" in x), SERVICE_SUBNET_IPV6)
+        ipv6_cidrs = (cidr for cidr in services if ":" in cidr)
+        fields["service_cidr_ipv6"] = next(ipv6_cidrs, SERVICE_SUBNET_IPV6)
     return fields
 
 
-def _ranges(text: str) -> list[str]:
+def _split_cidrs(text: str) -> list[str]:
     return text.replace(",", " ").split()
 
 
@@ -273,10 +287,14 @@ def warnings(cluster: Cluster, *, is_privileged: bool) -> Iterator[str]:
 
 def _patch_warnings(cluster: Cluster) -> Iterator[str]:
     indices = range(len(cluster.nodes))
-    for text in dict.fromkeys(text for i in indices for text in patched(cluster, i).warnings):
+    for text in dict.fromkeys(
+        text for i in indices for text in kubeadm_settings(cluster, i).warnings
+    ):
         yield f"kubeadmConfigPatches: {text}"
-    for index in (each for each in indices if each != api_server_node(cluster)):
-        if any(each.kind == kubeadm.CLUSTER for each in _patches(cluster, index)):
+    for index in indices:
+        if index == api_server_node(cluster):
+            continue
+        if any(patch.kind == kubeadm.CLUSTER for patch in _parse_patches(cluster, index)):
             text = "is ignored: the control plane runs on the first control-plane node"
             yield f"nodes[{index}].kubeadmConfigPatches: {kubeadm.CLUSTER} {text}"
 
@@ -286,14 +304,15 @@ def _networking_warnings(networking: Networking, *, is_privileged: bool) -> Iter
         yield "ipFamily dual only allocates IPv6 Service IPs: pods, nodes and routing are IPv4"
     elif networking.ip_family != "ipv4":
         yield f"ipFamily {networking.ip_family} is ignored: the cluster is IPv4 only"
-    if re.match(r"[^,]*:.*,", networking.service_subnet):
+    if re.match(r"[^,]*:.*,", networking.service_subnet):  # the first of several is IPv6
         yield "serviceSubnet is reordered: IPv4 is always the primary family"
     if networking.api_server_address not in ("", api_address(networking)):
         yield f"apiServerAddress {networking.api_server_address} is ignored: using {LOOPBACK}"
     usable = subnets(networking, is_privileged=is_privileged).values()
     for field, text in (("pod", networking.pod_subnet), ("service", networking.service_subnet)):
-        for cidr in (each for each in _ranges(text) if each not in usable):
-            yield f"{field}Subnet {cidr} is ignored: it needs root, and must be an IPv4 /16"
+        for cidr in _split_cidrs(text):
+            if cidr not in usable:
+                yield f"{field}Subnet {cidr} is ignored: it needs root, and must be an IPv4 /16"
     if networking.disable_default_cni:
         yield "disableDefaultCNI is ignored: the pod network is built in"
     if networking.kube_proxy_mode:

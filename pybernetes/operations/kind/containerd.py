@@ -39,6 +39,7 @@ def parse(patches: Sequence[str]) -> Registries:
     registries = Registries()
     for patch in patches:
         for path, value in _leaves(tomllib.loads(patch)):
+            # A path starts with "plugins" and the name of the CRI plugin, which are not checked.
             match path[2:], value:
                 case ("registry", "mirrors", registry, "endpoint"), list():
                     for endpoint in value:
@@ -54,7 +55,11 @@ def parse(patches: Sequence[str]) -> Registries:
 
 
 def _add_mirror(registries: Registries, registry: str, endpoint: str) -> None:
-    """Add an endpoint. Its path, if it has one, is the API's root as it stands."""
+    """Add a mirror's endpoint. Raises ValueError.
+
+    containerd uses an endpoint's path unchanged as the root of the registry API. If our own parser
+    would read the path differently, the address gets the option OVERRIDE_PATH.
+    """
     try:
         mirror = mirrors.parse(endpoint)
         suffix = f"?{mirrors.OVERRIDE_PATH}"
@@ -80,6 +85,7 @@ def _login_scope(host: str) -> str:
 
 
 def _leaves(tree: Any, *path: str) -> Iterator[tuple[tuple[str, ...], Any]]:
+    """Yield each value in nested dictionaries, with the keys that lead to it."""
     if isinstance(tree, dict):
         for key, value in tree.items():
             yield from _leaves(value, *path, key)

@@ -1,4 +1,8 @@
-"""Starts a cluster from kind's config."""
+"""Starts a cluster from kind's config, for `pybernetes kind create cluster`.
+
+`release_fields` and `spec_fields` convert the config to fields of ClusterSpec. `start` brings the
+cluster up with them, and adds the objects that scripts expect to find in a kind cluster.
+"""
 
 import asyncio
 import io
@@ -82,13 +86,14 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
     except ValueError as error:
         raise ClusterError(f"kubeadmConfigPatches: {error}") from error
     registries = containerd.parse(cluster.containerd_config_patches)
+    # These are stored in cluster.json, where each node's agent reads its own; see `node`.
     nodes = [
         {
             "name": names[index],
             "taints": config.taints(cluster, index),
-            "mirrors": index == config.api_server_node(cluster),
+            "mirrors": index == config.api_server_node(cluster),  # whether it has the mirror pods
             "addons": True,
-            "mounts": [each.flag for each in node.extra_mounts],
+            "mounts": [mount.flag for mount in node.extra_mounts],
             "port_mappings": list(_port_mappings(names[index], node, log)),
             "kubelet": kubelets[index],
             "registries": [registries.mirrors, registries.insecure],
@@ -97,7 +102,11 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
     ]
     networking = cluster.networking
     port = networking.api_server_port
-    settings = {field: os.environ[each] for each, field in SETTINGS.items() if os.environ.get(each)}
+    settings = {
+        field: os.environ[variable]
+        for variable, field in SETTINGS.items()
+        if os.environ.get(variable)
+    }
     if settings.get("runtime", "auto") in ("auto", "process"):
         settings.setdefault("rootless_network", ISOLATED)  # as kind's pods expect
     return {
@@ -117,21 +126,28 @@ def _patched_fields(
     cluster: config.Cluster, log: Callable[[str], None]
 ) -> tuple[list[dict[str, Any]], dict[str, Any]]:
     """Return each node's KubeletConfiguration, and fields of ClusterSpec. Raises ValueError."""
-    nodes = [config.patched(cluster, index) for index in range(len(cluster.nodes))]
-    first = nodes[index := config.api_server_node(cluster)]
-    values = {key: value for each in nodes for key, value in each.values.items() if value}
+    nodes = [config.kubeadm_settings(cluster, index) for index in range(len(cluster.nodes))]
+    control_plane_index = config.api_server_node(cluster)
+    control_plane = nodes[control_plane_index]
+    values = {key: value for node in nodes for key, value in node.values.items() if value}
     fields: dict[str, Any] = {key: values[key] for key in PATCHED_FIELDS if key in values}
-    fields["tls_sans"] = ",".join(dict.fromkeys(name.lower() for name in first.cert_sans if name))
+    unique_sans = dict.fromkeys(name.lower() for name in control_plane.cert_sans if name)
+    fields["tls_sans"] = ",".join(unique_sans)
     fields["environment"] = {}
-    kubelets = [each.kubelet for each in nodes]
-    if any(each.arguments or each.kubelet for each in nodes):
+    kubelets = [node.kubelet for node in nodes]
+    if any(node.arguments or node.kubelet for node in nodes):
         from . import components, kubelet  # they import parts of the services
 
         warnings: list[str] = []
-        mounts = [extra_mounts.parse(x.flag for x in node.extra_mounts) for node in cluster.nodes]
-        fields["environment"] = components.environment(first, mounts[index], warnings.append)
+        mounts = [
+            extra_mounts.parse(mount.flag for mount in node.extra_mounts) for node in cluster.nodes
+        ]
+        fields["environment"] = components.environment(
+            control_plane, mounts[control_plane_index], warnings.append
+        )
         kubelets = [
-            kubelet.configuration(*x, warnings.append) for x in zip(nodes, mounts, strict=True)
+            kubelet.configuration(node, node_mounts, warnings.append)
+            for node, node_mounts in zip(nodes, mounts, strict=True)
         ]
         for text in dict.fromkeys(warnings):
             log(f"WARNING: kubeadmConfigPatches: {text}")
@@ -146,19 +162,20 @@ def _patched_fields(
 
 def _port_mappings(name: str, node: config.Node, log: Callable[[str], None]) -> Iterator[list[Any]]:
     """Yield address, host port, node port and protocol of each mapping that needs a route."""
-    for each in node.extra_port_mappings:
-        port = each.host_port if each.host_port > 0 else ports.free_port()
-        protocol = each.protocol.upper()
+    for mapping in node.extra_port_mappings:
+        port = mapping.host_port if mapping.host_port > 0 else ports.free_port()
+        protocol = mapping.protocol.upper()
         if protocol == "SCTP":
             continue
-        if not ports.is_free(port, each.address, is_udp=protocol == "UDP"):
+        if not ports.is_free(port, mapping.address, is_udp=protocol == "UDP"):
             log(f"WARNING: hostPort {port} is in use or needs root: {name} cannot listen there")
         else:
-            log(f" • Port {each.address}:{port}/{protocol} leads to {name}:{each.container_port}")
-        for address in _listen_addresses(each.address):
+            target = f"{name}:{mapping.container_port}"
+            log(f" • Port {mapping.address}:{port}/{protocol} leads to {target}")
+        for address in _listen_addresses(mapping.address):
             # NodePorts and hostPorts already listen on 127.0.0.1.
-            if (address, port) != (LOOPBACK, each.container_port):
-                yield [address, port, each.container_port, protocol]
+            if (address, port) != (LOOPBACK, mapping.container_port):
+                yield [address, port, mapping.container_port, protocol]
 
 
 def _listen_addresses(address: str) -> list[str]:
@@ -170,21 +187,26 @@ def _listen_addresses(address: str) -> list[str]:
         return [address]
     bridges = {index for index, name in socket.if_nameindex() if name.startswith("pyb")}
     with Netlink() as netlink:
-        own = [str(each.ip) for index, each in netlink.all_addresses() if index not in bridges]
-    if address not in (ANY_IP, *own):
+        host_addresses = [
+            str(interface.ip)
+            for index, interface in netlink.all_addresses()
+            if index not in bridges
+        ]
+    if address not in (ANY_IP, *host_addresses):
         raise ClusterError(f"listenAddress {address} is not an address of this machine")
-    return list(dict.fromkeys(own)) if address == ANY_IP else [address]
+    return list(dict.fromkeys(host_addresses)) if address == ANY_IP else [address]
 
 
 def start(
     directory: Path, overrides: dict[str, Any], cluster: config.Cluster, timeout_s: float
 ) -> ClusterSpec:
     """Start a cluster; return when its nodes and mirror pods are ready. Raises ClusterError."""
-    for mount in (each for node in cluster.nodes for each in node.extra_mounts):
-        if not os.path.lexists(mount.host_path):
-            os.makedirs(mount.host_path)  # as Docker does
+    for node in cluster.nodes:
+        for mount in node.extra_mounts:
+            if not os.path.lexists(mount.host_path):
+                os.makedirs(mount.host_path)  # as Docker does
     overrides = overrides | containerd.save_logins(cluster.containerd_config_patches, directory)
-    # its progress output uses process names, not kind's node names
+    # The output of `bring_up` is dropped, since it has process names, not kind's node names.
     with redirect_stdout(io.StringIO()):
         spec = bring_up(directory, directory.name, overrides, timeout_s)
     try:

@@ -1,4 +1,4 @@
-"""The kubeconfig of `--internal`, which is for pods."""
+"""Builds the kubeconfig of `kind get kubeconfig --internal`, which is for use in pods."""
 
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,4 +1,9 @@
-"""Applies kubeadm patches, in v1beta3 or v1beta4, and reads the resulting settings. Pure."""
+"""Applies kubeadm patches, in v1beta3 or v1beta4, and reads the resulting settings. Pure.
+
+kind generates kubeadm's config documents, and lets a user patch them. We run no kubeadm, so the
+patches are applied to nearly empty documents. Each field of the result is then stored in
+`Settings`, or ignored with a warning.
+"""
 
 import re
 from collections.abc import Iterator
@@ -42,8 +47,9 @@ _GENERATED: dict[str, Any] = {
     INIT: _NODE,
     KUBELET: {"evictionHard": {}},
 }
-"""The parents that JSON patches find in the documents that kind generates."""
-_NEW_ARGUMENT = re.compile(r"(.*[eE]xtraArgs)/(-|[0-9]+)")
+"""The skeletons of kind's documents, with the parent fields that JSON patches rely on."""
+_NEW_ARGUMENT = re.compile(r"(?P<list>.*[eE]xtraArgs)/(-|[0-9]+)")
+"""The JSON pointer to an item in one of v1beta4's lists of arguments."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,15 +91,18 @@ def merge_patch(text: str) -> Iterator[Patch]:
 
 def json_patch(kind: str, text: str) -> Iterator[Patch]:
     """Parse an item of kubeadmConfigPatchesJSON6902. Raises ValueError."""
-    for each in _items("patch", yaml_text.parse(text)):
-        if not isinstance(each, dict) or not isinstance(path := each.get("path"), str):
+    for operation in _require_list("patch", yaml_text.parse(text)):
+        if not isinstance(operation, dict) or not isinstance(operation.get("path"), str):
             raise ValueError("patch: each item must have an op and a path")
-        if (found := _NEW_ARGUMENT.fullmatch(path)) and each.get("op") == "add":
-            ((name, value),) = _with_mappings([each.get("value")], found[1]).items()
-            path = f"{found[1]}/{name}"
+        path = operation["path"]
+        argument = _NEW_ARGUMENT.fullmatch(path)
+        if argument and operation.get("op") == "add":
+            # Our documents keep arguments in mappings, so the new item becomes a new key.
+            ((name, value),) = _with_mappings([operation.get("value")], argument["list"]).items()
+            path = f"{argument['list']}/{name}"
         else:
-            value = _with_mappings(each.get("value"), path)
-        yield Patch(kind, {**each, "path": path, "value": value}, is_operation=True)
+            value = _with_mappings(operation.get("value"), path)
+        yield Patch(kind, {**operation, "path": path, "value": value}, is_operation=True)
 
 
 def _with_mappings(tree: Any, path: str = "") -> Any:
@@ -103,10 +112,10 @@ def _with_mappings(tree: Any, path: str = "") -> Any:
     if not (isinstance(tree, list) and path.endswith(("extraArgs", "ExtraArgs"))):
         return tree
     arguments: dict[str, list[Any]] = {}
-    for each in tree:
-        if not isinstance(each, dict) or "name" not in each:
+    for argument in tree:
+        if not isinstance(argument, dict) or "name" not in argument:
             raise ValueError(f"{path}: each item must have a name and a value")
-        arguments.setdefault(str(each["name"]), []).append(each.get("value", ""))
+        arguments.setdefault(str(argument["name"]), []).append(argument.get("value", ""))
     return arguments
 
 
@@ -115,53 +124,68 @@ def settings(patches: list[Patch]) -> Settings:
     documents = dict(_GENERATED)
     result = Settings()
     for patch in patches:
-        kind = INIT if patch.kind == JOIN else patch.kind
-        apply: Any = apply_json_patch if patch.is_operation else merge
+        kind = INIT if patch.kind == JOIN else patch.kind  # both have the node's registration
+        document = documents.get(kind, {})
         try:
-            body = [patch.body] if patch.is_operation else patch.body
-            documents[kind] = apply(documents.get(kind, {}), body)
+            if patch.is_operation:
+                documents[kind] = apply_json_patch(document, [patch.body])
+            else:
+                documents[kind] = merge(document, patch.body)
         except ApiError:
             text = f"{patch.body.get('op')} {patch.body['path']}"
             result.warnings.append(f"{text} is ignored: it does not apply to the {patch.kind}")
     for kind, tree in documents.items():
         if not isinstance(tree, dict):
             raise ValueError(f"{kind}: must be a mapping")
-        fields = {k: v for k, v in tree.items() if k not in ("kind", "apiVersion", "metadata")}
+        fields = {
+            name: value
+            for name, value in tree.items()
+            if name not in ("kind", "apiVersion", "metadata")
+        }
         if kind == KUBELET:
-            result.kubelet = {k: v for k, v in fields.items() if k != "featureGates" and v != {}}
+            result.kubelet = {
+                name: value
+                for name, value in fields.items()
+                if name != "featureGates" and value != {}
+            }
             fields = {"featureGates": fields.get("featureGates")}
         for path, value in _leaves(fields, "" if kind in (CLUSTER, INIT) else kind):
-            if not _read(result, path, value):
+            if not _store_field(result, path, value):
                 result.warnings.append(f"{path} is ignored: the cluster has no such setting")
     return result
 
 
-def _read(result: Settings, path: str, value: Any) -> bool:
+def _store_field(result: Settings, path: str, value: Any) -> bool:
     """Store a field; return whether it is known."""
     section, _, name = path.rpartition(".")
     component = KUBELET if section == KUBELET_ARGS else section.removesuffix(".extraArgs")
+    is_flag = component != section and component in (*COMPONENTS, KUBELET)
     if path in VALUES:
-        result.values[VALUES[path]] = _texts(path, value)[-1]
+        result.values[VALUES[path]] = _as_strings(path, value)[-1]
     elif path == f"{KUBELET_ARGS}.node-labels":
-        result.labels.update(pairs(_texts(path, value)))
+        result.labels.update(parse_pairs(_as_strings(path, value)))
     elif path == "nodeRegistration.taints":
-        result.taints = [taint(path, each) for each in _items(path, value)]
+        result.taints = [taint(path, item) for item in _require_list(path, value)]
     elif path.endswith("Args.feature-gates") and component != "etcd.local":
-        result.feature_gates.update(pairs(_texts(path, value)))
+        result.feature_gates.update(parse_pairs(_as_strings(path, value)))
     elif section in (f"{KUBELET}.featureGates", "KubeProxyConfiguration.featureGates"):
-        result.feature_gates[name] = _texts(path, value)[-1]
-    elif component != section and component in (*COMPONENTS, KUBELET):
-        result.arguments.setdefault(component, {})[name] = _texts(path, value)
+        result.feature_gates[name] = _as_strings(path, value)[-1]
+    elif is_flag:
+        result.arguments.setdefault(component, {})[name] = _as_strings(path, value)
     elif path == "apiServer.certSANs":
-        result.cert_sans = _texts(path, _items(path, value))
+        result.cert_sans = _as_strings(path, _require_list(path, value))
     elif section in COMPONENTS and name == "extraVolumes":
-        result.volumes[section] = dict(_volume(path, each) for each in _items(path, value))
+        result.volumes[section] = dict(_volume(path, item) for item in _require_list(path, value))
     else:
         return False
     return True
 
 
 def _leaves(tree: Any, path: str) -> Iterator[tuple[str, Any]]:
+    """Yield the dotted path and the value of each field that is set.
+
+    An empty list counts only for taints, where it removes the default.
+    """
     if isinstance(tree, dict):
         for key, value in tree.items():
             yield from _leaves(value, f"{path}.{key}" if path else str(key))
@@ -169,30 +193,32 @@ def _leaves(tree: Any, path: str) -> Iterator[tuple[str, Any]]:
         yield path, tree
 
 
-def _items(path: str, value: Any) -> list[Any]:
+def _require_list(path: str, value: Any) -> list[Any]:
     if not isinstance(value, list):
         raise ValueError(f"{path}: must be a list")
     return value
 
 
-def _texts(path: str, value: Any) -> list[str]:
+def _as_strings(path: str, value: Any) -> list[str]:
+    """Return a scalar, or a list of scalars, as a list of strings. Raises ValueError."""
     values = value if isinstance(value, list) else [value]
-    if not all(isinstance(each, str | int | float) for each in values):
+    if not all(isinstance(item, str | int | float) for item in values):
         raise ValueError(f"{path}: must be a string")
-    return [str(each).lower() if isinstance(each, bool) else str(each) for each in values]
+    return [str(item).lower() if isinstance(item, bool) else str(item) for item in values]
 
 
-def pairs(values: list[str], separator: str = "=") -> dict[str, str]:
+def parse_pairs(values: list[str], separator: str = "=") -> dict[str, str]:
     """Parse the values of a flag such as `a=1,b=2`."""
     items = filter(None, map(str.strip, ",".join(values).split(",")))
-    return dict(each.partition(separator)[::2] for each in items)
+    partitions = (item.partition(separator) for item in items)
+    return {name: value for name, _, value in partitions}
 
 
 def taint(path: str, tree: Any) -> str:
     """Return a taint as KEY[=VALUE]:EFFECT. Raises ValueError."""
     match tree:
         case {"key": str(key), "effect": effect} if effect in EFFECTS:
-            value = _texts(path, tree.get("value") or "")[-1]
+            value = _as_strings(path, tree.get("value") or "")[-1]
             if problems := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"{path}: {key}={value}: {'; '.join(problems)}")
             return f"{key}={value}:{effect}" if value else f"{key}:{effect}"

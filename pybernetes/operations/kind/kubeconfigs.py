@@ -29,23 +29,23 @@ def paths(explicit: str) -> list[Path]:
 def target(explicit: str) -> Path:
     """Return the file for new entries: the first that exists, else the last."""
     files = paths(explicit)
-    return next((each for each in files if each.exists()), files[-1])
+    return next((file for file in files if file.exists()), files[-1])
 
 
-def merged(tree: Json, added: Json) -> Json:
+def with_cluster(tree: Json, added: Json) -> Json:
     """Return `tree` with the entries of `added`, which share one name, as the current context."""
     name = added["current-context"]
-    rest = without(tree, name)
-    sections = {each: [*(rest.get(each) or ()), *added[each]] for each in SECTIONS}
+    rest = without_cluster(tree, name)
+    sections = {section: [*(rest.get(section) or ()), *added[section]] for section in SECTIONS}
     return {**added, **rest, **sections, "current-context": name}
 
 
-def without(tree: Json, name: str) -> Json:
+def without_cluster(tree: Json, name: str) -> Json:
     """Return a kubeconfig without the cluster, user and context of a name."""
     rest = dict(tree)
     for section in SECTIONS:
         if rest.get(section):
-            rest[section] = [each for each in rest[section] if each.get("name") != name]
+            rest[section] = [entry for entry in rest[section] if entry.get("name") != name]
     if rest.get("current-context") == name:
         del rest["current-context"]
     return rest
@@ -58,16 +58,16 @@ def add(path: Path, added: Json) -> None:
         return
     with sudo.creating_for_user(path):
         path.parent.mkdir(parents=True, exist_ok=True)
-        with _locked(path):
-            _write(path, merged(read(path), added))
+        with _lock(path):
+            _write(path, with_cluster(read(path), added))
 
 
 def remove(path: Path, name: str) -> None:
     """Remove a cluster's entries from a file, if it has them. Raises ClusterError, OSError."""
     tree = read(path)
-    if without(tree, name) != tree:
-        with _locked(path):
-            _write(path, without(read(path), name))
+    if without_cluster(tree, name) != tree:
+        with _lock(path):
+            _write(path, without_cluster(read(path), name))
 
 
 def read(path: Path) -> Json:
@@ -101,7 +101,7 @@ def _encode(tree: Json) -> bytes:
 
 
 @contextmanager
-def _locked(path: Path) -> Iterator[None]:
+def _lock(path: Path) -> Iterator[None]:
     """Hold the lock file that kubectl and kind use, polling until it is free."""
     lock = path.with_name(f"{path.name}.lock")
     deadline_s = time.monotonic() + LOCK_WAIT_S

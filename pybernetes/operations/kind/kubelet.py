@@ -28,7 +28,9 @@ RENAMED = {
 }
 """The flags whose field is not their name in camel case."""
 FIXED = ("cgroupRoot", "registerNode")
+"""The fields that the cluster sets itself, and that a patch cannot change."""
 PATHS = ("staticPodPath", "resolvConf")
+"""The fields with a path on the node, which must be translated to the host."""
 DEFAULTS: dict[str, Any] = {
     "apiVersion": API_VERSION,
     "kind": KIND,
@@ -36,9 +38,9 @@ DEFAULTS: dict[str, Any] = {
     "evictionPressureTransitionPeriod": f"{LOCAL.eviction_pressure_transition_period}s",
     "imageGCHighThresholdPercent": LOCAL.image_gc_high,
 }
-"""What a node without a file has, instead of Kubernetes' defaults."""
+"""The settings of a node without a config file, where they differ from Kubernetes' defaults."""
 
-_TYPES = {each.encode_name: each.type for each in msgspec.structs.fields(Settings)}
+_TYPES = {field.encode_name: field.type for field in msgspec.structs.fields(Settings)}
 _BY_FLAG = {name.lower(): name for name in _TYPES}
 
 
@@ -46,12 +48,12 @@ def configuration(
     settings: kubeadm.Settings, mounts: Sequence[ExtraMount], warn: Warn
 ) -> dict[str, Any]:
     """Return the supported fields; a flag overrides its field. Raises ValueError."""
-    given = [(f"{KIND}.{name}", name, value) for name, value in settings.kubelet.items()]
+    requested = [(f"{KIND}.{name}", name, value) for name, value in settings.kubelet.items()]
     for flag, values in settings.arguments.get(KIND, {}).items():
         name = RENAMED.get(flag) or _BY_FLAG.get(flag.replace("-", ""), "")
-        given.append((f"{kubeadm.KUBELET_ARGS}.{flag}", name, _flag_value(name, values)))
+        requested.append((f"{kubeadm.KUBELET_ARGS}.{flag}", name, _flag_value(name, values)))
     fields: dict[str, Any] = {}
-    for subject, name, value in given:
+    for subject, name, value in requested:
         if name not in _TYPES or name in FIXED:
             reason = "the cluster sets it" if name in FIXED else "the cluster has no such setting"
             warn(f"{subject} is ignored: {reason}")
@@ -59,19 +61,21 @@ def configuration(
             fields[name] = value
         elif path := host_path(subject, str(value), (), mounts, warn):
             fields[name] = path
-    settings_of({**DEFAULTS, **fields})
+    settings_of({**DEFAULTS, **fields})  # only to validate them
     return fields
 
 
 def _flag_value(name: str, values: list[str]) -> Any:
+    """Convert a flag's values to the type of the field `name`. An invalid value stays a string."""
     hint = _TYPES.get(name)
-    types = {get_origin(each) or each for each in (hint, *get_args(hint)[:1])}
+    # The first argument of the hint covers `X | None`.
+    types = {get_origin(part) or part for part in (hint, *get_args(hint)[:1])}
     if name == "registerWithTaints":
         return list(registration.taints(filter(None, ",".join(values).split(","))))
     if Mapping in types:
-        return kubeadm.pairs(values, "<" if name in ("evictionHard", "evictionSoft") else "=")
+        return kubeadm.parse_pairs(values, "<" if name in ("evictionHard", "evictionSoft") else "=")
     if tuple in types:
-        return list(kubeadm.pairs(values))
+        return list(kubeadm.parse_pairs(values))
     if bool in types:
         return {"true": True, "false": False}.get(values[-1], values[-1])
     return int(values[-1]) if int in types and re.fullmatch("-?[0-9]+", values[-1]) else values[-1]

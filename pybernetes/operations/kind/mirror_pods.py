@@ -1,4 +1,8 @@
-"""The mirror pods that represent a cluster's services, and their status. Pure."""
+"""The mirror pods that represent a cluster's services, and their status. Pure.
+
+Scripts for kind look for pods such as kube-apiserver and etcd. Our services are processes of a
+supervisor, so a node publishes a mirror pod for each, with the state that the supervisor reports.
+"""
 
 import re
 import signal
@@ -84,17 +88,26 @@ def deployment_of(addon: Component) -> dict[str, Any]:
 
 
 def status_of(pod: Pod, process: Mapping[str, Any], node_ip: str, now: datetime) -> PodStatus:
-    """Derive a pod's status from the supervisor's. Timestamps change only on transitions."""
-    is_ready = process["state"] == "ready"
-    before = {(each.type, each.status): each.last_transition_time for each in pod.status.conditions}
-    conditions = dict.fromkeys(("Initialized", "Ready", "ContainersReady", "PodScheduled"), "True")
-    conditions |= dict.fromkeys(("Ready", "ContainersReady"), str(is_ready))
+    """Derive a pod's status from its `process`, an entry of the supervisor's status.
+
+    Timestamps change only on transitions.
+    """
+    ready = str(process["state"] == "ready")
+    statuses = {
+        "Initialized": "True",
+        "Ready": ready,
+        "ContainersReady": ready,
+        "PodScheduled": "True",
+    }
+    since = {(old.type, old.status): old.last_transition_time for old in pod.status.conditions}
     return PodStatus(
         observed_generation=pod.status.observed_generation,
         phase="Running",
         conditions=tuple(
-            PodCondition(type=key[0], status=key[1], last_transition_time=before.get(key) or now)
-            for key in conditions.items()
+            PodCondition(
+                type=kind, status=status, last_transition_time=since.get((kind, status)) or now
+            )
+            for kind, status in statuses.items()
         ),
         host_ip=node_ip,
         host_ips=(HostIP(ip=node_ip),),

@@ -45,7 +45,7 @@ async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitS
     spec = load(Path.cwd())
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
-    (node,) = (each for each in spec.kind_nodes if each["name"] == config.node_name)
+    (node,) = (node for node in spec.kind_nodes if node["name"] == config.node_name)
     if node.get("kubelet"):
         config = _with_configuration(config, node["kubelet"])
     mirror_hosts, insecure = node.get("registries", ((), ()))
@@ -67,39 +67,48 @@ def _with_configuration(config: Config, fields: dict[str, Any]) -> Config:
     tree = {**(yaml_text.read(config.config) if config.config else DEFAULTS), **fields}
     file = Path.cwd() / "run" / f"{config.node_name}-kubelet.json"
     replace_file(file, orjson.dumps(tree))
-    return replace(config, config=file, **settings_of(tree)[0].flags())
+    settings, _ = settings_of(tree)
+    return replace(config, config=file, **settings.flags())
 
 
 class KindNode:
-    """A node agent's Extension; `node` is an item of `ClusterSpec.kind_nodes`."""
+    """Extends a node agent with kind's port mappings, and with mirror pods for our services.
+
+    `node` is an item of `ClusterSpec.kind_nodes`, which `create.spec_fields` has written.
+    """
 
     def __init__(self, spec: ClusterSpec, node: dict[str, Any], node_ip: str) -> None:
         self._spec = spec
         self._node_ip = node_ip
         self.host_ports = [
-            Claim(f"kube-system/{node['name']}", "", port, f"{node_ip}:{to}", address, protocol)
-            for address, port, to, protocol in node["port_mappings"]
+            Claim(
+                f"kube-system/{node['name']}", "", port, f"{node_ip}:{node_port}", address, protocol
+            )
+            for address, port, node_port, protocol in node["port_mappings"]
         ]
         # a cluster of an earlier release lacks the namespace of an addon
         components = COMPONENTS + ADDONS if node.get("addons") else COMPONENTS
         self._pods = [
-            (process.name, pod_of(each, process, node["name"]))
+            (process.name, pod_of(component, process, node["name"]))
             for process in processes(spec)
-            for each in components
-            if node["mirrors"] and each.process == process.name
+            for component in components
+            if node["mirrors"] and component.process == process.name
         ]
         """The mirror pods, each with the name of its process."""
         self._processes: dict[str, Any] = {}
+        """The supervisor's latest status of each process, by name."""
         self._changed = asyncio.Event()
 
     def find(self, namespace: str, name: str) -> Pod | None:
-        """Return the pod of a service."""
-        named = (each for _, each in self._pods if each.metadata.name == name)
-        return next((each for each in named if each.metadata.namespace == namespace), None)
+        """Return the mirror pod of this name; None if the name belongs to no service."""
+        for _, pod in self._pods:
+            if pod.metadata.name == name and pod.metadata.namespace == namespace:
+                return pod
+        return None
 
     def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
         """Yield the log of a service."""
-        (process,) = (name for name, each in self._pods if each is pod)
+        (process,) = (name for name, candidate in self._pods if candidate is pod)
         return service_logs.read(self._spec.logs / f"{process}.log", follow=follow, tail=tail)
 
     async def run(self, pods: Informer[Pod], reporter: MirrorReporter) -> None:
@@ -117,16 +126,18 @@ class KindNode:
                         await self._changed.wait()
                 self._changed.clear()
                 is_current = await self._sync(pods, reporter)
-                delay_s = (
-                    None if is_current else min(2 * (delay_s or 0) + RETRY_FIRST_S, RETRY_MAX_S)
-                )
+                if is_current:
+                    delay_s = None
+                else:  # check again later, in case a write has failed
+                    delay_s = min(2 * (delay_s or 0) + RETRY_FIRST_S, RETRY_MAX_S)
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
-        if (pod := new or old) and self.find(pod.metadata.namespace, pod.metadata.name):
+        pod = new or old
+        if pod and self.find(pod.metadata.namespace, pod.metadata.name):
             self._changed.set()
 
     async def _follow_supervisor(self) -> None:
-        """Follow until the supervisor dies; its successor restarts this agent."""
+        """Read the supervisor's statuses until it dies; its successor restarts this agent."""
         with socket.socket(socket.AF_UNIX) as control, suppress(ConnectionError):
             # uvloop cannot connect to an abstract address
             control.connect(self._spec.control_address_of(user_namespace.host_ids().uid))
@@ -140,9 +151,11 @@ class KindNode:
 
     async def _sync(self, pods: Informer[Pod], reporter: MirrorReporter) -> bool:
         """Write each status that differs; return whether all were current."""
+        if not self._processes:  # the supervisor has not reported yet
+            return True
         is_current = True
         now = SystemClock().now().replace(microsecond=0)
-        for name, pod in self._pods if self._processes else ():
+        for name, pod in self._pods:
             cached_pod = pods.get(pod.metadata.namespace, pod.metadata.name)
             mirror = cached_pod if cached_pod is not None and mirrors(cached_pod, pod) else None
             desired_status = status_of(mirror or pod, self._processes[name], self._node_ip, now)

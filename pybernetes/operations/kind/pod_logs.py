@@ -23,7 +23,7 @@ def export(spec: ClusterSpec, directory: Path) -> list[str]:
 async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
     access = grpc_access(spec)
     problems = []
-    tls = client_ssl_context(TlsFiles(*(Path(access[each]) for each in ("ca", "cert", "key"))))
+    tls = client_ssl_context(TlsFiles(*(Path(access[name]) for name in ("ca", "cert", "key"))))
     async with aiohttp.ClientSession(
         f"https://{access['address']}",
         connector=aiohttp.TCPConnector(ssl=tls),
@@ -36,16 +36,17 @@ async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
             meta = pod["metadata"]
             status = pod["status"]
             name = "{namespace}_{name}_{uid}".format_map(meta)
-            for each in status.get("initContainerStatuses", []) + status.get(
-                "containerStatuses", []
-            ):
-                if not each.get("containerID"):  # it has not started
+            init_containers = status.get("initContainerStatuses", [])
+            for container in init_containers + status.get("containerStatuses", []):
+                if not container.get("containerID"):  # it has not started
                     continue
                 url = "/api/v1/namespaces/{namespace}/pods/{name}/log".format_map(meta)
-                log_dir = directory / pod["spec"]["nodeName"] / "pods" / name / each["name"]
-                file = log_dir / f"{each.get('restartCount', 0)}.log"
+                log_dir = directory / pod["spec"]["nodeName"] / "pods" / name / container["name"]
+                file = log_dir / f"{container.get('restartCount', 0)}.log"
                 try:
-                    async with session.get(url, params={"container": each["name"]}) as response:
+                    async with session.get(
+                        url, params={"container": container["name"]}
+                    ) as response:
                         await asyncio.to_thread(_write, file, await response.read())
                 except aiohttp.ClientError as error:
                     problems.append(f"{name}: {error}")

@@ -1,4 +1,8 @@
-"""The Kubernetes version and feature gates that node images and a config ask for. Pure."""
+"""Chooses the Kubernetes version and feature gates for a kind config. Pure.
+
+Users of kind choose a version with a node image, such as kindest/node:v1.33.1. Our nodes run in no
+image, so only its tag counts: the cluster emulates that minor version.
+"""
 
 import re
 from collections.abc import Iterator
@@ -20,7 +24,7 @@ class Default(NamedTuple):
     set_by: str = ""
     """The setting in which the user has named this version; empty if it is only implied."""
     warning: str = ""
-    """To print if this version is used."""
+    """A warning to print if this version is used."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +36,7 @@ class Choice:
     unmet: dict[str, str]
     """The images whose version is not `version`, as `FIELD IMAGE`, each with its warning."""
     warnings: list[str]
-    """About the other settings."""
+    """The warnings about all other settings."""
 
 
 def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
@@ -40,19 +44,20 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
 
     A version that cannot be emulated gets the nearest one that can.
     """
-    order = sorted(range(len(cluster.nodes)), key=lambda i: i != config.api_server_node(cluster))
-    images = {f"nodes[{i}].image": cluster.nodes[i].image for i in order if cluster.nodes[i].image}
-    images = {"--image": image} if image else images
-    patch_version = config.patched(cluster, order[0]).values.get("version")
-    patched = _named_in(f"kubernetes:{patch_version}")
-    tagged = next((each for each in map(_named_in, images.values()) if each is not None), None)
+    images = {"--image": image} if image else _node_images(cluster)
+    patch_version = config.kubeadm_settings(cluster, config.api_server_node(cluster)).values.get(
+        "version"
+    )
+    patched_minor = _minor_in_tag(f"kubernetes:{patch_version}")  # it has the syntax of a tag
+    image_minors = map(_minor_in_tag, images.values())
+    tagged_minor = next((minor for minor in image_minors if minor is not None), None)
     warnings = []
     set_by = ""
-    if tagged is not None:
-        minor = _nearest(tagged)
-    elif patched is not None:
-        minor = _nearest(patched)
-        set_by = "kubernetesVersion" if patched == minor else ""
+    if tagged_minor is not None:
+        minor = _nearest_supported(tagged_minor)
+    elif patched_minor is not None:
+        minor = _nearest_supported(patched_minor)
+        set_by = "kubernetesVersion" if patched_minor == minor else ""
     else:
         minor = default.minor
         set_by = default.set_by
@@ -61,7 +66,7 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
     unmet = {}
     for field, name in images.items():
         subject = f"{field} {name}"
-        named = _named_in(name)
+        named = _minor_in_tag(name)
         if named is None and set_by:
             warnings.append(f"{subject} names no version: {set_by} chooses Kubernetes 1.{minor}")
         elif named != minor:
@@ -70,25 +75,38 @@ def choose(cluster: config.Cluster, image: str, default: Default) -> Choice:
             warnings.append(
                 f"{subject} only chooses the Kubernetes version: nodes do not run in an image"
             )
-    if patch_version and patched != minor:
-        warnings.append(_mismatch(f"kubernetesVersion {patch_version}", patched, minor))
+    if patch_version and patched_minor != minor:
+        warnings.append(_mismatch(f"kubernetesVersion {patch_version}", patched_minor, minor))
     gates, gate_warnings = _settable_gates(cluster, minor)
-    return Choice(releases.Release(minor).name, ",".join(gates), unmet, warnings + gate_warnings)
+    return Choice(
+        version=releases.Release(minor).name,
+        feature_gates=",".join(gates),
+        unmet=unmet,
+        warnings=warnings + gate_warnings,
+    )
+
+
+def _node_images(cluster: config.Cluster) -> dict[str, str]:
+    """Return the nodes' images by field path, starting with that of the API server's node."""
+    first = config.api_server_node(cluster)
+    others = (index for index in range(len(cluster.nodes)) if index != first)
+    images = {f"nodes[{index}].image": cluster.nodes[index].image for index in (first, *others)}
+    return {field: image for field, image in images.items() if image}
 
 
 def minor_of(image: str) -> int | None:
     """Return the version in an image's tag, if it can be emulated."""
-    named = _named_in(image)
-    return named if named is not None and named == _nearest(named) else None
+    named = _minor_in_tag(image)
+    return named if named is not None and named == _nearest_supported(named) else None
 
 
-def _named_in(image: str) -> int | None:
+def _minor_in_tag(image: str) -> int | None:
     """Return the minor version in an image's tag."""
     match = _IMAGE.fullmatch(image)
     return int(match["minor"]) if match else None
 
 
-def _nearest(minor: int) -> int:
+def _nearest_supported(minor: int) -> int:
     return releases.nearest(f"1.{minor}")[0]
 
 
@@ -98,7 +116,7 @@ def _mismatch(subject: str, named: int | None, minor: int) -> str:
         return (
             f"{subject} is ignored, as it names no version: the cluster runs Kubernetes 1.{minor}"
         )
-    if _nearest(named) == minor:
+    if _nearest_supported(named) == minor:
         return (
             f"{subject}: Kubernetes 1.{named} cannot be emulated."
             f" The cluster runs 1.{minor}, the nearest version that can"
@@ -123,6 +141,6 @@ def _settable_gates(cluster: config.Cluster, minor: int) -> tuple[list[str], lis
 
 def _feature_gates(cluster: config.Cluster) -> Iterator[tuple[str, str]]:
     """Yield the config's gates, then those of its kubeadm patches."""
-    patches = (config.patched(cluster, index) for index in range(len(cluster.nodes)))
-    for gates in (cluster.feature_gates, *(each.feature_gates for each in patches)):
+    patches = (config.kubeadm_settings(cluster, index) for index in range(len(cluster.nodes)))
+    for gates in (cluster.feature_gates, *(settings.feature_gates for settings in patches)):
         yield from ((gate, str(value).lower()) for gate, value in gates.items())

@@ -13,7 +13,7 @@ from pybernetes.cluster.spec import ClusterError
 
 VARIABLE = "PYBERNETES_KIND_SUDO"
 _KEPT = re.compile(r"(PYBERNETES|KIND|DOCKER|SSL_CERT)_\w+|(?i:(https?|no)_proxy)|PYTHONPATH")
-"""The variables that root gets. A CI job's others include its secrets."""
+"""The variables that are passed on to root. The others may include a CI job's secrets."""
 
 
 def is_needed() -> bool:
@@ -26,8 +26,8 @@ def run(argv: Sequence[str]) -> int:
     settings = [f"KUBECONFIG={os.pathsep.join(map(str, default_paths()))}"]
     if libraries := os.environ.get("LD_LIBRARY_PATH"):  # Python may need it; sudo never sees it
         settings.append(f"LD_LIBRARY_PATH={libraries}")
-    # sudo closes the descriptors of a shell's <(...)
-    words = [re.sub(r"(^|=)/dev/fd/", rf"\1/proc/{os.getpid()}/fd/", each) for each in argv]
+    # sudo closes the descriptors of a shell's <(...), so root reads them through this process.
+    words = [re.sub(r"(^|=)/dev/fd/", rf"\1/proc/{os.getpid()}/fd/", word) for word in argv]
     sudo = ["sudo", "--non-interactive", "--set-home", f"--preserve-env={kept}", *settings]
     try:
         command = [*sudo, *own_process.command("pybernetes.__main__"), "kind", *words]
@@ -38,14 +38,20 @@ def run(argv: Sequence[str]) -> int:
 
 @contextmanager
 def creating_for_user(*paths: Path) -> Iterator[None]:
-    """Give the user of `run` those of these trees, and of their parents, that the block creates."""
-    missing = (each for path in paths for each in (path, *path.parents))
-    new = {each for each in missing if not os.path.exists(each)}
+    """Under sudo, give the original user the paths and their parents if the block creates them."""
+    candidates = (ancestor for path in paths for ancestor in (path, *path.parents))
+    missing = {path for path in candidates if not os.path.exists(path)}
     try:
         yield
     finally:
         if os.environ.get(VARIABLE) == "true" and os.geteuid() == 0 and "SUDO_UID" in os.environ:
-            owner = int(os.environ["SUDO_UID"]), int(os.environ["SUDO_GID"])
-            for top in (each.resolve() for each in new if each.parent not in new and each.exists()):
-                for each in (top, *top.rglob("*")):
-                    os.lchown(each, *owner)
+            uid = int(os.environ["SUDO_UID"])
+            gid = int(os.environ["SUDO_GID"])
+            for path in missing:
+                if path.parent not in missing and path.exists():
+                    _chown_tree(path.resolve(), uid, gid)
+
+
+def _chown_tree(top: Path, uid: int, gid: int) -> None:
+    for path in (top, *top.rglob("*")):
+        os.lchown(path, uid, gid)

@@ -1,4 +1,4 @@
-"""The files of Prometheus and Grafana, and the commands that start them."""
+"""Generates the config files of Prometheus and Grafana, and the commands that start them."""
 
 import json
 import shlex
@@ -44,13 +44,16 @@ def files(directory: Path, apiserver: Target, port: int, cluster_flag: str) -> d
         name: (HEADER + yaml.safe_dump(tree, sort_keys=False, width=LINE_MAX)).encode()
         for name, tree in trees.items()
     }
-    for each in (resources.files(__package__) / "dashboards").iterdir():
-        contents[f"{DASHBOARDS}/{each.name}"] = each.read_bytes()
+    for dashboard in (resources.files(__package__) / "dashboards").iterdir():
+        contents[f"{DASHBOARDS}/{dashboard.name}"] = dashboard.read_bytes()
     return contents
 
 
 def _prometheus(apiserver: Target) -> Json:
-    """Targets bring their own `job` label, so the two scrape pools differ only in credentials."""
+    """Return Prometheus' config, which discovers its targets from the API server.
+
+    Targets bring their own `job` label, so the two scrape pools differ only in credentials.
+    """
 
     def credentials() -> Json:  # a fresh object each time, to avoid YAML anchors
         # Prometheus 2.42 does not default the type in service discovery.
@@ -72,7 +75,8 @@ def _prometheus(apiserver: Target) -> Json:
             "metric_relabel_configs": [{"regex": "exported_node", "action": "labeldrop"}],
         }
 
-    # Discovery lists it too. This copy makes TargetDown fire if discovery has never worked.
+    # Discovery also lists the API server. This static target makes the alert TargetDown fire if
+    # discovery has never worked.
     labels = {"job": apiserver.job, "instance": apiserver.instance}
     static = {"static_configs": [{"targets": [apiserver.address], "labels": labels}]}
     return {
@@ -91,9 +95,10 @@ def _alerts(cluster_flag: str) -> Json:
     tree: Json = yaml.safe_load((resources.files(__package__) / "alerts.yaml").read_text())
     # Annotations are Go templates; in a string constant a path stays text.
     flag = cluster_flag and f"{{{{ {json.dumps(cluster_flag, ensure_ascii=False)} }}}}"
-    for rule in (rule for group in tree["groups"] for rule in group["rules"]):
-        text = rule["annotations"]["description"]
-        rule["annotations"]["description"] = hints.with_flag(text, flag)
+    for group in tree["groups"]:
+        for rule in group["rules"]:
+            text = rule["annotations"]["description"]
+            rule["annotations"]["description"] = hints.with_flag(text, flag)
     return tree
 
 

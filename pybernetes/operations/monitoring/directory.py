@@ -30,7 +30,7 @@ class Directory:
     """The output directory, and the record of what was written to it."""
 
     def __init__(self, path: Path) -> None:
-        """Raises ClusterError, OSError."""
+        """Read the record of earlier runs. Raises ClusterError, OSError."""
         self._path = path
         try:
             record = (path / RECORD).read_bytes()
@@ -49,7 +49,7 @@ class Directory:
         target_paths = (
             self._path / f"{name}{suffix}" for name in new for suffix in ("", ".partial")
         )
-        if foreign := [str(each) for each in target_paths if os.path.lexists(each)]:
+        if foreign := [str(path) for path in target_paths if os.path.lexists(path)]:
             raise ClusterError(
                 f"not overwriting what this command did not write: {', '.join(foreign)};"
                 " move it away, or use another DIR"

@@ -1,4 +1,7 @@
-"""Finds the objects that still depend on the old keys, as far as the API shows them. Pure."""
+"""Finds the objects that still depend on the old keys, as far as the API shows them. Pure.
+
+`pybernetes rotate finish` stops trusting the old CA and token key, which would break these.
+"""
 
 import base64
 import hashlib
@@ -83,21 +86,25 @@ def find(
                 "Nodes that joined with a bootstrap kubeconfig, whose agent and proxy have the old"
                 f" CA: {names(stale)}. Join them again with a new `pybernetes token`."
             )
-        if stale := [_name(pod) for pod in pods if _mounts_ca(pod) and _started_by(pod, since)]:
+        if stale := [
+            _name(pod) for pod in pods if _mounts_ca(pod) and _has_started_before(pod, since)
+        ]:
             yield (
                 f"Pods that started before {state.since}, and may have read ca.crt only once:"
                 f" {names(stale)}. Restart those that call the API."
             )
     if TOKEN_KEY in state.keys:
-        new = key_id(state)
-        if stale := [node.metadata.name for node in with_old_tokens(nodes, new)]:
+        new_key_id = key_id(state)
+        if stale := [node.metadata.name for node in with_old_tokens(nodes, new_key_id)]:
             yield (
                 f"Nodes that have not replaced their pods' tokens: {names(stale)}. Start or upgrade"
                 " their agents, or delete the Nodes."
             )
-        if stale := [_name(each) for each in secrets if has_old_token(each, new)]:
+        if stale := [_name(secret) for secret in secrets if has_old_token(secret, new_key_id)]:
             yield f"Immutable Secrets with an old token: {names(stale)}. Create them again."
-        stale = [_name(pod) for pod in pods if _mounts_token(pod) and _started_by(pod, since)]
+        stale = [
+            _name(pod) for pod in pods if _mounts_token(pod) and _has_started_before(pod, since)
+        ]
         if stale and now < since + TOKEN_RELOAD:
             yield (
                 f"Pods that may not have read their new token yet: {names(stale)}. Wait until"
@@ -123,17 +130,17 @@ def _mounts_ca(pod: Pod) -> bool:
         source for volume in volumes if volume.projected for source in volume.projected.sources
     ]
     maps = [*(source.config_map for source in sources), *(volume.config_map for volume in volumes)]
-    return any(each is not None and each.name == ROOT_CA for each in maps)
+    return any(config_map is not None and config_map.name == ROOT_CA for config_map in maps)
 
 
 def _mounts_token(pod: Pod) -> bool:
     projected = (volume.projected for volume in pod.spec.volumes if volume.projected)
-    return any(source.service_account_token for each in projected for source in each.sources)
+    return any(source.service_account_token for volume in projected for source in volume.sources)
 
 
-def _started_by(pod: Pod, cutoff: datetime) -> bool:
+def _has_started_before(pod: Pod, cutoff: datetime) -> bool:
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-    running = (each.state.running for each in statuses if each.state and each.state.running)
+    running = (status.state.running for status in statuses if status.state and status.state.running)
     return any(state.started_at and state.started_at < cutoff for state in running)
 
 

@@ -1,4 +1,8 @@
-"""Lets a control-plane machine's agent install the phases that any machine publishes."""
+"""Follows a key rotation on a control-plane machine, as a task of its machine agent.
+
+The machine that runs `pybernetes rotate` publishes each phase of the rotation, with its keys, in a
+sealed (encrypted) Secret. This module watches that Secret, and installs the keys here.
+"""
 
 import asyncio
 import random
@@ -18,7 +22,8 @@ from ..joining import NAMESPACE
 
 NAME: Final = "pybernetes-rotation"
 """The Secret with the latest phase."""
-SERIAL, SEALED = "serial", "sealed"
+SERIAL = "serial"
+SEALED = "sealed"
 """The Secret's data keys. The serial is only a hint that avoids decryption."""
 RETRY_S: Final = 2.0
 
@@ -51,13 +56,12 @@ async def follow(spec: ClusterSpec, client: ObjectsClient, installed: Callable[[
 async def _install(spec: ClusterSpec, secret: Secret) -> None:
     if b64decode(secret.data.get(SERIAL, "")) == str(rotation_state.installed(spec)).encode():
         return
-    from . import (
-        keys,
-        sealing,  # they load the cryptography package
-    )
+    # These load the cryptography package.
+    from . import keys, sealing
 
     sealed = b64decode(secret.data.get(SEALED, ""))
-    if (state := sealing.unseal(sealed, (spec.pki / "ca.key").read_text())) is None:
+    state = sealing.unseal(sealed, (spec.pki / "ca.key").read_text())
+    if state is None:
         log.error("ignoring a Secret that was not sealed with this cluster's CA key", secret=NAME)
         return
     state = await asyncio.to_thread(keys.install, load(spec.data_dir) or spec, state)

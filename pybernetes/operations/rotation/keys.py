@@ -1,4 +1,8 @@
-"""Generates new keys, and installs a phase on a control-plane machine. Everything here blocks."""
+"""Generates the new keys of a rotation, and installs its phases on a control-plane machine.
+
+A phase is a `State`: the key and certificate files, with a serial number that grows with each step
+(see `cluster.pki.phases`). The functions block, so async callers run them in a thread.
+"""
 
 from pybernetes.cluster.pki import certificates, issuer, phases, rotation_state
 from pybernetes.cluster.pki.phases import State
@@ -11,7 +15,7 @@ from pybernetes.machinery import timestamps
 def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:
     """Return the first phase of a new rotation. Raises ClusterError, OSError."""
     now = SystemClock().now()
-    new: dict[str, str] = {}
+    new_files: dict[str, str] = {}
     for key in keys:
         pems: tuple[bytes, ...] = (issuer.new_signing_key(),)
         if (directory := phases.CA_DIRECTORIES.get(key)) is not None:
@@ -21,8 +25,8 @@ def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:
                 issuer.make_ca(spec.pki / directory), name, now
             )
             pems = (own_key, cross_signed, certificate)
-        new.update(zip(phases.FILES[key], map(bytes.decode, pems), strict=True))
-    return phases.begin(state, keys, new, timestamps.format(now))
+        new_files.update(zip(phases.FILES[key], map(bytes.decode, pems), strict=True))
+    return phases.begin(state, keys, new_files, timestamps.format(now))
 
 
 def install(spec: ClusterSpec, state: State | None = None) -> State:

@@ -1,4 +1,9 @@
-"""Synchronizes a rotation with the cluster's other machines. A single machine has none."""
+"""Synchronizes a key rotation with the cluster's other machines. A single machine has none.
+
+A rotation advances in phases, each a `State` with a growing serial number. The latest is published
+in a sealed Secret, which `follower` watches. Each machine then reports the serial that it has
+installed in the roster, the cluster's list of machines.
+"""
 
 import asyncio
 from base64 import b64decode, b64encode
@@ -30,12 +35,9 @@ class Peers:
 
         That is `proposed` or this machine's own, unless another machine has published one first.
         """
-        local_state = await asyncio.to_thread(keys.install, self._spec)
-        state = (
-            proposed
-            if proposed is not None and proposed.serial > local_state.serial
-            else local_state
-        )
+        state = await asyncio.to_thread(keys.install, self._spec)
+        if proposed is not None and proposed.serial > state.serial:
+            state = proposed
         if self._spec.machine:
             state = await self._publish(state)
         return await asyncio.to_thread(keys.install, self._spec, state)
@@ -53,7 +55,7 @@ class Peers:
         local_nodes = (self._spec.node_name(number + 1) for number in range(self._spec.nodes))
         return {
             *local_nodes,
-            *(name for each in await self._machines() for name in each.node_names),
+            *(name for machine in await self._machines() for name in machine.node_names),
         }
 
     async def _machines(self) -> list[core.Machine]:

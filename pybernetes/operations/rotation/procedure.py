@@ -1,4 +1,12 @@
-"""Takes a running cluster through the phases of a rotation. Every step can be run again."""
+"""Takes a running cluster through the phases of a key rotation, for `pybernetes rotate`.
+
+1. TRUST: the new keys are trusted, and the old ones still sign.
+2. SIGN: the new keys sign, and certificates and tokens are reissued. `start` ends here.
+3. DROP: the old keys are no longer trusted. `finish` does this, and ends in DONE.
+
+All machines install a phase before the next begins. Every step can be run again. A step that is
+passed to `_repeat_until_done` returns what it still waits for, or an empty string.
+"""
 
 import asyncio
 import base64
@@ -55,7 +63,7 @@ class Procedure:
 
     async def start(self, requested_keys: tuple[str, ...], default: tuple[str, ...]) -> State:
         """Begin or continue a rotation, until everything is signed by the new keys."""
-        await self._until(self._synchronize)
+        await self._repeat_until_done(self._synchronize)
         if self._state.phase == DONE:
             first = await asyncio.to_thread(
                 keys.begin, self._spec, self._state, requested_keys or default
@@ -66,7 +74,7 @@ class Procedure:
             raise ClusterError(f"finish the current rotation first. {phases.describe(state)}")
         if state.phase == TRUST:
             if CA in state.keys:
-                await self._until(self._ca_is_published)
+                await self._repeat_until_done(self._check_ca_published)
             # Containers' start times are whole seconds, and are compared with that of the phase.
             await asyncio.sleep(1 - SystemClock().now().timestamp() % 1)
             await self._advance()
@@ -75,7 +83,7 @@ class Procedure:
 
     async def dependents(self) -> list[str]:
         """Return descriptions of the dependents that `finish` would break."""
-        await self._until(self._synchronize)
+        await self._repeat_until_done(self._synchronize)
         if self._state.phase == TRUST:
             raise ClusterError("the new keys do not sign yet: run `pybernetes rotate start` again")
         if self._state.phase == DONE:
@@ -96,7 +104,7 @@ class Procedure:
         if self._state.phase == SIGN:
             await self._advance()
         if self._state.phase == DROP:
-            await self._until(self._remove_extension_trust)
+            await self._repeat_until_done(self._remove_extension_trust)
             await asyncio.sleep(CHECK_S)  # services report nothing when they close connections
             await self._advance()
         return self._state
@@ -113,7 +121,7 @@ class Procedure:
 
     async def _enter(self, state: State) -> None:
         """Advance all machines to the next phase."""
-        await self._until(lambda: self._synchronize(state))
+        await self._repeat_until_done(lambda: self._synchronize(state))
 
     async def _synchronize(self, proposed: State | None = None) -> str:
         self._state = await self._peers.synchronize(proposed)
@@ -121,7 +129,7 @@ class Procedure:
         advice = "if one is down, start it, or remove it with `pybernetes remove`"
         return f"machines to install the keys: {names(behind)} ({advice})" if behind else ""
 
-    async def _ca_is_published(self) -> str:
+    async def _check_ca_published(self) -> str:
         """Check that the new CA is published; containers that start in the next phase need it."""
         selector = f"metadata.name={dependents.ROOT_CA}"
         published = await self._client.list(ConfigMap, field_selector=selector)
@@ -133,26 +141,24 @@ class Procedure:
         }
         bundle = self._state.files["ca.crt"]
         old = [
-            namespace.metadata.namespace
-            for namespace in published.items
-            if namespace.data.get("ca.crt") != bundle
+            config_map.metadata.namespace
+            for config_map in published.items
+            if config_map.data.get("ca.crt") != bundle
         ]
         stale_namespaces = sorted(active.intersection(old))
-        return (
-            f"the controller to update {dependents.ROOT_CA} in {names(stale_namespaces)}"
-            if stale_namespaces
-            else ""
-        )
+        if not stale_namespaces:
+            return ""
+        return f"the controller to update {dependents.ROOT_CA} in {names(stale_namespaces)}"
 
     async def _reissue_tokens(self) -> None:
         if TOKEN_KEY in self._state.keys:
-            await self._until(self._reissue_secrets)
-            await self._until(self._reissue_projected_tokens)
+            await self._repeat_until_done(self._reissue_secrets)
+            await self._repeat_until_done(self._reissue_projected_tokens)
 
     async def _reissue_secrets(self) -> str:
-        new = dependents.key_id(self._state)
+        new_key_id = dependents.key_id(self._state)
         for secret in await self.token_secrets():
-            if secret.immutable or not dependents.has_old_token(secret, new):
+            if secret.immutable or not dependents.has_old_token(secret, new_key_id):
                 continue
             meta = secret.metadata
             with suppress(errors.NotFound):  # it is being deleted with its account
@@ -174,33 +180,31 @@ class Procedure:
 
         `dependents` reports the others.
         """
-        new = dependents.key_id(self._state)
-        behind = dependents.with_old_tokens((await self._client.list(Node)).items, new)
-        request = {"metadata": {"annotations": {node_agents.REFRESH_TOKENS: new}}}
+        new_key_id = dependents.key_id(self._state)
+        behind = dependents.with_old_tokens((await self._client.list(Node)).items, new_key_id)
+        request = {"metadata": {"annotations": {node_agents.REFRESH_TOKENS: new_key_id}}}
         for meta in (node.metadata for node in behind):
-            if meta.annotations.get(node_agents.REFRESH_TOKENS) != new:
+            if meta.annotations.get(node_agents.REFRESH_TOKENS) != new_key_id:
                 with suppress(errors.NotFound):
                     await self._client.patch(Node, meta.name, request)
         local_nodes = await self._peers.node_names()  # others may run a version that never reports
         pending_nodes = [stale_node.metadata.name for stale_node in behind if is_ready(stale_node)]
         pending_nodes = sorted(local_nodes.intersection(pending_nodes))
-        return (
-            f"nodes to replace their pods' tokens: {names(pending_nodes)}" if pending_nodes else ""
-        )
+        if not pending_nodes:
+            return ""
+        return f"nodes to replace their pods' tokens: {names(pending_nodes)}"
 
     async def _remove_extension_trust(self) -> str:
-        """Remove old CAs from the extension API servers' ConfigMap; API servers only add
-        CAs to it.
-        """
+        """Remove old CAs from the extension API servers' ConfigMap, which otherwise only grows."""
         name, namespace = EXTENSION_TRUST
         dropped = set(map(ssl.PEM_cert_to_DER_cert, phases.blocks(self._state.dropped)))
         with suppress(errors.NotFound):
             config_map = await self._client.get(ConfigMap, name, namespace)
             data = {
                 key: "".join(
-                    each
-                    for each in phases.blocks(bundle)
-                    if ssl.PEM_cert_to_DER_cert(each) not in dropped
+                    pem
+                    for pem in phases.blocks(bundle)
+                    if ssl.PEM_cert_to_DER_cert(pem) not in dropped
                 )
                 for key, bundle in config_map.data.items()
                 if key.endswith("ca-file")
@@ -212,10 +216,8 @@ class Procedure:
             await self._client.patch(ConfigMap, name, patch, namespace)
         return ""
 
-    async def _until(self, step: Callable[[], Awaitable[str]]) -> None:
-        """Repeat a step until it returns an empty string; any other result names what it
-        waits for.
-        """
+    async def _repeat_until_done(self, step: Callable[[], Awaitable[str]]) -> None:
+        """Repeat a step until it returns an empty string. Raises ClusterError at the timeout."""
         loop = asyncio.get_running_loop()
         started_s = loop.time()
         reported = ""

@@ -1,4 +1,4 @@
-"""Encrypts and authenticates a phase for the other control-plane machines.
+"""Encrypts and authenticates a phase of a key rotation, for the other control-plane machines.
 
 The key is derived from the private key of the CA that signs in that phase. Only control-plane
 machines have that key, since the previous phase, so access to the Secret reveals no keys. After a
@@ -25,9 +25,8 @@ PURPOSE: Final = b"pybernetes key rotation 1"
 def seal(state: State) -> bytes:
     """Return a state with its files, encrypted."""
     nonce = os.urandom(NONCE_BYTES)
-    return nonce + _cipher(blocks(state.files["ca.key"])[0]).encrypt(
-        nonce, rotation_state.encode(state), None
-    )
+    signing_key = blocks(state.files["ca.key"])[0]
+    return nonce + _cipher(signing_key).encrypt(nonce, rotation_state.encode(state), None)
 
 
 def unseal(sealed: bytes, ca_keys: str) -> State | None:

@@ -39,17 +39,22 @@ def enter(directory: Path) -> Callable[[], None]:
     if scope := next(filter(_is_populated, parent.glob(f"{prefix}-*.scope")), None):
         with suppress(FileExistsError, FileNotFoundError):  # busctl reports a scope that is gone
             (scope / delegation.LEAF).mkdir()
+        # busctl takes a method, its D-Bus signature and the values. An array starts with its
+        # length.
         call = ["AttachProcessesToUnit", "ssau", scope.name, f"/{delegation.LEAF}", "1", pid]
     else:
         scope = parent / f"{prefix}-{pid}.scope"  # systemd may still be removing the previous one
         call = _start_call(scope.name, pid)
         if "/session-" in delegation.own_cgroup() and not delegation.is_lingering():
             forks.fork(lambda: _keep_session(directory, scope, int(pid)))
-    response = _busctl("call", SYSTEMD, "/org/freedesktop/systemd1", f"{SYSTEMD}.Manager", *call)
-    return lambda: _wait(response())
+    read_response = _start_busctl(
+        "call", SYSTEMD, "/org/freedesktop/systemd1", f"{SYSTEMD}.Manager", *call
+    )
+    return lambda: _wait_for_scope(read_response())
 
 
 def _start_call(name: str, pid: str) -> list[str]:
+    """Return busctl's arguments for the call that creates a scope with one process."""
     properties = (
         ("Description", "s", "Pybernetes cluster"),
         ("Slice", "s", SLICE),
@@ -58,11 +63,11 @@ def _start_call(name: str, pid: str) -> list[str]:
         ("CollectMode", "s", "inactive-or-failed"),
         ("PIDs", "au", "1", pid),
     )
-    array = [str(len(properties)), *(word for each in properties for word in each)]
+    array = [str(len(properties)), *(word for entry in properties for word in entry)]
     return ["StartTransientUnit", "ssa(sv)a(sa(sv))", name, "fail", *array, "0"]
 
 
-def _busctl(*arguments: str) -> Callable[[], str]:
+def _start_busctl(*arguments: str) -> Callable[[], str]:
     """Start busctl; return a function that waits for it and returns its output or error."""
     import subprocess
 
@@ -73,13 +78,14 @@ def _busctl(*arguments: str) -> Callable[[], str]:
     return lambda: child.communicate()[0].decode(errors="replace").strip()
 
 
-def _wait(response: str) -> None:
+def _wait_for_scope(response: str) -> None:
     """Wait until this process is in its scope, or the job in `response` has ended."""
+    # busctl prints a result after its type: `o "PATH"` for the job, `s "STATE"` while it exists.
     job = response.removeprefix("o ").strip('"')
     is_pending = response.startswith("o ")
     until_s = time.monotonic() + TIMEOUT_S
     while is_pending and not delegation.own_scope() and time.monotonic() < until_s:
-        state = _busctl("get-property", SYSTEMD, job, f"{SYSTEMD}.Job", "State")()
+        state = _start_busctl("get-property", SYSTEMD, job, f"{SYSTEMD}.Job", "State")()
         is_pending = state.startswith("s ")
     if not delegation.own_scope():
         print(f"cannot enter a systemd scope, so limits are not enforced: {response}")

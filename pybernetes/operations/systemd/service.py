@@ -55,6 +55,7 @@ HOST_VARIABLES: Final = (
 _lock_descriptors: list[int] = []
 """The descriptor of the locked data directory, if this process holds the lock."""
 _notify_sockets: list[str] = []
+"""The address of systemd's notification socket, until `notify_started` has used it."""
 
 
 def find(directory: Path) -> Path | None:
@@ -62,18 +63,19 @@ def find(directory: Path) -> Path | None:
     if os.geteuid() != 0 or not BOOTED.is_dir():
         return None
     line = os.fsencode(unit.identity(directory))
-    files = (each for each in sorted(UNITS.glob("pybernetes*.service")) if each.is_file())
-    return next((each for each in files if line in each.read_bytes().splitlines()), None)
+    files = (file for file in sorted(UNITS.glob("pybernetes*.service")) if file.is_file())
+    return next((file for file in files if line in file.read_bytes().splitlines()), None)
 
 
 def writable_by_others(directory: Path) -> Path | None:
     """Return a directory through which a user other than root can replace this one's files."""
-    for each in (directory, *directory.parents):
-        if each.exists():
-            file_stat = each.stat()
-            is_sticky = each != directory and file_stat.st_mode & stat.S_ISVTX
-            if file_stat.st_uid != 0 or (file_stat.st_mode & 0o022 and not is_sticky):
-                return each
+    for path in (directory, *directory.parents):
+        if path.exists():
+            file_stat = path.stat()
+            is_sticky = path != directory and file_stat.st_mode & stat.S_ISVTX
+            is_shared = file_stat.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+            if file_stat.st_uid != 0 or (is_shared and not is_sticky):
+                return path
     return None
 
 

@@ -4,28 +4,21 @@ import json
 import os
 import re
 import shutil
-import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 
-from tests.support.local_cluster import PYBERNETES
 from tests.support.machines.clusters import IMAGE, busybox_archive
 from tests.support.machines.lab import Lab
 from tests.support.paths import ROOT
 from tests.support.waiting import until
 
-from ..node.test_rootless_runtime import NOBODY, as_non_root
+from .action_runner import DEFAULTS, DIRECTORY, Runner
 
 pytestmark = [pytest.mark.needs("setpriv", "node"), pytest.mark.timeout(300)]
 
-DIRECTORY = ROOT / "kind-action"
-ACTION = yaml.safe_load((DIRECTORY / "action.yml").read_text())
-DEFAULTS = {name: each.get("default", "") for name, each in ACTION["inputs"].items()}
 PRIVATE_ETC = """
 cp -a /etc /run/etc && mount --bind /run/etc /etc
 sed -i '/^root:/s|:/root:|:/run/root:|' /etc/passwd
@@ -50,58 +43,28 @@ nodes: [{extraPortMappings: [{containerPort: 80, hostPort: 80, listenAddress: 0.
 """
 
 
-class Runner:
-    """A machine on which Pybernetes is installed already, with stand-ins for curl and docker."""
-
-    def __init__(self, lab: Lab, home: Path) -> None:
-        self.home = home
-        self.machine = lab.add("runner")
-        self.machine.run("bash", "-ec", PRIVATE_ETC)
-        programs = {
-            "bin/curl": DOWNLOADS,
-            "bin/docker": '#!/bin/sh\necho "$@" >>~/docker.log',
-            "kubectl": f'#!/bin/sh\nexec {shutil.which("kubectl")} "$@"',
-        }
-        for directory in ("bin", "pybernetes/bin"):
-            (home / directory).mkdir(parents=True)
+@pytest.fixture
+def runner(lab: Lab) -> Iterator[Runner]:
+    """A runner with stand-ins for curl and docker."""
+    machine = lab.add("runner")
+    machine.run("bash", "-ec", PRIVATE_ETC)
+    programs = {
+        "bin/curl": DOWNLOADS,
+        "bin/docker": '#!/bin/sh\necho "$@" >>~/docker.log',
+        "kubectl": f'#!/bin/sh\nexec {shutil.which("kubectl")} "$@"',
+    }
+    with tempfile.TemporaryDirectory(dir="/tmp") as directory:
+        home = Path(directory)
+        (home / "bin").mkdir()
         for name, text in programs.items():
             (home / name).write_text(text)
             (home / name).chmod(0o755)
-        (home / "pybernetes/venv").symlink_to(sys.prefix)
-        (home / "pybernetes/bin/pybernetes").symlink_to(PYBERNETES)
-        for each in (home, home / "pybernetes", home / "pybernetes/bin"):
-            os.chown(each, NOBODY, NOBODY)
-        self.machine.env = {
-            **dict.fromkeys(("KUBECONFIG", "PYBERNETES_DATA_DIR", "XDG_STATE_HOME"), ""),
-            **dict.fromkeys(("HOME", "RUNNER_TEMP"), str(home)),
-            **{f"GITHUB_{name}": str(home / name) for name in ("PATH", "STATE", "OUTPUT")},
+        machine.env = {
+            "KUBECONFIG": "",
             "PATH": f"{home}/bin:{os.environ['PATH']}",
             "PYBERNETES_KIND_RUNTIME": "process",
         }
-
-    def action(self, entry: str, **inputs: str) -> "subprocess.CompletedProcess[str]":
-        env = {f"INPUT_{name.upper()}": value for name, value in (DEFAULTS | inputs).items()}
-        if entry == "post":
-            env |= (f"STATE_{each}".split("=") for each in self.lines("STATE"))
-        command = ("env", f"--chdir={self.home}", "node", DIRECTORY / ACTION["runs"][entry])
-        return self.machine.attempt(*as_non_root(), *command, env=env, timeout_s=200)
-
-    def start_copy(self, **inputs: str) -> None:
-        result = self.action("main", **inputs, **{"from": "prepared.tar"})
-        assert result.returncode == 0, result.stdout + result.stderr
-
-    def step(self, script: str) -> str:
-        script = f"cd; PATH={self.lines('PATH')[-1]}:$PATH; {script}"
-        return self.machine.run(*as_non_root(), "bash", "-ec", script, timeout_s=200)
-
-    def lines(self, name: str) -> list[str]:
-        return (self.home / name).read_text().splitlines()
-
-
-@pytest.fixture
-def runner(lab: Lab) -> Iterator[Runner]:
-    with tempfile.TemporaryDirectory(dir="/tmp") as home:
-        yield Runner(lab, Path(home))
+        yield Runner(machine, home)
 
 
 @pytest.mark.quick

@@ -1,27 +1,22 @@
 """Pods on a Docker Engine with today's defaults: after `up`, and as kind-action's default."""
 
 import json
-import os
 import shutil
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 
 from tests.support.image_layers import Entry, busybox, image, layer
 from tests.support.image_registry import ImageRegistry
-from tests.support.local_cluster import PYBERNETES
 from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive, load_busybox
 from tests.support.machines.lab import Lab, Machine
 from tests.support.machines.recent_docker import OPEN_FILES_MAX, start_docker
 from tests.support.machines.systemd_machine import SystemdMachine
-from tests.support.paths import ROOT
 from tests.support.waiting import until
 
-from ..node.test_rootless_runtime import NOBODY, as_non_root
+from ..cluster.action_runner import Runner
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.needs("recent-docker", "busybox")]
 
@@ -30,7 +25,6 @@ HEALTHCHECK --interval=1s CMD ["true"]
 CMD ["httpd", "-f"]
 """
 NO_GRACE = '--overrides={"spec": {"terminationGracePeriodSeconds": 0}}'
-ACTION_DIRECTORY = ROOT / "kind-action"
 ALLOW_SUDO = """
 echo 'nobody ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers
 sed -i '/^root:/s|:/root:|:/run/root:|' /etc/passwd
@@ -149,50 +143,16 @@ def test_a_copy_pulls_only_what_its_original_has_pulled(
     until(lambda: any("/pulled/manifests/" in each.path for each in registry.requests))
 
 
-class Runner:
-    """A runner's user with sudo and Docker, for whom the action has installed Pybernetes."""
-
-    def __init__(self, machine: SystemdMachine, home: Path) -> None:
-        self.machine = machine
-        self.home = home
-        self._action = yaml.safe_load((ACTION_DIRECTORY / "action.yml").read_text())
-        programs = home / "pybernetes/bin"
-        programs.mkdir(parents=True)
-        (programs / "pybernetes").symlink_to(PYBERNETES)
-        (home / "pybernetes/venv").symlink_to(sys.prefix)
-        for directory in (home, programs.parent, programs):
-            os.chown(directory, NOBODY, NOBODY)
-        machine.run("bash", "-ec", ALLOW_SUDO)
-        # sudo resets the PATH, and a runner's only client is the recent one.
-        recent_client = shutil.which("docker", path=machine.env["PATH"])
-        machine.run("mount", "--bind", str(recent_client), str(shutil.which("docker")))
-        machine.kubeconfig = home / ".kube/config"
-        machine.env |= {
-            "PATH": f"{programs}:{machine.env['PATH']}",
-            "HOME": str(home),
-            "RUNNER_TEMP": str(home),
-            "PYBERNETES_DATA_DIR": "",
-            "XDG_STATE_HOME": "",
-            **{f"GITHUB_{name}": str(home / name) for name in ("PATH", "STATE", "OUTPUT")},
-        }
-
-    def action(self, entry: str, **inputs: str) -> str:
-        defaults = {name: each.get("default", "") for name, each in self._action["inputs"].items()}
-        env = {f"INPUT_{name.upper()}": value for name, value in (defaults | inputs).items()}
-        if entry == "post":
-            for line in (self.home / "STATE").read_text().splitlines():
-                name, _, value = line.partition("=")
-                env[f"STATE_{name}"] = value
-        return self.step("node", ACTION_DIRECTORY / self._action["runs"][entry], env=env)
-
-    def step(self, *command: str | Path, env: dict[str, str] | None = None) -> str:
-        in_home = ("env", f"--chdir={self.home}")
-        return self.machine.run(*as_non_root(), *in_home, *command, env=env, timeout_s=200)
-
-
 @pytest.fixture
 def runner(machine: SystemdMachine) -> Iterator[Runner]:
+    """A runner whose user has sudo and Docker."""
+    machine.run("bash", "-ec", ALLOW_SUDO)
+    # sudo resets the PATH, and a runner's only client is the recent one.
+    recent_client = shutil.which("docker", path=machine.env["PATH"])
+    machine.run("mount", "--bind", str(recent_client), str(shutil.which("docker")))
     with tempfile.TemporaryDirectory(dir="/tmp") as home:
+        machine.kubeconfig = Path(home, ".kube/config")
+        machine.env["PATH"] = f"{home}/pybernetes/bin:{machine.env['PATH']}"
         yield Runner(machine, Path(home))
 
 
@@ -204,16 +164,20 @@ def test_the_action_chooses_docker_and_warns_that_mirrors_do_not_apply(
     (runner.home / "kind.yaml").write_text(KIND_CONFIG.format(registry=registry.host))
     (runner.home / "image.tar").write_bytes(busybox_archive())
     client = json.loads(machine.run("kubectl", "version", "--client", "-o=json"))["clientVersion"]
-    output = runner.action("main", config="kind.yaml", kubectl_version=client["gitVersion"])
-    assert "::warning::containerdConfigPatches: mirrors and insecure_skip_verify are" in output
+    result = runner.action("main", config="kind.yaml", kubectl_version=client["gitVersion"])
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert (
+        "::warning::containerdConfigPatches: mirrors and insecure_skip_verify are" in result.stdout
+    )
     (node,) = machine.kubectl_json("get", "nodes")["items"]
     assert node["status"]["nodeInfo"]["containerRuntimeVersion"].startswith("docker://")
 
-    runner.step("docker", "load", "--input=image.tar")
-    container = runner.step("docker", "create", IMAGE, "httpd", "-f").strip()
-    runner.step("docker", "commit", container, "localhost:1/shop")
-    runner.step("docker", "rm", container)
-    runner.step("kind", "load", "docker-image", "localhost:1/shop", "--name=chart-testing")
+    runner.step(f"""
+        docker load --input=image.tar
+        container=$(docker create {IMAGE} httpd -f)
+        docker commit $container localhost:1/shop
+        docker rm $container
+        kind load docker-image localhost:1/shop --name=chart-testing""")
     assert "Pulling" not in run_pod(machine, "loaded", "localhost:1/shop")
 
     registry.logins = {"jo:secret"}
@@ -223,5 +187,5 @@ def test_the_action_chooses_docker_and_warns_that_mirrors_do_not_apply(
     machine.kubectl("run", "mirrored", "--image=localhost:1/missing:1", NO_GRACE)
     until(lambda: "RegistryMirrorIgnored" in event_reasons(machine, "mirrored"))
 
-    runner.action("post")
+    assert runner.action("post").returncode == 0
     assert machine.run("docker", "ps", "--all", "--quiet") == ""

@@ -102,7 +102,9 @@ def test_the_documented_migration_to_etcd_and_back_works(tmp_path):
             *(f"--etcd-servers={url}", f"--etcd-cafile={tmp_path}/etcd-ca.crt"),
             *(f"--etcd-certfile={tmp_path}/reader.crt", f"--etcd-keyfile={tmp_path}/reader.key"),
         )
-        assert etcd.RIGHTS in failing("up", f"--data-dir={tmp_path / 'other'}", *as_reader)
+        assert etcd.PERMISSION_ADVICE in failing(
+            "up", f"--data-dir={tmp_path / 'other'}", *as_reader
+        )
         env = {
             **os.environ,
             "ETCD_SERVERS": url,

@@ -77,7 +77,7 @@ def test_volumes_survive(tmp_path: Path) -> None:
     for seed in range(20):
         (volume := tmp_path / "a" / VOLUMES / f"pv-{seed}").mkdir(parents=True)
         fill(bytes(volume), random.Random(seed), [])
-    assert unpack(parts.packed("volumes", tmp_path / "a"), tmp_path / "b") == []
+    assert unpack(parts.pack("volumes", tmp_path / "a"), tmp_path / "b") == []
     before, after = (described(tmp_path / each / VOLUMES, holes=True) for each in "ab")
     assert after == before
     assert len(before) > 300
@@ -89,7 +89,7 @@ def test_volumes_do_not_inherit_a_default_acl(tmp_path: Path) -> None:
     volume.mkdir(parents=True)
     (volume / "file").touch()
     subprocess.run(["setfacl", "-d", "-m", "u:1234:rwx", tmp_path], check=True)
-    assert unpack(parts.packed("volumes", tmp_path / "a"), tmp_path / "b") == []
+    assert unpack(parts.pack("volumes", tmp_path / "a"), tmp_path / "b") == []
     copy = tmp_path / "b" / VOLUMES / "pv"
     for path in (copy, copy / "file"):
         assert {ACCESS_ACL, DEFAULT_ACL}.isdisjoint(os.listxattr(path))
@@ -101,7 +101,7 @@ def test_a_change_by_any_process_fails_the_save(tmp_path: Path, changed: str) ->
     (volume := tmp_path / VOLUMES / "pv").mkdir(parents=True)
     (volume / "a").write_bytes(os.urandom((parts.THREADS + 3) * parts.FRAME_BYTES))
     (volume / "z").touch()
-    next(frames := parts.packed("volumes", tmp_path))  # the full pipe holds it within `a`
+    next(frames := parts.pack("volumes", tmp_path))  # the full pipe holds it within `a`
     if changed == ".":
         (volume / "z").unlink()
     else:
@@ -140,7 +140,7 @@ def test_an_entry_that_cannot_be_saved_is_named(tmp_path: Path) -> None:
     deepest = tmp_path.joinpath(VOLUMES, "pv", *"d" * (tree_stream.DEPTH_MAX + 1))
     deepest.mkdir(parents=True)
     with pytest.raises(ClusterError) as caught:
-        list(parts.packed("volumes", tmp_path))
+        list(parts.pack("volumes", tmp_path))
     assert f"'{deepest}': directories are nested more than" in str(caught.value)
 
 
@@ -161,7 +161,7 @@ def entry(depth: int, name: bytes, kind: int = stat.S_IFREG, **fields) -> FileHe
 
 
 def frame(*values: object) -> bytes:
-    return b"".join(parts.compressed([msgspec.msgpack.encode(values)]))
+    return b"".join(parts.compress([msgspec.msgpack.encode(values)]))
 
 
 @pytest.mark.sampled

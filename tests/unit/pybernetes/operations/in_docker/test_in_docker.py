@@ -132,7 +132,7 @@ def test_docker_needs_no_access_to_the_build_context_or_the_logs(tmp_path, monke
 
 @pytest.mark.parametrize("endpoint", ["unix:///run/docker.sock", "tcp://[::1]:2375", ":2375"])
 def test_local_engines_are_accepted(endpoint):
-    assert engine.of_endpoint(endpoint) is None
+    assert engine.endpoint_restriction(endpoint) is None
 
 
 @pytest.mark.parametrize(
@@ -144,12 +144,12 @@ def test_local_engines_are_accepted(endpoint):
     ],
 )
 def test_an_unusable_engine_is_reported_with_a_fix(info, fix):
-    assert fix in engine.of_info(info, "", "unix:///run/docker.sock").fix
+    assert fix in engine.info_restriction(info, "", "unix:///run/docker.sock").fix
 
 
 def test_only_listeners_reachable_on_loopback_are_forwarded():
     rows = ["0: 0100007F:0050 - 0A", "1: 0A00600A:0035 - 0A", "2: 00000000:1F90 - 0A"]
-    assert list(agent.listening([*rows, "3: 0100007F:0016 - 01"])) == [80, 8080]
+    assert list(agent.listening_ports([*rows, "3: 0100007F:0016 - 01"])) == [80, 8080]
 
 
 def test_port_in_use_falls_back_to_another_loopback_port():
