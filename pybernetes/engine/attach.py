@@ -1,4 +1,8 @@
-"""Attaches to a container's standard streams, through the socket of its shim."""
+"""Attaches to a container's standard streams, through the socket of its shim.
+
+The shim is the process that starts a container and watches it. It owns the container's streams, and
+relays them to clients such as `kubectl attach`.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator

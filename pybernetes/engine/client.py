@@ -1,4 +1,9 @@
-"""The caller's side of shims: the fork server that starts them, and the running shims."""
+"""`Engine`, with which the node agent and the builder create, start and enter containers.
+
+Each container has a shim: a small process that starts it, logs its output and outlives the caller.
+Shims are forked from one fork server, so they start quickly. This module is that server's client
+(see `shim/protocol.py`), and finds running shims by their command lines.
+"""
 
 import asyncio
 import json
@@ -76,7 +81,8 @@ class Engine:
                 socket.send_fds(own_socket, [LENGTH.pack(len(text))], descriptors)
             else:
                 own_socket.sendall(LENGTH.pack(len(text)))
-            # This does not block: hundreds fit into the buffer, and each takes a millisecond.
+            # This does not block: the buffer holds hundreds of requests, each served in a
+            # millisecond.
             socket.send_fds(self.prepare(), [b"."], [shim_socket.fileno()])
             on_failure.pop_all()
         reader, writer = await asyncio.open_unix_connection(sock=own_socket)
@@ -110,7 +116,7 @@ class Engine:
         # The shim opens the log once the process runs. The container must then not be started
         # again, even if the response was lost because the caller was paused or the shim was killed.
         if not response and not container.log.exists():
-            await _kill(await _find(container.path, RUN))
+            await _kill(await _find_shims(container.path, RUN))
             await in_thread(remove, container.path)
             raise StartError("the container did not start in time")
         if response not in (OK, ""):
@@ -127,7 +133,10 @@ class Engine:
         return await start_exec(start, terminals=terminals, stdin=stdin)
 
     async def make_users(self, directory: Path, first: int) -> None:
-        """Create user, network and IPC namespaces for containers to share. Raises StartError."""
+        """Create user, network and IPC namespaces for containers to share. Raises StartError.
+
+        `first` is the host's UID for root in the new user namespace.
+        """
         response = await self._call(USERS, directory, first=first)
         if response != OK:
             raise StartError(response)
@@ -155,6 +164,7 @@ class Engine:
         return self._can_trace
 
     async def _call(self, verb: str, directory: Path, **fields: object) -> str:
+        """Send a request to the fork server, and return its whole response."""
         reader, writer = await self._request(verb, directory, (), **fields)
         try:
             return (await reader.read()).decode(errors="replace")
@@ -201,17 +211,17 @@ async def kill_unfinished(root: Path, recorded: Callable[[Path], Collection[int]
     That is its fork server, shims whose container has not started, and the pause processes
     that are not `recorded` for their directory.
     """
-    while servers := await _find(root, SERVE):
+    while servers := await _find_shims(root, SERVE):
         await _kill(servers)  # repeat until no server can fork another shim
-    starting = await _find(root, RUN)
+    starting = await _find_shims(root, RUN)
     await _kill(pid for pid, path in starting.items() if Container(path).started() is None)
-    pausing = await _find(root, PAUSE)
+    pausing = await _find_shims(root, PAUSE)
     await _kill(pid for pid, path in pausing.items() if pid not in recorded(path))
     for verb in (USERS, ASSEMBLE):
-        await _kill(await _find(root, verb))
+        await _kill(await _find_shims(root, verb))
 
 
-async def _find(root: Path, verb: str) -> dict[int, Path]:
+async def _find_shims(root: Path, verb: str) -> dict[int, Path]:
     return await in_thread(lambda: dict(shims(root, verb)))
 
 

@@ -1,4 +1,10 @@
-"""A container's directory: spec.json, state.json, exit.json, log and scratch/."""
+"""Reads and writes a container's state, all of which is in its directory.
+
+- `spec.json`: what to run
+- `state.json` and `exit.json`: the records of its start and exit, which the shim writes. That is
+  the process that starts the container and watches it
+- `log` and `scratch/`: its output, and the files that it writes
+"""
 
 import json
 from collections.abc import Mapping

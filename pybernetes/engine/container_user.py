@@ -57,7 +57,10 @@ def _find_user(name: str, users: Sequence[PasswdEntry]) -> PasswdEntry:
 
 
 def _is_member(user: PasswdEntry, group: GroupEntry) -> bool:
-    """As in containerd, the group with the user's own name counts only as its primary group."""
+    """Return whether a group is one of a user's supplementary groups.
+
+    As in containerd, the group with the user's own name counts only as its primary group.
+    """
     return user.name in group.members and group.name != user.name
 
 

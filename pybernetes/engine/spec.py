@@ -1,5 +1,8 @@
 """What describes a container to its shim (`spec.json`), and what the shim records about it.
 
+The shim is the process that starts a container and watches it. The tracer emulates a container with
+ptrace where the host forbids namespaces.
+
 A running container outlives an upgrade, so `Spec.parse` must read what every release has written.
 """
 

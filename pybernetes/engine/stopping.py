@@ -1,4 +1,7 @@
-"""Stops a container: the stop signal, the grace period, then SIGKILL."""
+"""Stops a container: the stop signal, the grace period, then SIGKILL.
+
+A container has stopped once its shim, the parent process that records its exit, is gone.
+"""
 
 import asyncio
 import os

@@ -72,7 +72,7 @@ def space_of(store: Store) -> Space:
     sizes, referenced = store.layers.sizes()
     own_layers = {layer for entry in store.images() for layer in entry.image.layers}
     mount_bytes = sum(BuildCache(store.layers).mounts.sizes().values())
-    cache_layers = store.layers.of_builds() - referenced
+    cache_layers = store.layers.build_cache_layers() - referenced
 
     def size_of(layers: set[str]) -> int:
         return sum(sizes.get(layer, 0) for layer in layers)

@@ -48,9 +48,9 @@ class ImageSources:
     mirrors: Sequence[tuple[str, str]] = ()
     """Pairs of a registry and the address of its mirror."""
     registry_login: Path | None = None
-    """Docker's config.json."""
+    """The path of Docker's config.json with the registries' logins."""
     mirror_login: Path | None = None
-    """Such a file with the mirrors' logins."""
+    """The path of Docker's config.json with the mirrors' logins."""
 
 
 class BaseImages:

@@ -1,5 +1,7 @@
 """Turns the files that a RUN's container has left into a layer.
 
+The tracer emulates a container with ptrace where the host forbids namespaces.
+
 With namespaces they are the overlay's upper directory, which has only the changes. Under the tracer
 they are a full copy of the image, so they are compared with the image. In both, the engine has
 created mount points, which are no part of the step.

@@ -26,7 +26,10 @@ def resolve_owner(step: Copy, image: FileTree) -> Ids | None:
 
 
 def _resolve_user(user: str, step: Copy, image: FileTree) -> Ids:
-    """A user's name implies that user's group, and a UID implies the same number as the GID."""
+    """Return the IDs of a user.
+
+    A name implies the user's group, and a UID the same number as GID.
+    """
     if user.isdigit():
         uid = parse_id(user)
         return Ids(uid, gid=uid)

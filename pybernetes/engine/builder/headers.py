@@ -1,4 +1,8 @@
-"""The tar headers of the files that a step copies or creates. They have no path yet."""
+"""The tar headers of the files that a step copies or creates. They have no path yet.
+
+A step is a COPY, ADD or WORKDIR of a Dockerfile, whose files become a layer. In a build without
+namespaces, a file's owner comes from its "record", an extended attribute.
+"""
 
 import os
 import stat

@@ -1,5 +1,8 @@
 """Gives a stage the layer of its next step: from the cache, or by performing the step.
 
+A step is a Dockerfile instruction that changes files: COPY, ADD, WORKDIR or RUN. Its "origins" are
+the stages and images that it names with --from.
+
 A step that reads the context reads it twice: once for the digest that is looked up, and after a
 miss once more for the layer. The user may edit a file in between, so the layer is stored under the
 digest of the second pass.
@@ -168,7 +171,9 @@ class _LayerMaker:
         for number, (mount, tar) in enumerate(tars.items()):
             parent = directory / f"bind-{number}"
             parent.mkdir()
-            await run_unpacker(parent, lock, layers.streamed(tar.pieces()), self._store.owners)
+            await run_unpacker(
+                parent, lock, layers.stream_in_thread(tar.pieces()), self._store.owners
+            )
             copies[mount] = parent / BIND_COPY
         return copies
 
@@ -193,7 +198,7 @@ class _LayerMaker:
     async def _digest_for_lookup(self, tar: LayerTar) -> str:
         if not self._workspace.request.uses_cache:
             return ""
-        async for _chunk in layers.streamed(tar.pieces(has_headers=False)):
+        async for _chunk in layers.stream_in_thread(tar.pieces(has_headers=False)):
             pass  # in chunks, so that Ctrl-C need not wait for a large context
         return tar.digest
 

@@ -1,4 +1,8 @@
-"""Creates the files and directories of the host that a RUN's container mounts."""
+"""Creates the files and directories of the host that a RUN's container mounts.
+
+These are /etc/hosts, /etc/resolv.conf, and the sources of `RUN --mount`. Where the host forbids
+namespaces, a tracer emulates the container with ptrace, and nothing is really mounted.
+"""
 
 import asyncio
 import os

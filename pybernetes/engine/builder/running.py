@@ -1,4 +1,8 @@
-"""Runs the command of a RUN instruction in a container, and leaves its changes as a layer."""
+"""Runs the command of a RUN instruction in a container, and leaves its changes as a layer.
+
+The container's root is an overlay, whose upper directory gets the changes. Where the host forbids
+namespaces, a tracer emulates the container with ptrace, on a full copy of the image.
+"""
 
 import asyncio
 import os

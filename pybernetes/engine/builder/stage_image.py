@@ -37,7 +37,7 @@ class StageImage:
 
     @classmethod
     def from_stored(cls, image: StoredImage, global_settings: Settings) -> Self:
-        """Raises ValueError and ImageError if the image's document is malformed."""
+        """Return a base image. Raises ValueError and ImageError if its document is malformed."""
         layers = tuple(name for name in image.layers if name != EMPTY_LAYER)
         diff_ids = manifests.diff_ids(image.document, len(layers))
         history = unmarshal(fields(image.document).get("history"), [{str: object}])

@@ -22,7 +22,7 @@ class Mirror:
     """A host that serves the images of another registry."""
 
     host: str
-    """With its port, if any."""
+    """The mirror's host name, with its port if it has one."""
     api_root: str = f"/{API_VERSION}"
     """The path that precedes a repository's in each URL."""
     allows_http: bool = False

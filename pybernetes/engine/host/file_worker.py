@@ -25,6 +25,7 @@ from . import (
     usage,
     volume_owners,
 )
+from .owner_keeping import gain_access_to_container_files
 from .tree_stream import FileHeader, TreeItem
 
 
@@ -88,13 +89,8 @@ def _exit_with_agent() -> None:
 
 def main(*arguments: str) -> None:
     """Run a command; exit with the cause of a failure."""
-    if IS_LINUX and os.geteuid() != 0:
-        from pybernetes.linux import users
-
-        from .restrictions import restriction
-
-        if not restriction(network=False):  # without user namespaces, this user owns every file
-            users.enter_own()
+    if IS_LINUX:
+        gain_access_to_container_files()
     threading.Thread(target=_exit_with_agent, daemon=True).start()
     try:
         match arguments:

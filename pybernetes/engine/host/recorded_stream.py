@@ -1,4 +1,9 @@
-"""Converts the headers of a `tree_stream` between recorded owners and what a container sees."""
+"""Converts the file headers of a `tree_stream` between recorded owners and real ones.
+
+Where the host forbids namespaces, a tracer emulates containers with ptrace. One user then owns all
+files, and each file's "record", an extended attribute, has the owner and mode that the container
+sees. Archives get those values as if they were real, and unpacking turns them into records again.
+"""
 
 import os
 from collections.abc import Collection, Iterable, Iterator
@@ -18,10 +23,11 @@ RECORDED_CAPABILITY: Final = PREFIX + REAL_CAPABILITY
 ROOT: Final = Ids(uid=0, gid=0)
 
 
-def as_seen(items: Iterable[TreeItem], names: Collection[str]) -> Iterator[TreeItem]:
-    """Apply and drop the records in the trees with these names, which only a tracer has used.
+def apply_records(items: Iterable[TreeItem], names: Collection[str]) -> Iterator[TreeItem]:
+    """Yield the items with the owners that a container sees, and without their records.
 
-    This user's other files are root's, or their directory's if they cannot have a record.
+    Only the trees with these `names` are converted. A file of this user that has no record becomes
+    root's. One that cannot have a record, such as a symlink, gets the owner of its directory.
     """
     owner_by_depth = [ROOT]  # of the directory that the entries of each depth are in
     is_recorded = False

@@ -1,7 +1,11 @@
-"""The PVs whose records of owners are true, and their conversion once the tracer is left.
+"""Tracks the PVs whose files have recorded owners, and converts those to real owners.
 
-An isolated container can write a record of any owner, as it can any `user` attribute. So records
-count only in a PV that is marked outside its directory, and no such container gets a marked PV.
+Where the host forbids namespaces, a tracer emulates containers with ptrace. It cannot chown, so it
+stores each file's owner in a "record", an extended attribute. If the node later gets namespaces,
+the records are "realized": applied with chown and chmod, and removed.
+
+A container with namespaces could forge a record, like any `user` attribute. So records count only
+in a PV that has a marker file outside its directory, and no such container gets a marked PV.
 """
 
 import os
@@ -60,7 +64,10 @@ def _prepare_for_tracer(volume: Path) -> None:
 
 
 def owners_mark(volume: Path) -> bytes:
-    """Return the `volume_owners` mark of a marked PV: files from before records have no owner."""
+    """Return REAL_IDS if every file of a marked PV has its record, and otherwise ONE_OWNER.
+
+    Files that were written before records existed have none.
+    """
     for path, info in _walk_bottom_up(volume):
         if can_have_record(info.st_mode) and not ownership_records.read(path, info.st_mode):
             return volume_owners.ONE_OWNER

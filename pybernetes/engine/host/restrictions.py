@@ -1,4 +1,7 @@
-"""Identifies the host restriction that prevents creating container namespaces."""
+"""Identifies the host restriction that prevents creating container namespaces.
+
+A `Restriction` is a cause and its fix, which `up`, `doctor` and pod events show to the user.
+"""
 
 import os
 from typing import Final

@@ -1,5 +1,7 @@
 """Creates the files of a `tree_stream`.
 
+The stream has a header for each file, followed by its content, as `tree_reader` yields them.
+
 A header has a depth and a name instead of a path, and writing it never replaces an entry. So no
 stream can reach outside the directory that it is written to.
 

@@ -92,7 +92,8 @@ def find(name: str, stores: Iterable[Store]) -> BuiltImage | None:
 
 def _add(store: Store, image: StoredImage, names: Sequence[str]) -> None:
     store.open()
-    # First, or a reboot could discard the image after it has taken the previous one's names.
+    # Flush the layers first. Otherwise a reboot could discard the new image after it has taken the
+    # previous image's names.
     store.layers.flush()
     store.add(image)
     now = datetime.now(UTC)  # noqa: TID251 - it is compared with Docker's clock, not a cluster's

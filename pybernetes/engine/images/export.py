@@ -13,7 +13,7 @@ from typing import IO
 
 from ..core.manifests import Blob
 from .archives import DOCKER_LIST, FULL_NAME, NAME_OR_TAG, OCI_INDEX
-from .layers import Pieces, streamed
+from .layers import Pieces, stream_in_thread
 from .pack import pack_layer
 from .store import EMPTY_LAYER, StoredImage, UnpackingStore
 from .tar_format import END_OF_ARCHIVE, padding
@@ -79,7 +79,7 @@ class _ArchiveWriter:
     async def _write_content(self, content: Pieces) -> Blob:
         digest = hashlib.sha256()
         size = 0
-        async for chunk in streamed(content):
+        async for chunk in stream_in_thread(content):
             digest.update(chunk)
             size += self._file.write(chunk)
         self._file.write(padding(size))

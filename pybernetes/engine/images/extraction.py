@@ -1,5 +1,8 @@
 """Creates the files of a layer from its tar members. It runs in the process of `unpack.py`.
 
+For containers that run without namespaces, under ptrace, owners are "recorded": they are stored in
+extended attributes, not set with chown.
+
 A member's path may try to escape through `..` or through a symlink that an earlier member has
 created. So its directories are resolved inside the layer, and its last name is never followed. A
 later member replaces an earlier one of the same path. Source: OCI image specification, layer.md.

@@ -4,7 +4,8 @@
 - `layers/CHAIN-owners/`: the same with their owners, which are subordinate IDs of the user
 - `layers/LAYER-UID-GID/`: a copy with one owner, which is kept only while it is in use
 - `making/LAYER/`: a layer that is being unpacked or removed
-- `seals/LAYER`: its `Seal`. Up to version 0.3.0 there were none, and names had no `kind`
+- `seals/LAYER`: its `Seal`, a digest of its files' metadata that reveals damage. Up to version
+  0.3.0 there were none, and names had no `kind`
 - `flushed/LAYER`: exists once the layer is on disk; it has the layer's size and time of last use
 - `clusters/HASH`: a symlink to the image records of a cluster, whose layers are kept
 - `images/`, `names/`: images whose layers are kept too: a private store's cluster's, or else
@@ -345,7 +346,7 @@ class LayerStore:
             if not self.is_shared or name in released or SINGLE_OWNER_COPY.fullmatch(name)
         }
         if unwanted:  # most sweeps of a shared store need not read the build cache's records
-            unwanted -= self.of_builds()
+            unwanted -= self.build_cache_layers()
         markers = [self._read_flush_marker(name) for name in unreferenced - unwanted]
         flushed = [layer for layer in markers if layer is not None]
         return unwanted | surplus_layers(flushed, keep_bytes)
@@ -368,7 +369,7 @@ class LayerStore:
         if errors:
             raise errors[0]
 
-    def of_builds(self) -> set[str]:
+    def build_cache_layers(self) -> set[str]:
         """Return the layers that the build cache names."""
         cache = self.path / BUILDS
         return _layers_named_in(cache / "images") | _layers_named_in(cache / "steps")

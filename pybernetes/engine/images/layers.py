@@ -123,7 +123,7 @@ async def ensure_real(
     from .pack import pack_layer  # rarely needed, and slow to import
 
     def pack(blob: Blob) -> AsyncGenerator[bytes, None]:
-        return streamed(pack_layer(store.layer(blob.digest), store.owners))
+        return stream_in_thread(pack_layer(store.layer(blob.digest), store.owners))
 
     # Neither of these is a real digest, so they are not verified.
     blobs = [Blob(digest=name, size=0) for name in reversed(names)]
@@ -140,7 +140,7 @@ async def create(
     """
     lower_paths = [store.layer(name) for name in lower]
     with store.layers.temporary() as (unpacked, lock):
-        report = await run_unpacker(unpacked, lock, streamed(tar), store.owners)
+        report = await run_unpacker(unpacked, lock, stream_in_thread(tar), store.owners)
         await in_thread(inherit_metadata, unpacked, lower_paths, report["implied"], store.owners)
         name = await adopt(store, unpacked, lower, report["diff_id"], locks)
     return name, Blob(digest=report["diff_id"], size=report["size"])
@@ -166,7 +166,7 @@ async def adopt(
     return name
 
 
-async def streamed(pieces: Pieces) -> AsyncGenerator[bytes, None]:
+async def stream_in_thread(pieces: Pieces) -> AsyncGenerator[bytes, None]:
     """Yield in chunks what a blocking generator yields."""
     chunks = map(b"".join, batches(pieces, BATCH_BYTES))
     with closing(pieces):

@@ -47,22 +47,22 @@ def configured() -> Path | None:
     return Path(os.path.realpath(value), str(user_namespace.host_ids().uid))
 
 
-def chosen(own: Path) -> Path | None:
-    """Return where the cluster with the directory `own` keeps its layers, if it has decided."""
+def chosen(cluster_directory: Path) -> Path | None:
+    """Return where a cluster keeps its layers; None if it has not decided yet."""
     with suppress(FileNotFoundError):
-        shared = Path(os.fsdecode((own / "shared").read_bytes()))
+        shared = Path(os.fsdecode((cluster_directory / "shared").read_bytes()))
         if shared.is_absolute():
             return shared
-    return own if (own / "layers").exists() else None
+    return cluster_directory if (cluster_directory / "layers").exists() else None
 
 
-def for_new_cluster(own: Path) -> Path | None:
-    """Return where a cluster shares its layers; None if it keeps them in its directory `own`."""
+def for_new_cluster(cluster_directory: Path) -> Path | None:
+    """Return where a new cluster shares its layers; None if it keeps them in its own directory."""
     directory = configured()
     if directory is None or os.environ.get(VARIABLE):  # an explicit choice is always followed
         return directory
     parent = nearest_existing(directory)
-    if parent.stat().st_dev == nearest_existing(own).stat().st_dev:
+    if parent.stat().st_dev == nearest_existing(cluster_directory).stat().st_dev:
         return directory if is_local(parent) else None
     if file_systems.type_of(parent) not in LAYER_FILE_SYSTEMS:
         return None

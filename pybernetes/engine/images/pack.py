@@ -1,4 +1,8 @@
-"""Turns an unpacked layer into an OCI layer again. Source: OCI image specification, layer.md."""
+"""Turns an unpacked layer into an OCI layer again. Source: OCI image specification, layer.md.
+
+Overlayfs' whiteouts become OCI's marker files. Owners that were only recorded in extended
+attributes, for containers without namespaces, become the owners in the tar headers.
+"""
 
 import os
 import stat
@@ -41,7 +45,7 @@ def pack_layer(layer: Path, owners: OwnerKeeping) -> Generator[bytes, None, None
     names = os.listdir(layer)
     stream = tree_reader.read_trees(layer, names)
     if owners.are_recorded or is_recorded(layer):
-        stream = recorded_stream.as_seen(stream, names)
+        stream = recorded_stream.apply_records(stream, names)
     encoder = _TarEncoder()
     for item in stream:
         if isinstance(item, tree_stream.FileChunk):

@@ -103,7 +103,9 @@ class Store:
         """
         self.path = path
         self._is_cache = borrowed_layers is not None
-        self.layers = borrowed_layers or self._chosen() or LayerStore(path, is_shared=False)
+        self.layers = (
+            borrowed_layers or self._chosen_layer_store() or LayerStore(path, is_shared=False)
+        )
 
     def open(self, *, may_share: bool = True) -> None:
         """Create the directories. The first call decides for good where the layers are kept."""
@@ -111,7 +113,7 @@ class Store:
             (self.path / name).mkdir(parents=True, exist_ok=True, mode=0o700)
         self.path.chmod(0o700)
         with directory_locks.locked(self.path / "images", directory_locks.EXCLUSIVE, wait=True):
-            chosen = self._chosen()
+            chosen = self._chosen_layer_store()
             shared = None
             if may_share and not chosen:
                 shared = location.for_new_cluster(self.path)
@@ -127,7 +129,8 @@ class Store:
         if not self._is_cache:
             self.layers.register(self.path / "images")
 
-    def _chosen(self) -> LayerStore | None:
+    def _chosen_layer_store(self) -> LayerStore | None:
+        """Return the layer store of these images; None until `open` has chosen one."""
         if self._is_cache:
             return self.layers
         directory = location.chosen(self.path)

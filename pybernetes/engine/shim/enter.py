@@ -1,4 +1,8 @@
-"""The shim of a command in a running container, such as that of `kubectl exec` or a probe."""
+"""The shim of a command in a running container, such as that of `kubectl exec` or a probe.
+
+This process forks the command, which joins the container. It stays as the command's parent, to
+report its exit code and to clean up after it.
+"""
 
 import os
 import select

@@ -1,5 +1,8 @@
 """The requests that `client.Engine` sends to the fork server.
 
+The fork server is a long-lived process that forks a child for each request, such as the shim that
+starts and watches a container.
+
 For each request, the client passes a new socket over the server's standard input. On that socket it
 sends a length, with any descriptors, and then so many bytes of JSON. The JSON has a verb, a
 directory, and the verb's own fields. The response is text, up to the end of the socket.

@@ -1,4 +1,4 @@
-"""The shim of one container: starts it, logs its output, and records its exit.
+"""The shim of one container: the process that starts it, logs its output, and records its exit.
 
 The shim forks the container's first process, and the two talk over a socket:
 

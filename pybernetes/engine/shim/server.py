@@ -1,5 +1,7 @@
 """The fork server, whose forks start quickly and share their memory.
 
+Most forks become a shim: the process that starts a container or a command in it, and watches it.
+
 It forks once for each request (`protocol.py`). The server exits with its client; its forks do not.
 """
 

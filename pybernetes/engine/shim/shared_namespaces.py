@@ -1,4 +1,8 @@
-"""Creates the user and PID namespaces that several containers share."""
+"""Creates the user and PID namespaces that several containers share.
+
+A pod needs these for `hostUsers: false` and for `shareProcessNamespace`. Each function runs in its
+own child of the fork server (`server.py`).
+"""
 
 import json
 import os

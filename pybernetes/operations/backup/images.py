@@ -134,7 +134,8 @@ def unpack(data_dir: Path, source: parts.Source) -> None:
     store = UnpackingStore(data_dir / "images", REAL_OWNERS)  # the caller has opened it
     try:
         for image in images:
-            is_entry_unrecorded = user_namespace.host_ids() != HOST_IDS  # see `parts.main`
+            # `parts.main` may have entered a user namespace, without recording that.
+            is_entry_unrecorded = user_namespace.host_ids() != HOST_IDS
             if image.has_owners and is_entry_unrecorded:
                 # From now on, layers are named with OWNERS_SUFFIX.
                 user_namespace.record_entry(HOST_IDS)

@@ -104,9 +104,12 @@ def emit_values(part: str, values: Iterable[object]) -> None:
 
 def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -> None:
     """Call a program's `pack` or `unpack`, as its command line says."""
+    # Linux only; `backup` imports this module on macOS too
+    from pybernetes.engine.host.owner_keeping import gain_access_to_container_files
+
     command, data_dir, *descriptor = sys.argv[1:]
     try:
-        _enter_user_namespace_unrecorded()
+        gain_access_to_container_files()
         if command == "pack":
             pack(Path(data_dir))
             sys.stdout.flush()
@@ -121,21 +124,6 @@ def main(pack: Callable[[Path], None], unpack: Callable[[Path, Source], None]) -
         if isinstance(path, Path):
             sys.exit(f"{str(path)!r}: {cause}")
         sys.exit(cause or str(error))
-
-
-def _enter_user_namespace_unrecorded() -> None:
-    """Gain access to the files of the user's subordinate IDs, if there can be any.
-
-    Unlike `become_root_if_possible`, this does not call `user_namespace.record_entry`, after which
-    every new layer is named as having owners. `images.unpack` calls it once that is true.
-    """
-    # Linux only; `backup` imports this module on macOS too
-    from pybernetes.engine.host.restrictions import restriction
-    from pybernetes.linux import users
-
-    # Root needs no namespace, and a user who cannot have one owns every file.
-    if os.geteuid() != 0 and not restriction(network=False):
-        users.enter_own()
 
 
 def end_with_parent(descriptor: int) -> None:

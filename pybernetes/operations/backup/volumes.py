@@ -68,7 +68,7 @@ def pack(data_dir: Path) -> None:
         part = f"volumes-{root.parent.name.removeprefix('node-')}"
         recorded = [name for name in names if recorded_volumes.marker(root / name).exists()]
         marks = {name: recorded_volumes.owners_mark(root / name) for name in recorded}
-        items = recorded_stream.as_seen(tree_reader.read_trees(root, names, now_ns), marks)
+        items = recorded_stream.apply_records(tree_reader.read_trees(root, names, now_ns), marks)
         parts.emit_values(part, mark_and_count(items, marks))
     parts.emit_values(SIZE, [size_bytes])
 

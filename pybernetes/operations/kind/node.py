@@ -82,7 +82,12 @@ class KindNode:
         self._node_ip = node_ip
         self.host_ports = [
             Claim(
-                f"kube-system/{node['name']}", "", port, f"{node_ip}:{node_port}", address, protocol
+                pod=f"kube-system/{node['name']}",
+                uid="",
+                port=port,
+                to=f"{node_ip}:{node_port}",
+                address=address,
+                protocol=protocol,
             )
             for address, port, node_port, protocol in node["port_mappings"]
         ]

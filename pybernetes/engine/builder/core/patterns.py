@@ -35,7 +35,7 @@ class Pattern:
     """A pattern that matches whole paths."""
 
     def __init__(self, text: str) -> None:
-        """Raises ValueError."""
+        """Compile a pattern. Raises ValueError."""
         tokens = TOKEN.findall(text)
         if "[" in tokens or "\\" in tokens:  # an unfinished class or escape
             raise ValueError(f"invalid pattern {text}")
@@ -92,7 +92,7 @@ class IgnoreRules:
     """Patterns that exclude paths, or include them again after a `!`. The last match decides."""
 
     def __init__(self, lines: Iterable[str]) -> None:
-        """Raises ValueError."""
+        """Parse the lines of a .dockerignore, without its comments. Raises ValueError."""
         self._rules = [_parse_rule(line.strip()) for line in lines if line.strip()]
         self._latest_by_depth: dict[int, _Verdict] = {}
         """A cache that stays small: a walk only asks again about the directories above it."""

@@ -62,7 +62,7 @@ class Copy:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run:
-    """RUN."""
+    """A RUN instruction: the command, and the container in which it runs."""
 
     argv: tuple[str, ...]
     env: Mapping[str, str]

@@ -1,5 +1,7 @@
 """A container's /dev. `collect` runs before pivot_root, and `mount_dev` after it.
 
+A "clone" is the descriptor of a copied mount that is not attached anywhere yet.
+
 Differs: no device cgroup guards the host's devices. Instead, all that an unprivileged container can
 write to is mounted with `nodev`, and each device that it may use is a mount of its own.
 """
@@ -60,6 +62,7 @@ def is_harmless(path: str) -> bool:
 
 
 def collect(spec: Spec) -> DevEntries:
+    """Clone the host's devices that the container gets, while their paths are still reachable."""
     sources = {path: path for path in STANDARD_DEVICES}
     sources.update(spec.devices)
     sources.pop(PTMX, None)  # as in runc; the host's would create PTYs outside /dev/pts

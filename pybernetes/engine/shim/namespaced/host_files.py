@@ -1,5 +1,7 @@
 """The root of a container without an image: the host's files, less those that its spec hides.
 
+A "clone" is the descriptor of a copied mount that is not attached anywhere yet.
+
 Writes go to a tmpfs. `mount_root` runs before pivot_root, and `complete_root` after it.
 """
 

@@ -1,4 +1,8 @@
-"""Hides the host's secrets from containers that run on the host's files."""
+"""Hides the host's secrets from containers that run on the host's files.
+
+Such a container has no image. There are two means: a "mask" covers a directory with an empty tmpfs,
+and a "public" view shows only the world-readable files.
+"""
 
 import os
 from collections.abc import Sequence
@@ -55,7 +59,7 @@ def is_masked_only(spec: Spec) -> bool:
 
 
 def mask_in_new_namespace(directories: Sequence[str]) -> None:
-    """Mask directories for such a container."""
+    """Mask directories in a new mount namespace, for a container that `is_masked_only`."""
     if os.geteuid() != 0:  # this also keeps it from inspecting the processes outside
         users.enter(os.geteuid(), os.getegid())
     namespaces.unshare(namespaces.MOUNT)

@@ -1,4 +1,7 @@
-"""Creates directories, files and mounts in a container's root, after pivot_root."""
+"""Creates directories, files and mounts in a container's root, after pivot_root.
+
+A "clone" is the descriptor of a copied mount that is not attached anywhere yet.
+"""
 
 import os
 import stat

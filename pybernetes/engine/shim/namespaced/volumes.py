@@ -1,4 +1,8 @@
-"""Clones the host's path of a volume, with the mount flags that its container gets."""
+"""Clones the host's path of a volume, with the mount flags that its container gets.
+
+A "clone" is the descriptor of a copied mount that is not attached anywhere yet. It is made while
+the host's paths are reachable, and attached after pivot_root.
+"""
 
 import os
 import stat

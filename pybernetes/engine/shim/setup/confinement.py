@@ -54,7 +54,7 @@ def apply_after_user(spec: Spec, *, is_nested: bool) -> None:
 
 def apply_last(spec: Spec) -> None:
     """Apply the restrictions that could hinder the set-up itself."""
-    # A plain container may load a filter only with no_new_privs.
+    # Without namespaces or a tracer ("plain"), a filter can be loaded only with no_new_privs.
     if spec.no_new_privileges or (spec.seccomp and not spec.mode.has_mounts):
         prctl.prctl(prctl.SET_NO_NEW_PRIVS)
     if not _seccomp_needs_privileges(spec):

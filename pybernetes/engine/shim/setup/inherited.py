@@ -1,5 +1,8 @@
 """Resets the settings that a process inherits, so that those of the user's shell end here.
 
+A container descends from the shell that ran `pybernetes up`, through the fork server and its own
+shim, the process that watches it.
+
 The priority, the CPU affinity and hard limits stay. With these, a host restricts the whole cluster,
 as it would containerd.
 """

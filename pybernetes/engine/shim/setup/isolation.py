@@ -1,7 +1,8 @@
 """Creates a container's namespaces, or joins those of a running one.
 
-Each takes two calls. A PID namespace applies only to later children, so the shim prepares that, and
-the user namespace that owns it, before its fork. The child does the rest.
+Each takes two calls: one in the shim, the container's parent process, and one in its forked child.
+A PID namespace applies only to later children, so the shim prepares that, and the user namespace
+that owns it, before its fork. The child does the rest.
 """
 
 import fcntl

@@ -1,5 +1,8 @@
 """The one list of steps from a fork to a container's program.
 
+The shim, the process that watches the container, forks and calls `become_program` in the child. The
+tracer emulates a container with ptrace where the host forbids namespaces.
+
 A container's first process, an `exec`, a probe and a `RUN` all take it. They differ only in that a
 first process creates the namespaces and the root, which the others join. Under the tracer the steps
 make the same system calls, and the tracer answers them in place of the kernel.

@@ -1,5 +1,8 @@
 """Switches a process to its container's user and groups.
 
+The process is a fork of the shim, which watches the container. In a rootless cluster, the shim is
+root of a user namespace, whose other IDs are the user's subordinate IDs.
+
 Usually the process just takes those IDs. In two cases it ends in a *nested* user namespace, one
 below the shim's: if the spec names one, and if a rootless container cannot have its IDs for real.
 The nested namespace then only renames the IDs that the process has.

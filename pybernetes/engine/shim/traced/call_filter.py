@@ -1,5 +1,7 @@
 """Compiles the seccomp filter that stops a thread at the calls that the tracer handles.
 
+The tracer emulates a container with ptrace where the host forbids namespaces.
+
 The filter is classic BPF: it has one accumulator, and can only jump forward.
 Source: seccomp(2).
 """

@@ -1,5 +1,7 @@
 """A thread's users, groups and capabilities, and the kernel's rules for them.
 
+The tracer emulates a container with ptrace where the host forbids namespaces.
+
 They exist only in the tracer: for the kernel, every process is the node's user.
 A set of capabilities is a bit mask.
 Source: credentials(7), capabilities(7), path_resolution(7); Linux, security/commoncap.c.

@@ -1,5 +1,8 @@
 """A file that a call names: whose it is for the container, and who may use it.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. All processes are
+really the node's user, so it keeps each file's owner in a "record", an extended attribute.
+
 The owner and mode come from the file's record (`pybernetes.linux.ownership_records`). A file of the
 node's user that has no record, such as one of a `hostPath`, belongs to whoever looks at it.
 """

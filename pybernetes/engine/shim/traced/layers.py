@@ -1,5 +1,7 @@
 """Assembles a container's root directory without overlayfs, from hard links into its layers.
 
+The tracer emulates a container with ptrace where the host forbids namespaces.
+
 The tracer replaces such a link with a private copy before the container changes the file
 (`shared_files.py`). But a process that already has the file open would keep reading the layer's.
 So files that may change in place, such as logs, are copied from the start, within a budget.

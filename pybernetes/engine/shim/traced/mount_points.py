@@ -1,5 +1,7 @@
 """Builds a traced container's root: the tracer's way of carrying out `setup/layout.py`.
 
+The tracer emulates a container with ptrace where the host forbids namespaces.
+
 Each command that enters the container repeats these steps, and finds the files of the first run.
 """
 

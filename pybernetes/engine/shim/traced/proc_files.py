@@ -1,4 +1,8 @@
-"""The files in /proc that a container gets in place of the host's. Source: proc(5)."""
+"""The files in /proc that a container gets in place of the host's. Source: proc(5).
+
+The tracer emulates a container with ptrace where the host forbids namespaces. The real files would
+show the host's user, mounts and hostname, so it serves these when a program opens them.
+"""
 
 import os
 import re

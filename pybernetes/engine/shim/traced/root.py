@@ -1,5 +1,8 @@
 """A container's view of the files: maps its paths to the host's and back, as mounts would.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. Nothing is really
+mounted, so it translates each path in a system call with `Root`.
+
 A *resolved* path is absolute and has no `..`, no symlink among its directories and no trailing
 slash. So the root directory is the empty string.
 

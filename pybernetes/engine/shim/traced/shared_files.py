@@ -1,5 +1,8 @@
 """Copy on write for the files that a container shares with its layers through hard links.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. Without overlayfs, it
+makes the private copy itself, before a system call can change such a file.
+
 The file `shared` in the scratch directory lists their inode numbers, once for each name in the
 image. The numbers stay valid because the layers are locked while the container exists.
 """

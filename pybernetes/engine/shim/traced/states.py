@@ -1,5 +1,7 @@
 """The states of a traced thread, and the events that change them.
 
+The tracer emulates a container with ptrace where the host forbids namespaces.
+
 A thread is RUNNING until the seccomp filter stops it at a call. If the handler answers the call or
 leaves it alone, the thread stays so. If it changes the call, the tracer must also see the call
 return, to restore the registers: the thread is CALLING until then.

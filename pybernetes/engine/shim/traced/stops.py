@@ -1,5 +1,7 @@
 """The tracer's main loop: waits for a thread to stop, handles the stop, and resumes the thread.
 
+The tracer emulates a container with ptrace where the host forbids namespaces.
+
     a thread stops at                the tracer
     a filtered call                  asks the call's handler, and carries out its action
     the return of a changed call     restores the registers (`states.py`)

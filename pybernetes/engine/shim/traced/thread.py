@@ -1,4 +1,8 @@
-"""A traced thread: what the tracer remembers about it, its registers and its memory."""
+"""A traced thread: what the tracer remembers about it, its registers and its memory.
+
+The tracer emulates a container with ptrace where the host forbids namespaces. When a thread stops
+at a system call, the tracer uses `Thread` to read the call, and to change, skip or repeat it.
+"""
 
 import ctypes
 import errno

@@ -1,5 +1,7 @@
 """Starts a tracer: the calling process becomes one, and its traced child carries on.
 
+The tracer emulates a container with ptrace where the host forbids namespaces.
+
     a container:             shim -> tracer -> first process
     a command that enters:   shim -> relay -> tracer -> command
 

@@ -1,5 +1,8 @@
 """Handles the calls about extended attributes.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
+call's result, a `Rewrite` of the call, or None to let it run.
+
 Only real root can set a `security.` attribute, so the host stores such an attribute under the
 prefix of the ownership records. The container never sees a name with that prefix.
 Source: xattr(7).

@@ -1,5 +1,8 @@
 """Handles the calls that add, remove and rename the entries of a directory.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
+call's result, a `Rewrite` of the call, or None to let it run.
+
 Source: mkdir(2), link(2), unlink(2), rename(2).
 """
 
@@ -79,7 +82,7 @@ def _create(where: FileArgument, root: Root, thread: Thread) -> Action:
 
 
 def _symlink(where: FileArgument, root: Root, thread: Thread) -> Action:
-    """Leave the target as it is: `Root.resolve` interprets it when the link is followed."""
+    """Handle symlink. Its target stays as it is, for `Root.resolve` to interpret later."""
     file, arguments = find_file(root, thread, where, is_entry=True)
     require_creatable(root, thread, file)
     return Rewrite(arguments)

@@ -1,5 +1,8 @@
 """Finds the file that a call's arguments name.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. It replaces the
+container's paths in system calls with the host's.
+
 Most calls exist in several forms, such as chown, lchown, fchown and fchownat. One handler serves
 them all, and a `FileArgument` tells it where each form names its file. The other arguments follow
 the path in the same order in all forms.

@@ -1,5 +1,8 @@
 """Translates IP addresses, so that containers have their own ports on the host's network.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. It replaces the
+"given" address in a program's system call with the "real" one.
+
     a server binds                  and really gets
     all addresses                   the spec's `ip`, which is in 127/8
     localhost                       a private localhost: a second address, derived from `ip`

@@ -1,5 +1,9 @@
 """Handles the calls about a file's status, owner, mode and times.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
+call's result, a `Rewrite` of the call, or None to let it run. A file's "record" is an extended
+attribute with the owner and mode that the container sees.
+
 The tracer makes most of these calls itself, which saves the thread a second stop.
 Source: stat(2), statx(2), access(2), chmod(2), chown(2), utimensat(2).
 """

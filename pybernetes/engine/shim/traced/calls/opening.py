@@ -1,5 +1,9 @@
 """Handles the calls that reach a file's content: open, truncate and inotify_add_watch.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
+call's result, a `Rewrite` of the call, or None to let it run. To "copy up" is to replace a file
+that is shared with an image layer by a private copy.
+
 Reads and writes are not traced, so a layer's file is copied as soon as it is opened for writing.
 Source: open(2), truncate(2), inotify(7).
 """

@@ -1,5 +1,8 @@
 """Handles the calls that set where a process's paths start, and those that return a path.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
+call's result, a `Rewrite` of the call, or None to let it run.
+
 Source: chdir(2), chroot(2), getcwd(2), readlink(2).
 """
 

@@ -1,5 +1,8 @@
 """Handles the calls about capabilities, secure bits and no_new_privs.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
+call's result, a `Rewrite` of the call, or None to let it run.
+
 Source: capget(2), prctl(2); Linux, security/commoncap.c.
 """
 

@@ -1,5 +1,8 @@
 """Handles execve, during which the kernel itself would open an interpreter of the host.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
+call's result, a `Rewrite` of the call, or None to let it run.
+
 A script's interpreter is run instead of the script, as the kernel would do. A dynamically linked
 program is run from a copy that names the container's ELF interpreter (`../program_copies.py`).
 Source: execve(2), execveat(2).

@@ -1,5 +1,8 @@
 """Handles the calls that pass socket addresses, or the credentials of a socket's peer.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
+call's result, a `Rewrite` of the call, or None to let it run.
+
 A program names a *given* address, and the kernel gets a *real* one. Calls that return an address
 translate it back. This file knows where each call keeps its address; `ip_addresses.py` and
 `unix_addresses.py` translate. Here, a place in the thread's memory is called a pointer.
@@ -108,7 +111,11 @@ class SocketCalls:
         return _replace_address(given, self._prepare_destination(thread, given), address_index=4)
 
     def _send_messages(self, thread: Thread, *, is_batch: bool) -> Action:
-        """Of a batch that needs translating, send one message. The program then sends the rest."""
+        """Handle sendmsg and sendmmsg.
+
+        If a batch needs translating, only its first message is sent. The program then sends the
+        rest.
+        """
         headers = _read_message_headers(thread, is_batch=is_batch)
         if not any(header.has_address() or header.control_size for header in headers):
             return None

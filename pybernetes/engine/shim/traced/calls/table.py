@@ -1,4 +1,8 @@
-"""Collects the handlers of all traced system calls."""
+"""Collects the handlers of all traced system calls.
+
+The tracer emulates a container with ptrace where the host forbids namespaces. It calls a handler
+whenever a thread stops at one of these calls.
+"""
 
 from functools import partial
 

@@ -1,5 +1,8 @@
 """Translates the addresses of Unix sockets.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. It replaces the
+"given" address in a program's system call with the "real" one.
+
 A socket's path on the host may be too long for an address. So the kernel gets an *alias*,
 /proc/PID/fd/N/NAME, which leads through the tracer's descriptor of the socket's directory.
 """

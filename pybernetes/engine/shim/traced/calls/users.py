@@ -1,5 +1,8 @@
 """Handles the calls that read and change a thread's users and groups. None reaches the kernel.
 
+The tracer emulates a container with ptrace where the host forbids namespaces. A handler returns the
+call's result, a `Rewrite` of the call, or None to let it run.
+
 Source: setuid(2), setreuid(2), setresuid(2), setfsuid(2), getgroups(2).
 """
 
