@@ -72,8 +72,10 @@ def remove(path: Path, name: str) -> None:
 
 def read(path: Path) -> Json:
     """Return a kubeconfig; an empty one if there is no such file. Raises ClusterError."""
+    if not path.is_file():
+        return {}
     try:
-        tree = (yaml_text.read(path) if path.is_file() else None) or {}
+        tree = yaml_text.read(path) or {}
     except ValueError as error:
         raise ClusterError(f"{path}: {error}") from error
     if not isinstance(tree, dict):
