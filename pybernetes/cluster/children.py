@@ -41,6 +41,8 @@ class Child(Supervised):
     restarts: int = 0
     detail: str = ""
     """The exit status and last log line, after an unexpected exit."""
+    exit_code: int | None = None
+    """The code or negated signal of that exit; None if the process could not be started."""
     due_s: float = 0.0
     """When a waiting process is due to start."""
     is_leaving: bool = False
@@ -120,6 +122,7 @@ class Processes:
                 }
                 for child in self.children.values()
             ],
+            "exit_codes": {name: child.exit_code for name, child in self.children.items()},
             "nodes_ready": sorted(self.nodes_ready),
         }
         return orjson.dumps(body) + b"\n"

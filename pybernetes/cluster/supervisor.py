@@ -343,10 +343,11 @@ class Supervisor:
         reason = programs.exit_reason(self._spec.logs / f"{name}.log", code)
         if child.is_hung:
             reason = "hung: killed by the supervisor"
-        self._schedule_restart(child, reason, was_killed=code == -signal.SIGKILL)
+        self._schedule_restart(child, reason, exit_code=code)
 
-    def _schedule_restart(self, child: Child, reason: str, *, was_killed: bool = False) -> None:
-        child.end(reason, time.monotonic(), was_killed=was_killed)
+    def _schedule_restart(self, child: Child, reason: str, *, exit_code: int | None = None) -> None:
+        child.exit_code = exit_code
+        child.end(reason, time.monotonic(), was_killed=exit_code == -signal.SIGKILL)
         if child.delay_s >= CLOSED_FROM_S:
             self._listeners.close(child.plan.name)
         print(f"{child.plan.name}: {reason}; restart in {child.delay_s:.1f} s", flush=True)

@@ -28,6 +28,7 @@ def observe(spec: ClusterSpec) -> Status | None:
     pid = run_dir.locked_by(spec.run)
     status = None if pid is None else _query_supervisor(spec)
     if status is not None:
+        status.pop("exit_codes", None)  # they are for kind's mirror pods; users get `detail`
         state = "running" if launch.read(spec).code == code_version.installed() else "outdated"
         return {**status, "supervisor": {"state": state, "pid": pid}}
     pid = run_dir.locked_by(spec.run)  # again, since it may have exited during the query

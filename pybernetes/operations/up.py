@@ -41,7 +41,6 @@ from pybernetes.component import code_version
 from pybernetes.primitives.dataclass import dataclass
 
 from . import external_etcd, resizing
-from .down import STOP_TIMEOUT_S as STOP_TIMEOUT_S
 from .machines import local
 from .preparation import prepare, save_backup_credentials
 from .readiness import wait_ready

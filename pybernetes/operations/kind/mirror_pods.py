@@ -4,8 +4,6 @@ Scripts for kind look for pods such as kube-apiserver and etcd. Our services are
 supervisor, so a node publishes a mirror pod for each, with the state that the supervisor reports.
 """
 
-import re
-import signal
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, NamedTuple
@@ -23,6 +21,8 @@ from pybernetes.api.core_v1 import (
     PodStatus,
 )
 from pybernetes.cluster.plan import Process
+from pybernetes.engine.container import START_ERROR_CODE
+from pybernetes.engine.shim.exit_codes import SIGNAL_BASE
 from pybernetes.services.nodeagent.core.pods.static import static_pod
 
 
@@ -87,10 +87,12 @@ def deployment_of(addon: Component) -> dict[str, Any]:
     }
 
 
-def status_of(pod: Pod, process: Mapping[str, Any], node_ip: str, now: datetime) -> PodStatus:
+def status_of(
+    pod: Pod, process: Mapping[str, Any], exit_code: int | None, node_ip: str, now: datetime
+) -> PodStatus:
     """Derive a pod's status from its `process`, an entry of the supervisor's status.
 
-    Timestamps change only on transitions.
+    `exit_code` is that of the process's last exit. Timestamps change only on transitions.
     """
     ready = str(process["state"] == "ready")
     statuses = {
@@ -114,12 +116,14 @@ def status_of(pod: Pod, process: Mapping[str, Any], node_ip: str, now: datetime)
         pod_ip=node_ip,
         pod_ips=(PodIP(ip=node_ip),),
         start_time=pod.status.start_time or now,
-        container_statuses=(_container_status(pod, process, now),),
+        container_statuses=(_container_status(pod, process, exit_code, now),),
         qos_class="BestEffort",
     )
 
 
-def _container_status(pod: Pod, process: Mapping[str, Any], now: datetime) -> ContainerStatus:
+def _container_status(
+    pod: Pod, process: Mapping[str, Any], exit_code: int | None, now: datetime
+) -> ContainerStatus:
     container = pod.spec.containers[0]
     pid = process["pid"]
     detail = process["detail"]
@@ -133,7 +137,9 @@ def _container_status(pod: Pod, process: Mapping[str, Any], now: datetime) -> Co
         state = before.state
     else:
         state = ContainerState(running=ContainerStateRunning(started_at=now))
-    ended = ContainerStateTerminated(exit_code=_exit_code(detail), reason="Error", message=detail)
+    ended = ContainerStateTerminated(
+        exit_code=_container_exit_code(exit_code), reason="Error", message=detail
+    )
     return ContainerStatus(
         name=container.name,
         image=container.image,
@@ -146,10 +152,8 @@ def _container_status(pod: Pod, process: Mapping[str, Any], now: datetime) -> Co
     )
 
 
-def _exit_code(detail: str) -> int:
-    """Return the exit code in the supervisor's description of an exit."""
-    if match := re.match(r"exited with (\d+)", detail):
-        return int(match[1])
-    if match := re.match(r"killed by (SIG\w+)", detail):
-        return 128 + signal.Signals[match[1]]
-    return 128 + signal.SIGKILL if detail.startswith("hung") else 128
+def _container_exit_code(exit_code: int | None) -> int:
+    """Convert a process's exit code or negated signal; None means that it could not be started."""
+    if exit_code is None:
+        return START_ERROR_CODE
+    return exit_code if exit_code >= 0 else SIGNAL_BASE - exit_code

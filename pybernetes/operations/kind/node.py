@@ -102,6 +102,7 @@ class KindNode:
         """The mirror pods, each with the name of its process."""
         self._processes: dict[str, Any] = {}
         """The supervisor's latest status of each process, by name."""
+        self._exit_codes: dict[str, int | None] = {}
         self._changed = asyncio.Event()
 
     def find(self, namespace: str, name: str) -> Pod | None:
@@ -149,9 +150,9 @@ class KindNode:
             reader, writer = await asyncio.open_unix_connection(sock=control)
             with closing(writer):
                 async for line in reader:
-                    self._processes = {
-                        process["name"]: process for process in orjson.loads(line)["processes"]
-                    }
+                    status = orjson.loads(line)
+                    self._processes = {process["name"]: process for process in status["processes"]}
+                    self._exit_codes = status.get("exit_codes", {})  # an older supervisor has none
                     self._changed.set()
 
     async def _sync(self, pods: Informer[Pod], reporter: MirrorReporter) -> bool:
@@ -163,7 +164,9 @@ class KindNode:
         for name, pod in self._pods:
             cached_pod = pods.get(pod.metadata.namespace, pod.metadata.name)
             mirror = cached_pod if cached_pod is not None and mirrors(cached_pod, pod) else None
-            desired_status = status_of(mirror or pod, self._processes[name], self._node_ip, now)
+            desired_status = status_of(
+                mirror or pod, self._processes[name], self._exit_codes.get(name), self._node_ip, now
+            )
             if mirror is None or status_patch(mirror, desired_status):
                 is_current = False
                 await reporter.write_status(pod, desired_status)

@@ -8,6 +8,7 @@ import pytest
 
 from pybernetes.cli import in_docker_up, main
 from pybernetes.cli.arguments import without_selection
+from pybernetes.cluster.settings import format_flags
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 from pybernetes.operations.in_docker import agent, container, engine, forwarder, image, ports
 
@@ -110,7 +111,7 @@ def test_flags_are_passed_to_the_container_unchanged():
     fields = in_docker_up.given_fields(
         main.build_parser().parse_args(["up", "--in-docker", *flags])
     )
-    assert sorted(in_docker_up.flags(fields)) == sorted(flags)
+    assert sorted(format_flags(fields)) == sorted(flags)
     command = ["why", "pod", "--data", "d", "-n", "ns", "web", "--name=two", "--namespace=x"]
     assert without_selection(command) == ["why", "pod", "-n", "ns", "web", "--namespace=x"]
 
