@@ -1,10 +1,20 @@
 """The API server: the Kubernetes API over REST and gRPC, on any etcd v3 store.
 
-Owns the API semantics: authorization, object schemas, writes and watches. Calls the store, webhooks
-and node agents. Holds no state outside the store: its caches are rebuilt at every start.
+It decides who may do what, which objects are valid, and what writes and watches mean. It calls the
+store, webhooks and node agents. All its state is in the store: its caches are rebuilt at every
+start.
 
-`__main__` starts `workers`. Each runs `app`, which wires the parts together with `optional` and
-`metrics`. Below them, the layers are, from the top:
+To follow a request such as `kubectl apply`, read these modules in order:
+
+1. `http/server.py` receives it, and `http/handler.py` authenticates, queues, authorizes and routes
+   it. For gRPC, `servicers/gate.py` and `servicers/objects.py` do the same.
+2. `operations.py` decodes the body, and chooses the code for the verb and subresource.
+3. `writing/registry.py` runs admission, defaulting and validation.
+4. `writing/transact.py` commits the result to the store.
+5. `storage/cache.py` receives the change from the store, and passes it to the watchers.
+
+`__main__` starts one or more `workers`. Each runs `app`, which builds the server with `wiring`,
+`optional` and `metrics`. Below them, the layers are, from the top:
 
     controllers              system objects, default roles, CRDs and APIServices
     servicers, http          gRPC and REST
@@ -16,16 +26,19 @@ and node agents. Holds no state outside the store: its caches are rebuilt at eve
     storage                  the etcd client and the watch caches
     config, settings, core   flags and files; the pure rules of each resource
 
-The watch cache (`core/watching/`) keeps lists in immutable segments (ADR 16), and indexes watchers
-by selector value. It tracks unreadable values by key. An API server without a quorum ends its
-watches and turns clients away, so that they fail over (`storage/quorum.py`).
+Four names recur. A `tree` is an object as parsed JSON, and `raw` is that JSON as bytes. An `entry`
+is an object in the watch cache. `served` is a resource in one API version, with its schema.
 
-Workers are complete API servers behind one port (ADR 39). The first accepts all connections, passes
-them on, and restarts the others by the supervisor's rule.
+The main design decisions:
 
-API servers establish and finalize CRDs themselves (`controllers/crds.py`). A schema is compiled on
-first use, and stored objects are defaulted and converted on read (`core/custom/`).
-
-To serve a Kubernetes version, `core/emulation/` takes away what later releases and feature
-gates added, which `pybernetes/machinery/releases.toml` lists (ADR 40 and 46).
+- The watch cache (`core/watching/`) keeps lists in immutable segments (ADR 16), and indexes
+  watchers by selector value. It records the keys of stored values that cannot be read.
+- An API server that cannot reach a quorum of the store ends its watches and turns clients away, so
+  that they fail over (`storage/quorum.py`).
+- Workers are complete API servers behind one port (ADR 39). The first accepts all connections and
+  passes them on. It restarts the other workers as the supervisor restarts services.
+- API servers establish and finalize CRDs themselves (`controllers/crds.py`). A schema is compiled
+  on first use, and stored objects are defaulted and converted on read (`core/custom/`).
+- To serve an older Kubernetes version, `core/emulation/` takes away what later releases and feature
+  gates added, which `pybernetes/machinery/releases.toml` lists (ADR 40 and 46).
 """

@@ -17,8 +17,13 @@ from .settings.admission_plugins import enabled_plugins
 from .settings.options import FlowControlOptions
 
 PORT = 6443
+PORT_MAX = 65535
+_UNLIMITED_LIFETIME_S = 1 << 32
 TOKEN_LIFETIME_MIN_S = 10
-"""Differs: Kubernetes requires at least an hour, which is too long for testing renewal."""
+"""The lowest --service-account-max-token-expiration.
+
+Differs: Kubernetes requires at least an hour, which is too long for testing renewal.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,16 +165,16 @@ class Config(FlowControlOptions):
     def token_lifetime_max_s(self) -> int:
         """The longest lifetime of a service account token. Raises ValueError."""
         text = self.service_account_max_token_expiration
-        return durations.parse(text) // 1_000_000_000 if text else 1 << 32
+        return durations.parse(text) // 1_000_000_000 if text else _UNLIMITED_LIFETIME_S
 
     def __post_init__(self) -> None:
         """Translate kube-apiserver's flags, then validate. Raises ValueError."""
-        for name, value in _translated(self).items():
+        for name, value in _overridden_fields(self).items():
             object.__setattr__(self, name, value)
         with checking("--service-cidr", self.service_cidr):
             if len(set(self.ip_families)) < len(self.ip_families):
                 raise ValueError("must have at most one range of each IP family")
-            if any(ipaddress.ip_network(each).num_addresses == 1 for each in self.service_cidrs):
+            if any(ipaddress.ip_network(cidr).num_addresses == 1 for cidr in self.service_cidrs):
                 raise ValueError("a range has no room for Services")
         if self.load_balancer_cidr:
             with checking("--load-balancer-cidr", self.load_balancer_cidr):
@@ -187,6 +192,7 @@ class Config(FlowControlOptions):
                 raise ValueError("several workers require Linux")
             if self.workers > 1 and not (self.tls_cert and self.service_account_key):
                 raise ValueError("several workers require --tls-cert and --service-account-key")
+        # The following settings are parsed only for the errors that they raise.
         enabled_plugins(self.enable_admission_plugins, self.disable_admission_plugins)
         releases.parse(self.emulated_version, self.feature_gates)
         _check_advertised_address(self)
@@ -203,7 +209,7 @@ class Config(FlowControlOptions):
             raise ValueError(f"--service-account-jwks-uri: requires https scheme, got {uri}")
         with checking("--node-port-range", self.node_port_range):
             first, last = self.node_ports
-            if not 0 < first <= last < 1 << 16:
+            if not 0 < first <= last <= PORT_MAX:
                 raise ValueError("must be an ascending range of ports from 1 to 65535")
 
     @property
@@ -215,12 +221,12 @@ class Config(FlowControlOptions):
     def service_cidrs(self) -> tuple[str, ...]:
         """The Service ranges in canonical form, the primary one first. Raises ValueError."""
         texts = self.service_cidr.split(",")
-        return tuple(str(ipaddress.ip_network(each.strip())) for each in texts)
+        return tuple(str(ipaddress.ip_network(text.strip())) for text in texts)
 
     @property
     def ip_families(self) -> tuple[str, ...]:
         """The families of `service_cidrs`."""
-        return tuple("IPv6" if ":" in each else "IPv4" for each in self.service_cidrs)
+        return tuple("IPv6" if ":" in cidr else "IPv4" for cidr in self.service_cidrs)
 
     @property
     def components(self) -> Mapping[str, Endpoint]:
@@ -263,8 +269,11 @@ def _check_advertised_address(config: Config) -> None:
             raise ValueError(f"{cause.field}: {cause.message}")
 
 
-def _translated(config: Config) -> dict[str, object]:
-    """Return the settings that were given in kube-apiserver's formats. Raises ValueError."""
+def _overridden_fields(config: Config) -> dict[str, object]:
+    """Return the fields that other flags override, such as `listen` by --secure-port.
+
+    Most of those flags exist for compatibility with kube-apiserver. Raises ValueError.
+    """
     settings: dict[str, object] = {"workers": config.workers or worker_count.automatic()}
     host, _, port = config.listen.rpartition(":")
     if config.bind_address:
@@ -274,7 +283,7 @@ def _translated(config: Config) -> dict[str, object]:
         settings["listen"] = f"{host}:{port}"
     if config.secure_port is not None:
         with checking("--secure-port", config.secure_port):
-            if not 0 < config.secure_port < 1 << 16:
+            if not 0 < config.secure_port <= PORT_MAX:
                 raise ValueError("must be 1 to 65535")
         settings["listen"] = f"{host}:{config.secure_port}"
         if config.advertise_port == PORT:
@@ -284,11 +293,14 @@ def _translated(config: Config) -> dict[str, object]:
             if (interval_ns := durations.parse(config.etcd_compaction_interval)) < 0:
                 raise ValueError("must not be negative")
         settings["compaction_interval_s"] = interval_ns / 1e9
-    settings["etcd_servers"] = tuple(_without_scheme(each, config) for each in config.etcd_servers)
+    settings["etcd_servers"] = tuple(
+        _without_scheme(server, config) for server in config.etcd_servers
+    )
     return settings
 
 
 def _without_scheme(server: str, config: Config) -> str:
+    """Return an etcd server as host:port. Raises ValueError if its URL contradicts --etcd-ca."""
     scheme, _, address = server.partition("://")
     with checking("--etcd-servers", server):
         if scheme == "https" and config.etcd_ca is None:

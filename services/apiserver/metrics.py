@@ -68,9 +68,9 @@ class ApiServerMetrics:
         self._flow_control = flow_control
 
     def collect(self) -> "Iterator[Metric]":
-        yield from self._requests()
-        yield from self._load()
-        yield from self._storage()
+        yield from self._request_metrics()
+        yield from self._load_metrics()
+        yield from self._storage_metrics()
         yield from self._webhooks.collect()
         yield labelled(
             "aggregator_unavailable_apiservice",
@@ -91,7 +91,7 @@ class ApiServerMetrics:
             "Remaining lifetime of the client certificates that requests present.",
             self._callers.expirations_s,
         )
-        values = [self._version[_camel(name)] for name in _BUILD_LABELS]
+        values = [self._version[_camel_case(name)] for name in _BUILD_LABELS]
         yield labelled(
             "kubernetes_build_info", "Version and build information.", _BUILD_LABELS, [(values, 1)]
         )
@@ -102,37 +102,44 @@ class ApiServerMetrics:
         for entry in entries:
             yield (entry.name,), 0 if is_available(entry.tree()) else 1
 
-    def _requests(self) -> "Iterator[Metric]":
-        series = self._recorder.series()
+    def _request_metrics(self) -> "Iterator[Metric]":
+        """Yield the metrics of completed requests.
+
+        A series' `key` has the values of `LABELS`, followed by that of `dry_run`. So `key[:-1]` is
+        the key for a metric without the `dry_run` label.
+        """
+        all_series = self._recorder.series()
         yield labelled(
             "apiserver_request_total",
             "Completed requests.",
             (*LABELS, "dry_run", "component", "code"),
             [
-                ((*one.key, COMPONENT, str(code)), count)
-                for one in series
-                for code, count in one.codes.items()
+                ((*series.key, COMPONENT, str(code)), count)
+                for series in all_series
+                for code, count in series.codes.items()
             ],
         )
         yield labelled_histogram(
             "apiserver_request_duration_seconds",
             "Request latency.",
             (*LABELS, "dry_run", "component"),
-            [((*one.key, COMPONENT), one.seconds) for one in series if one.codes],
+            [((*series.key, COMPONENT), series.seconds) for series in all_series if series.codes],
         )
         yield labelled_histogram(
             "apiserver_request_sli_duration_seconds",
             "Request latency, excluding admission webhooks and waiting in APF queues.",
             (*LABELS, "component"),
             [
-                ((*key, COMPONENT), took)
-                for key, took in self._recorder.sli_seconds.items()
-                if took.count
+                ((*key, COMPONENT), durations)
+                for key, durations in self._recorder.sli_seconds.items()
+                if durations.count
             ],
         )
         throttled: Counter[tuple[str, ...]] = Counter()
-        for one in series:
-            throttled[*one.key[:-1], COMPONENT, str(TooManyRequests.http_code)] += one.throttled
+        for series in all_series:
+            throttled[*series.key[:-1], COMPONENT, str(TooManyRequests.http_code)] += (
+                series.throttled
+            )
         yield labelled(
             "apiserver_request_terminations_total",
             "Requests that the API server rejected to protect itself.",
@@ -144,13 +151,14 @@ class ApiServerMetrics:
             "Response size in bytes, before compression.",
             (*LABELS, "component"),
             [
-                ((*one.key[:-1], COMPONENT), one.sizes)
-                for one in series
-                if one.sizes.count and not one.key[-1]
+                ((*series.key[:-1], COMPONENT), series.sizes)
+                for series in all_series
+                if series.sizes.count and not series.key[-1]
             ],
         )
 
-    def _load(self) -> "Iterator[Metric]":
+    def _load_metrics(self) -> "Iterator[Metric]":
+        """Yield the metrics of running requests and watches."""
         yield labelled(
             "apiserver_current_inflight_requests",
             "Requests in flight, excluding long-running ones.",
@@ -162,31 +170,38 @@ class ApiServerMetrics:
             "Watches and other streams that are open.",
             (*LABELS, "component"),
             [
-                ((*one.key[:-1], COMPONENT), one.running)
-                for one in self._recorder.series()
-                if one.running
+                ((*series.key[:-1], COMPONENT), series.running)
+                for series in self._recorder.series()
+                if series.running
             ],
         )
         yield labelled(
             "apiserver_watch_events_total",
             "Events sent to watch clients.",
             ("group", "version", "resource"),
-            [(_names(resource), count) for resource, count in self._watches.event_counts.items()],
+            [
+                (_group_version_resource(resource), count)
+                for resource, count in self._watches.event_counts.items()
+            ],
         )
 
-    def _storage(self) -> "Iterator[Metric]":
+    def _storage_metrics(self) -> "Iterator[Metric]":
+        """Yield the metrics of stored objects and of requests to the store."""
         counts = self._caches.counts()
         yield labelled(
             "apiserver_storage_objects",
             "Stored objects.",
             ("resource",),
-            [((_qualified_name(*owner),), count) for owner, count in counts.items()],
+            [
+                ((_qualified_name(*group_resource),), count)
+                for group_resource, count in counts.items()
+            ],
         )
         yield labelled(
             "apiserver_resource_objects",
             "Stored objects.",
             ("group", "resource"),
-            [(owner, count) for owner, count in counts.items()],
+            [(group_resource, count) for group_resource, count in counts.items()],
         )
         unreadable = self._caches.unreadable
         yield labelled(
@@ -205,7 +220,7 @@ class ApiServerMetrics:
             "apiserver_init_events_total",
             "Objects read when the caches were filled.",
             ("group", "resource"),
-            [(owner, count) for owner, count in self._caches.loaded.items()],
+            [(group_resource, count) for group_resource, count in self._caches.loaded.items()],
         )
         yield labelled_histogram(
             "etcd_request_duration_seconds",
@@ -215,7 +230,7 @@ class ApiServerMetrics:
         )
 
 
-def _names(resource: Resource) -> tuple[str, str, str]:
+def _group_version_resource(resource: Resource) -> tuple[str, str, str]:
     return resource.group, resource.version, resource.plural
 
 
@@ -223,6 +238,6 @@ def _qualified_name(group: str, plural: str) -> str:
     return f"{plural}.{group}" if group else plural
 
 
-def _camel(name: str) -> str:
+def _camel_case(name: str) -> str:
     first, *rest = name.split("_")
     return first + "".join(word.title() for word in rest)

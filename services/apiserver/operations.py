@@ -1,4 +1,8 @@
-"""The operations of the API on any resource and subresource, for REST and gRPC alike."""
+"""The verbs of the API on any resource and subresource, for REST and gRPC alike.
+
+A request arrives here after authorization. This module decodes its body and dispatches it, mostly
+to `reading/` or `writing/`.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -44,8 +48,8 @@ from .wire.decode import (
     read,
 )
 from .writing.admission_chain import Attributes
-from .writing.apply_configurations import configuration
-from .writing.eviction import Evictions
+from .writing.apply_configurations import parse_configuration
+from .writing.eviction import CREATED_STATUS, Evictions
 from .writing.ownership import apply_needs_manager, force_needs_apply, set_unstored_managers
 from .writing.pacing import Pacing
 from .writing.patches import PatchRequest, PatchType
@@ -55,14 +59,6 @@ from .writing.template_cache import TemplateCache
 
 DELETES_MAX = 32
 """Maximum concurrent deletes in one deletecollection."""
-
-_CREATED: Json = {
-    "kind": "Status",
-    "apiVersion": "v1",
-    "metadata": {},
-    "status": "Success",
-    "code": 201,
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +125,7 @@ class Operations:
         Raises NotFound.
         """
         resource_type = self.resources.at(group, version, plural)
-        if resource_type is None and "." in group:
+        if resource_type is None and "." in group:  # every CRD's group has a dot
             await self._watches.catch_up()
         return resource_type or self.resources.find(group, version, plural)
 
@@ -138,9 +134,11 @@ class Operations:
         api_services = self.resources.find("apiregistration.k8s.io", "v1", "apiservices")
         # a consistent list brings all caches up to date, and with them the served CRDs
         registered = await self._reader.list(api_services, Selection(), ListOptions())
-        found = [each for each in self.resources.all() if self._reader.has_any(each, namespace)]
+        non_empty = [
+            served for served in self.resources.all() if self._reader.has_any(served, namespace)
+        ]
         is_aggregated = any(b'"service"' in entry.raw for entry in registered.items)
-        return [*found, api_services] if is_aggregated else found
+        return [*non_empty, api_services] if is_aggregated else non_empty
 
     async def get(self, target: Target, resource_version: str = "") -> bytes:
         """Return an object, or a subresource of it, as JSON."""
@@ -183,7 +181,10 @@ class Operations:
         *,
         needs_name: bool = False,
     ) -> Written:
-        """Create an object, or handle a create on a subresource such as binding or eviction."""
+        """Create an object, or handle a create on a subresource such as binding or eviction.
+
+        `needs_name` requires a Binding to name its pod in the body, as REST does.
+        """
         resource_type = target.served
         plural = target.served.resource.plural
         check_verb(resource_type, target.subresource, "create")
@@ -191,22 +192,9 @@ class Operations:
         if target.subresource == "binding" or plural == "bindings":
             return await self._bind(target, body, media_type, options, needs_name)
         if target.subresource == "eviction":
-            decoded = self._decode_subresource(target, body, media_type, options)
-            with warn_on_error(decoded.warnings):
-                _check_namespace(target, decoded.tree)
-                await self._admit(target, decoded.tree, options)
-                pod = resource_type, target.namespace, target.name
-                written = await self._evictions.evict(*pod, decoded.tree, dry_run=options.dry_run)
-            return replace(written, warnings=decoded.warnings)
+            return await self._evict(target, body, media_type, options)
         if target.subresource == "token":
-            decoded = self._decode_subresource(target, body, media_type, options)
-            set_unstored_managers(
-                REQUEST, decoded.tree, options.manager, self._clock.now(), "token"
-            )
-            with warn_on_error(decoded.warnings):
-                await self._admit(target, decoded.tree, options)
-                issued = await self._tokens.issue(target.namespace, target.name, decoded.tree)
-            return Written(orjson.dumps(issued), is_new=True, warnings=decoded.warnings)
+            return await self._issue_token(target, body, media_type, options)
         if target.subresource:
             raise MethodNotAllowed(
                 "the server does not allow this method on the requested resource"
@@ -219,7 +207,7 @@ class Operations:
                     resource_type.resource, target.namespace, decoded.tree, user, options.manager
                 )
             return Written(orjson.dumps(review), is_new=True, warnings=decoded.warnings)
-        options = options.by(user)
+        options = options.with_user(user)
         return await self._create(resource_type, target.namespace, request_body, options)
 
     async def _create(
@@ -229,6 +217,7 @@ class Operations:
         request_body: RequestBody,
         options: Options,
     ) -> Written:
+        """Create a stored object, from a cached template if the request repeats an earlier one."""
         key = self._templates.key(resource_type, namespace, request_body, options)
         if key is not None:
             written = await self._templates.create(
@@ -245,7 +234,7 @@ class Operations:
         except Invalid:
             self._templates.forget(request_body)
             raise
-        written = _warned(written, decoded)
+        written = _with_body_warnings(written, decoded)
         if key is not None:
             self._templates.keep(key, written)
         return written
@@ -262,7 +251,7 @@ class Operations:
         """Replace an object, or a subresource of it."""
         check_verb(target.served, target.subresource, "update")
         await self._pacing.wait(target.served.resource)
-        options = options.by(target.user)
+        options = options.with_user(target.user)
         type_ = scale.written_as(target.served, target.subresource).type
         decode_body = partial(decode, body, media_type, type_, options.validation)
         decoded = decode_body()
@@ -280,20 +269,23 @@ class Operations:
                 subresource=target.subresource,
                 reread=lambda: decode_body().tree,
             )
-        return _warned(written, decoded)
+        return _with_body_warnings(written, decoded)
 
     async def patch(self, target: Target, request: PatchRequest, options: Options) -> Written:
         """Patch an object, or a subresource of it."""
         check_verb(target.served, target.subresource, "patch")
         await self._pacing.wait(target.served.resource)
-        options = options.by(target.user)
+        options = options.with_user(target.user)
         if request.type is PatchType.APPLY:
             return await self._apply(target, request, options)
         if options.force:
             raise force_needs_apply()
         if options.manager == auto_rollback.MANAGER and target.subresource == "status":
-            pod = partial(Target, self.resources.find("", "v1", "pods"), target.namespace)
-            body = await self.sealed_logs.added_to(request.body, lambda name: self.get(pod(name)))
+            # The status of an automatic rollback gets the last logs of the pods that failed.
+            pod_target = partial(Target, self.resources.find("", "v1", "pods"), target.namespace)
+            body = await self.sealed_logs.added_to(
+                request.body, lambda name: self.get(pod_target(name))
+            )
             request = replace(request, body=body)
         return await self._registry.patch(
             target.served,
@@ -310,7 +302,7 @@ class Operations:
             raise apply_needs_manager()
         type_ = scale.written_as(target.served, target.subresource).type
         try:
-            decoded = configuration(request.body, type_, options.validation)
+            decoded = parse_configuration(request.body, type_, options.validation)
         except ApiError:
             if target.subresource:  # NotFound comes first, since this apply cannot create
                 await self.get(replace(target, subresource=""))
@@ -324,7 +316,7 @@ class Operations:
                 options,
                 subresource=target.subresource,
             )
-        return _warned(written, decoded)
+        return _with_body_warnings(written, decoded)
 
     async def delete(
         self,
@@ -366,12 +358,12 @@ class Operations:
         """Delete the selected objects; return their state before deletion."""
         check_verb(target.served, target.subresource, "deletecollection")
         options = self.delete_options(body, overrides, media_type)
-        deletion.is_unsafe(options, is_collection=True)
+        deletion.is_unsafe(options, is_collection=True)  # raises Invalid if so
         selected = self._selection(target, selectors)
         list_result = await self._reader.list(target.served, selected, ListOptions())
-        entries = list_result.items
+        entries = list_result.items  # one iterator, which all tasks share
 
-        async def work() -> None:
+        async def delete_remaining() -> None:
             for entry in entries:
                 await self._pacing.wait(target.served.resource)
                 with partly_done():
@@ -387,7 +379,7 @@ class Operations:
         try:
             async with TaskGroup() as tasks:
                 for _ in islice(list_result.items, DELETES_MAX):
-                    tasks.create_task(work())
+                    tasks.create_task(delete_remaining())
         except* ApiError as failures:
             failure = failures.exceptions[0]
         else:
@@ -398,7 +390,7 @@ class Operations:
         """Run admission for a connect request; `options_of_kind` builds its options object."""
         if not self._registry.has_admission("connect", target.served.resource, target.subresource):
             return
-        kind = self._kind_of(target)
+        kind = self.resources.scheme.type_of(target.served, target.subresource)
         tree = {"kind": kind.short_name, "apiVersion": kind.api_version, **options_of_kind(kind)}
         await self._admit(target, tree, Options(), verb="connect")
 
@@ -438,6 +430,7 @@ class Operations:
     async def _bind(
         self, target: Target, body: bytes, media_type: str, options: Options, needs_name: bool
     ) -> Written:
+        """Assign a pod to the node that a Binding names."""
         type_ = self.resources.scheme.kind("", "v1", "Binding")
         assert type_ is not None
         decoded = decode(body, media_type, type_, options.validation)
@@ -458,28 +451,43 @@ class Operations:
                 lambda pod: pods.bind(pod, decoded.tree, self._clock.now(), self.resources.release),
                 dry_run=options.dry_run,
             )
-        return Written(orjson.dumps(_CREATED), is_new=True, warnings=decoded.warnings)
+        return Written(orjson.dumps(CREATED_STATUS), is_new=True, warnings=decoded.warnings)
 
-    def _kind_of(self, target: Target) -> Type:
-        """Return the type of a subresource's request body."""
-        return self.resources.scheme.type_of(target.served, target.subresource)
+    async def _evict(
+        self, target: Target, body: bytes, media_type: str, options: Options
+    ) -> Written:
+        decoded = self._decode_subresource(target, body, media_type, options)
+        with warn_on_error(decoded.warnings):
+            _check_namespace(target, decoded.tree)
+            await self._admit(target, decoded.tree, options)
+            written = await self._evictions.evict(
+                target.served, target.namespace, target.name, decoded.tree, dry_run=options.dry_run
+            )
+        return replace(written, warnings=decoded.warnings)
+
+    async def _issue_token(
+        self, target: Target, body: bytes, media_type: str, options: Options
+    ) -> Written:
+        decoded = self._decode_subresource(target, body, media_type, options)
+        set_unstored_managers(REQUEST, decoded.tree, options.manager, self._clock.now(), "token")
+        with warn_on_error(decoded.warnings):
+            await self._admit(target, decoded.tree, options)
+            issued = await self._tokens.issue(target.namespace, target.name, decoded.tree)
+        return Written(orjson.dumps(issued), is_new=True, warnings=decoded.warnings)
 
     def _decode_subresource(
         self, target: Target, body: bytes, media_type: str, options: Options
     ) -> Decoded:
-        return decode(body, media_type, self._kind_of(target), options.validation)
+        type_ = self.resources.scheme.type_of(target.served, target.subresource)
+        return decode(body, media_type, type_, options.validation)
 
     def _selection(self, target: Target, selectors: Selectors) -> Selection:
         return selection(
-            target.served,
-            target.namespace,
-            selectors.labels,
-            selectors.fields,
-            target.name,
+            target.served, target.namespace, selectors.labels, selectors.fields, target.name
         )
 
 
-def _warned(written: Written, decoded: Decoded) -> Written:
+def _with_body_warnings(written: Written, decoded: Decoded) -> Written:
     """Add the warnings about a request's body."""
     if not decoded.warnings:
         return written

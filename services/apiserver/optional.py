@@ -1,4 +1,8 @@
-"""Optional parts of the API server, enabled by its settings."""
+"""Builds the parts of the API server that its settings turn on or off.
+
+`wiring/` calls these functions at startup. The code for encryption, static admission manifests and
+auditing is imported only if it is needed.
+"""
 
 import asyncio
 import math
@@ -26,7 +30,7 @@ if TYPE_CHECKING:
     from .storage.encryption.transformer import Transformer
 
 
-def vault(
+def start_encryption(
     config: Config, layout: paths.Layout, clock: Clock, ids: Ids, tasks: asyncio.TaskGroup
 ) -> "Transformer | None":
     """Return the encryption transformer, or None if encryption is off. Raises ValueError."""
@@ -42,7 +46,7 @@ def vault(
     return transformer
 
 
-def admission_manifests(settings: Settings, tasks: asyncio.TaskGroup) -> None:
+def load_admission_manifests(settings: Settings, tasks: asyncio.TaskGroup) -> None:
     """Load and follow each enabled plugin's `staticManifestsDir`. Raises ValueError."""
     for plugin, configuration in settings.configurations.items():
         if plugin in settings.enabled and configuration.get("staticManifestsDir"):
@@ -52,7 +56,7 @@ def admission_manifests(settings: Settings, tasks: asyncio.TaskGroup) -> None:
             tasks.create_task(directory.follow(), name=f"manifests-{plugin}")
 
 
-def auditor(
+def start_auditor(
     config: Config, clock: Clock, tasks: asyncio.TaskGroup, resources: AsyncExitStack
 ) -> "Auditor | None":
     """Return the Auditor, or None if auditing is off. Raises ValueError."""
@@ -65,7 +69,7 @@ def auditor(
     return settings.auditor(config, clock, tasks, resources)
 
 
-def flow_control(
+def start_flow_control(
     config: Config,
     served: ServedResources,
     registry: Registry,

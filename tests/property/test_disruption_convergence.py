@@ -122,7 +122,7 @@ def test_stale_disruption_target_condition_is_reset(faults: Faults) -> None:
     world = world_of(1, {"minAvailable": 1})
     [pod] = world.all(Pod)
     tree = world.objects[Pod.resource.plural, pod.metadata.name]
-    marked = eviction.marked(tree, {}, Pod.resource, world.now)
+    marked = eviction.with_disruption_target(tree, {}, Pod.resource, world.now)
     world.edit(Pod, pod.metadata.name, {"status": marked["status"]}, status=True)
     world.settle(faults)
     assert disruption.stale_at(world.one(Pod, pod.metadata.name)) is not None

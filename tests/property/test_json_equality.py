@@ -59,11 +59,11 @@ def test_such_a_change_of_a_custom_resource_has_a_generation_and_conflicts(pair)
     served = stored_by(Definition(orjson.dumps(crd), 1))
     preparer = Preparer(FakeClock(), SequentialIds())
     old, config = (resource("Thing", "one", value=each) for each in pair)
-    preparer.new(old, served, "default", Options(manager="first"))
+    preparer.prepare_create(old, served, "default", Options(manager="first"))
     old["metadata"]["resourceVersion"] = "1"
 
     new = {**copy.deepcopy(old), "spec": config["spec"]}
-    preparer.replaced(served, "default", "one", old, new, Options())
+    preparer.decide_update(served, "default", "one", old, new, Options())
     assert new["metadata"]["generation"] == 1 + differ(*pair)
 
     try:

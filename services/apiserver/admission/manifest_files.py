@@ -119,7 +119,7 @@ class ManifestDirectory:
         tree = normalised(tree, served.type, FieldValidation.STRICT).tree
         _check_static(tree)
         trees.members(tree, "metadata").pop("resourceVersion", None)
-        self._preparer.new(tree, served, "", Options())
+        self._preparer.prepare_create(tree, served, "", Options())
         yield resource, tree | {STATIC: True}
 
 

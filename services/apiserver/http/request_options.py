@@ -5,7 +5,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.transport.http.query import Query
 
 from ..core.rules import checks
-from ..core.watching.unreadable import OPTION
+from ..core.watching.unreadable import UNSAFE_DELETE_OPTION
 from ..operations import Selectors
 from ..wire.decode import field_validation
 from ..wire.messages import Request
@@ -77,8 +77,8 @@ def deletion(query: Query) -> Json:
         delete_options["propagationPolicy"] = policy
     if (orphans := query.optional_flag("orphanDependents")) is not None:
         delete_options["orphanDependents"] = orphans
-    if query.optional_flag(OPTION):
-        delete_options[OPTION] = True
+    if query.optional_flag(UNSAFE_DELETE_OPTION):
+        delete_options[UNSAFE_DELETE_OPTION] = True
     return delete_options
 
 

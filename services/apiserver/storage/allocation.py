@@ -33,6 +33,7 @@ SERVICE_CIDRS = Resource("networking.k8s.io", "v1", "ServiceCIDR", "servicecidrs
 PORTS = paths.CLAIMS + "nodeports/"
 MANAGER = "ipallocator.k8s.io"
 _BEFORE_PLACEHOLDER_PORTS = 32768
+"""A dry run gets placeholder node ports, which count up from the one after this."""
 
 
 def address_key(address: str) -> str:
@@ -74,12 +75,14 @@ class _Ports:
         return number in self._taken or number in self._used
 
     def take(self, number: int) -> str:
-        """Return why the port is not available, or "" if it is."""
-        why = self._range.problem(number, self) if self._rng or number in self else ""
+        """Take a requested port; return why it is not available, or "" if it is."""
+        is_checked = self._rng is not None or number in self  # a dry run ignores the range
+        why = self._range.problem(number, self) if is_checked else ""
         self._taken.add(number)
         return why
 
     def take_free(self, subject: str) -> int:
+        """Take and return any free port. `subject` names it in the error for a full range."""
         try:
             if self._rng:
                 number = self._range.allocate(self, self._rng)
@@ -103,7 +106,7 @@ class Allocation:
         clock: Clock,
         ids: Ids,
     ) -> None:
-        """`cidrs` returns the ready ServiceCIDR ranges. Addresses in `avoided` come last."""
+        """`cidrs` returns the ready ServiceCIDRs. Addresses in `avoided` are chosen last."""
         self._avoided = ip_network(avoided) if avoided else ()
         self._cidrs = cidrs
         self.node_ports = node_ports
@@ -138,11 +141,12 @@ class Allocation:
         As in Kubernetes, a dry run gets placeholders, and its requests are checked only in part.
         """
         version = trees.text(old, "metadata.resourceVersion")
-        rng = random.Random(f"{trees.text(new, 'metadata.uid')}/{version}")
+        seed = f"{trees.text(new, 'metadata.uid')}/{version}"
+        rng = None if dry_run else random.Random(seed)
         if services.needs_cluster_ip(new):
             used = () if dry_run else _Claimed(address_key, *claims)
-            self._allocate_addresses(new, old, used, None if dry_run else rng)
-        ports = _Ports(self.node_ports, _Claimed(_port_key, *claims), None if dry_run else rng)
+            self._allocate_addresses(new, old, used, rng)
+        ports = _Ports(self.node_ports, _Claimed(_port_key, *claims), rng)
         if service_rules.type_of(new) in service_rules.WITH_NODE_PORTS:
             _allocate_ports(new, old, ports)
         if not service_rules.has_health_port(new):
@@ -155,9 +159,13 @@ class Allocation:
     def _allocate_addresses(
         self, new: Json, old: Json | None, used: Container[str], rng: random.Random | None
     ) -> None:
-        addresses, families = (trees.items(new, f"spec.{x}") for x in ("clusterIPs", "ipFamilies"))
-        for address in addresses[len(trees.items(old, "spec.clusterIPs")) :]:
-            if why := address_problem(address, _ranges(self._cidrs(), ips.family(address)), used):
+        """Check the newly requested cluster IPs, and choose one for each family that has none."""
+        addresses = trees.items(new, "spec.clusterIPs")
+        families = trees.items(new, "spec.ipFamilies")
+        old_count = len(trees.items(old, "spec.clusterIPs"))
+        for address in addresses[old_count:]:
+            ranges = _ranges(self._cidrs(), ips.family(address))
+            if why := address_problem(address, ranges, used):
                 reason = f"failed to allocate IP {address}: {why}"
                 raise _invalid(new, "spec.clusterIPs", addresses, reason)
         # Earlier releases stored Services with two families and one address.
@@ -169,11 +177,12 @@ class Allocation:
     def _free_address(
         self, new: Json, family: str, used: Container[str], rng: random.Random | None
     ) -> str:
-        for each in _ranges(self._cidrs(), family):
+        """Choose a free cluster IP. A dry run (no `rng`) gets the network address instead."""
+        for ip_range in _ranges(self._cidrs(), family):
             if rng is None:
-                return str(each.network.network_address)
+                return str(ip_range.network.network_address)
             try:
-                return each.allocate(used, rng, self._avoided)
+                return ip_range.allocate(used, rng, self._avoided)
             except RangeFullError:
                 continue
         raise unallocated(f'a serviceIP for Service "{trees.name_of(new)}"')
@@ -188,11 +197,12 @@ class Allocation:
         has_addresses = services.needs_cluster_ip(service)
         addresses = trees.items(service, "spec.clusterIPs") if has_addresses else []
         return {
-            **{address_key(each): partial(self._record, each, service) for each in addresses},
+            **{address_key(ip): partial(self._ip_address_json, ip, service) for ip in addresses},
             **{_port_key(number): owner.encode for number in ports if number},
         }
 
-    def _record(self, address: str, service: Json) -> bytes:
+    def _ip_address_json(self, address: str, service: Json) -> bytes:
+        """Return the JSON of the IPAddress object that claims an address for a Service."""
         labels = {well_known.IP_FAMILY: ips.family(address), well_known.IP_MANAGED_BY: MANAGER}
         parent = {"namespace": trees.namespace_of(service), "name": trees.name_of(service)}
         tree = {
@@ -211,25 +221,36 @@ class Allocation:
 
 
 def _allocate_ports(new: Json, old: Json | None, free: _Ports) -> None:
-    """In a new Service, the ports of one number share a node port, and no others may."""
+    """Take the node ports that a Service requests, and choose the missing ones, in place.
+
+    On a create, entries with the same `port` (for TCP and UDP, say) share a node port, and other
+    entries must not. On an update, any entries may request the same node port.
+    """
     ports = trees.items(new, "spec.ports")
     is_new = old is None
-    shared = {x.get("port"): x["nodePort"] for x in reversed(ports) if x.get("nodePort")}
-    for port in services.ports_without_node_port(new) if is_new else ():
-        if port.get("port") in shared:
-            port["nodePort"] = shared[port.get("port")]
-    seen = {(0, number) for number in services.node_ports(old or {})}
+    # Reversed, so that the first entry of each `port` wins.
+    node_port_by_port = {
+        port.get("port"): port["nodePort"] for port in reversed(ports) if port.get("nodePort")
+    }
+    if is_new:
+        for port in services.ports_without_node_port(new):
+            if port.get("port") in node_port_by_port:
+                port["nodePort"] = node_port_by_port[port.get("port")]
+
+    any_port = 0
+    held = {(any_port, node_port) for node_port in services.node_ports(old or {})}
     for index, port in enumerate(ports):
-        number = port.get("nodePort")
-        owner = port.get("port") if is_new else 0
-        if number and (owner, number) not in seen:
-            if why := free.take(number):
-                raise _invalid(new, f"spec.ports[{index}].nodePort", number, why)
-            seen.add((owner, number))
+        node_port = port.get("nodePort")
+        holder = port.get("port") if is_new else any_port
+        if node_port and (holder, node_port) not in held:
+            if why := free.take(node_port):
+                raise _invalid(new, f"spec.ports[{index}].nodePort", node_port, why)
+            held.add((holder, node_port))
+
     for port in services.ports_without_node_port(new):
-        if not is_new or port.get("port") not in shared:
-            shared[port.get("port")] = free.take_free("a nodePort")
-        port["nodePort"] = shared[port.get("port")]
+        if not is_new or port.get("port") not in node_port_by_port:
+            node_port_by_port[port.get("port")] = free.take_free("a nodePort")
+        port["nodePort"] = node_port_by_port[port.get("port")]
 
 
 def _invalid(service: Json, field: str, value: object, reason: str) -> errors.ApiError:
@@ -239,4 +260,5 @@ def _invalid(service: Json, field: str, value: object, reason: str) -> errors.Ap
 
 @lru_cache(maxsize=16)
 def _ranges(cidrs: tuple[str, ...], family: str) -> tuple[ClusterIps, ...]:
+    """Return an allocator for each of the CIDRs that belong to an IP family."""
     return tuple(ClusterIps(cidr) for cidr in cidrs if (":" in cidr) == (family == "IPv6"))

@@ -1,7 +1,11 @@
-"""The caches of all resources, fed by one watch of the whole registry.
+"""The watch caches of all resources, fed by one watch of the store's `/registry/` prefix.
 
 One stream carries every resource, so all caches share one revision, and a list is consistent with
 the store as soon as that revision is reached.
+
+`load` fills the caches, and `follow` applies the changes from then on. A request that needs a newer
+revision waits in `wait_for`. Meanwhile `poll_progress` asks the store how far the watch has got,
+and reopens a watch that stays silent.
 """
 
 import asyncio
@@ -28,9 +32,7 @@ from .read_barrier import ReadBarrier
 from .unreadable import UnreadableObjects
 
 REPLAYED_REVISIONS = 1_000
-"""Revisions of history replayed at startup, so that watches from the previous process can resume
-without a relist.
-"""
+"""Revisions replayed at startup, so that the previous process's watches need no relist."""
 
 CONSISTENT_READ_TIMEOUT_S = 5.0
 """How long a consistent read waits for the caches to catch up with the store."""
@@ -58,7 +60,7 @@ log = get_logger("cache")
 
 
 Owner = tuple[str, str]
-"""Group and plural of a resource."""
+"""The group and plural of the resource that a key belongs to."""
 
 
 class Listener(Protocol):
@@ -102,10 +104,13 @@ class Caches:
         self._etcd = etcd
         self._layout = layout
         self._versions: dict[Owner, StoredVersions] = {}
-        self._is_outdated = self._is_stopping = False
+        self._needs_reload = False
+        """Whether the watch was abandoned in order to reload objects that became decryptable."""
+        self._is_stopping = False
         self._clock = Clock()
-        self._empty_since = 0  # for every resource that has no cache
-        self._caches = {each: WatchCache(self._clock, 0, self.budget) for each in self.loaded}
+        self._empty_since = 0
+        """The revision since which every resource without a cache is known to have no objects."""
+        self._caches = {owner: WatchCache(self._clock, 0, self.budget) for owner in self.loaded}
         self._fields_of = fields_of
         self._fields = {owner: fields_of(*owner) for owner in layout.resources()}
         self._listeners: dict[Owner, Listener] = {}
@@ -130,7 +135,7 @@ class Caches:
 
     def fields_of(self, resource: Resource) -> FieldsOf:
         """Return the function that extracts a resource's selectable fields."""
-        self.of(resource)
+        self.of(resource)  # registers a custom resource on first use
         return self._fields[resource.group, resource.plural]
 
     def listen(self, resource: Resource, listener: Listener) -> None:
@@ -145,9 +150,9 @@ class Caches:
 
     def entry_of(self, item: KeyValue, resource: Resource) -> Entry:
         """Return a value read from the store as an entry. Raises StorageReadError."""
-        self.of(resource)
+        self.of(resource)  # registers a custom resource on first use
         owner = (resource.group, resource.plural)
-        entry, unreadable = self._read(owner, item)
+        entry, unreadable = self._decode(owner, item)
         if unreadable is not None:
             raise read_error(*owner, [unreadable])
         assert entry is not None
@@ -161,18 +166,20 @@ class Caches:
         self._versions[owner] = versions
         if before is not None and before.api_versions == versions.api_versions:
             return
-        expired = cache.last_change_of(lambda entry: versions.fault(entry.raw))
+        # A watch must not resume across an event in a removed version, nor across the moment at
+        # which an object became readable or unreadable.
+        expired_revision = cache.last_change_of(lambda entry: versions.fault(entry.raw))
         for entry in cache.select(paths.prefix(resource), Selection()):
             unreadable = self.unreadable.of(resource).get(entry.key)
             if unreadable is not None and not unreadable.is_decoded:
                 continue
             if fault := versions.fault(entry.raw):
                 self.unreadable.add(owner, Unreadable(entry.key, fault, is_decoded=True))
-                expired = revision
+                expired_revision = revision
             elif self.unreadable.discard(owner, entry.key):
-                expired = revision
-        if expired:
-            cache.expire(expired)
+                expired_revision = revision
+        if expired_revision:
+            cache.expire(expired_revision)
         self.unreadable.report()
 
     def forget_versions(self, resource: Resource) -> None:
@@ -225,12 +232,14 @@ class Caches:
         Raises Unavailable if the store is unreachable.
         """
         self.newest = newest = await self._etcd.current_revision()
+        is_first_load = not self.revision
         try:
-            await self._load(newest if self.revision else max(newest - REPLAYED_REVISIONS, 1))
+            await self._load(max(newest - REPLAYED_REVISIONS, 1) if is_first_load else newest)
         except CompactedError:
             await self._load(newest)
 
     async def _load(self, revision: int) -> None:
+        """Replace the contents of all caches by the store's at a revision."""
         loaded: dict[Owner, list[Entry]] = {owner: [] for owner in self._caches}
         unreadable: list[tuple[Owner, Unreadable]] = []
         claims: set[str] = set()
@@ -240,7 +249,7 @@ class Caches:
                 if owner is not None:
                     if owner not in self._caches:
                         self._add_cache(owner)
-                    entry, fault = self._read(owner, item)
+                    entry, fault = self._decode(owner, item)
                     if entry is not None:
                         loaded.setdefault(owner, []).append(entry)
                     if fault is not None:
@@ -274,7 +283,7 @@ class Caches:
                 await self.reload()
                 continue
             except ApiError as error:
-                if self._is_outdated:
+                if self._needs_reload:
                     await self._reload_decrypted()
                     continue
                 log.warning("watch of the store ended", why=error.message, revision=self.revision)
@@ -293,7 +302,7 @@ class Caches:
             for entry in self._rng.sample(failed, min(len(failed), DECRYPT_RETRY_MAX)):
                 _, fault = await vault.open(entry.key, entry.ciphertext)
                 if not fault and self._watch is not None:
-                    self._is_outdated = True
+                    self._needs_reload = True
                     self._watch.abandon()
                     break
 
@@ -302,7 +311,7 @@ class Caches:
         with suppress(ApiError):  # if this write fails, so do all others
             await self._etcd.touch(paths.ROOT + MARKER)  # a revision that no watcher has seen
         await self.reload()
-        self._is_outdated = False
+        self._needs_reload = False
 
     async def poll_progress(self) -> None:
         """Request watch progress while a read is waiting for a revision, until cancelled."""
@@ -323,9 +332,8 @@ class Caches:
                     silent_s += wait_s
                 if not self._waiters or self._watch is None:
                     continue
-                if silent_s > (
-                    FAILED_MEMBER_SILENT_S if self._watch.has_member_failed else SILENT_S
-                ):
+                silent_max_s = FAILED_MEMBER_SILENT_S if self._watch.has_member_failed else SILENT_S
+                if silent_s > silent_max_s:
                     self._watch.abandon()
                     silent_s = 0.0
                 else:
@@ -349,7 +357,7 @@ class Caches:
     async def reached(self, revision: int, timeout_s: float | None = REVISION_TIMEOUT_S) -> None:
         """Wait until the caches have reached a revision. Raises Timeout."""
         if not await self.wait_for(revision, timeout_s):
-            raise _too_large(revision, self.revision)
+            raise _too_large_error(revision, self.revision)
 
     async def wait_for(self, revision: int, timeout_s: float | None) -> bool:
         """Wait until the caches have reached a revision; return whether they did in time."""
@@ -392,15 +400,21 @@ class Caches:
             self.changed_bytes += len(change.key) + len(change.value or b"")
             owner = self._layout.owner(change.key)
             if owner is not None:
-                self._change(owner, change)
+                self._apply_change(owner, change)
             elif change.key.startswith(paths.CLAIMS):
-                (self.claims.discard if change.value is None else self.claims.add)(change.key)
+                if change.value is None:
+                    self.claims.discard(change.key)
+                else:
+                    self.claims.add(change.key)
         self._advance(batch.revision)
 
-    def _change(self, owner: Owner, change: Change) -> None:
+    def _apply_change(self, owner: Owner, change: Change) -> None:
         cache = self._caches.get(owner)
-        cache = self._add_cache(owner) if cache is None else cache
-        entry, fault = (None, None) if change.value is None else self._read(owner, _stored(change))
+        if cache is None:
+            cache = self._add_cache(owner)
+        entry = fault = None
+        if change.value is not None:
+            entry, fault = self._decode(owner, _key_value_of(change))
         if fault is not None:  # no event: watchers keep the last state that they saw
             self.unreadable.add(owner, fault)
             if entry is not None:
@@ -416,6 +430,7 @@ class Caches:
             cache.apply(change.key, entry, change.revision)
 
     def _advance(self, revision: int) -> None:
+        """Record that the caches have reached a revision, and wake the requests that waited."""
         if revision > self.revision:
             self.revision = self._clock.revision = revision
             self.lag.record_advance(revision, now_s=asyncio.get_running_loop().time())
@@ -428,31 +443,29 @@ class Caches:
                 if not reached.done():
                     reached.set_result(None)
 
-    def _read(self, owner: Owner, item: KeyValue) -> tuple[Entry | None, Unreadable | None]:
+    def _decode(self, owner: Owner, item: KeyValue) -> tuple[Entry | None, Unreadable | None]:
         """Return the entry (None if undecodable) and the reason it is unreadable, if any."""
         if item.fault:
             return None, Unreadable(item.key, item.fault, item.value)
-        stored = self._layout.stored.get(owner)
-        if fault := decoding_fault(item.key, item.value, stored.kind if stored else ""):
+        built_in = self._layout.stored.get(owner)
+        if fault := decoding_fault(item.key, item.value, built_in.kind if built_in else ""):
             return None, Unreadable(item.key, fault)
         namespace = self._layout.namespace_of(item.key, owner)
         raw = with_version(item.value, item.revision)
         entry = Entry(item.key, namespace, raw, item.revision, self._fields[owner])
-        if (
-            stored is None
-            and owner in self._versions
-            and (fault := self._versions[owner].fault(raw))
-        ):
-            return entry, Unreadable(item.key, fault, is_decoded=True)
+        if built_in is None and owner in self._versions:
+            fault = self._versions[owner].fault(raw)
+            if fault:
+                return entry, Unreadable(item.key, fault, is_decoded=True)
         return entry, None
 
 
-def _stored(change: Change) -> KeyValue:
+def _key_value_of(change: Change) -> KeyValue:
     assert change.value is not None
     return KeyValue(change.key, change.value, change.revision, fault=change.fault)
 
 
-def _too_large(requested: int, current: int) -> Timeout:
+def _too_large_error(requested: int, current: int) -> Timeout:
     return Timeout(
         f"Timeout: Too large resource version: {requested}, current: {current}",
         details={

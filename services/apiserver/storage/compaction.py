@@ -14,7 +14,7 @@ from pybernetes.tasks import until_tick_s
 from .etcd import Etcd
 
 HISTORY_BYTES_PER_S = 1 << 20
-"""An interval ends early once this much was written for each of its seconds: 300 MiB by default.
+"""An interval ends early after this many bytes times its length: 300 MiB by default.
 
 Our store keeps its history in memory, and busy writers would fill its quota within two intervals.
 """
@@ -25,7 +25,7 @@ CHECK_S = 4.0
 log = get_logger("compaction")
 
 
-async def compacting_if_full(
+async def retry_after_compaction(
     etcd: Etcd, forget: Callable[[int], None], write: Callable[[], Awaitable[None]]
 ) -> None:
     """Run the writes that startup needs; if the store is full, compact it and run them again.

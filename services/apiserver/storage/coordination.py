@@ -1,4 +1,12 @@
-"""What workers do together, so that clients see one API server."""
+"""Coordinates the worker processes of one API server, so that clients see a single server.
+
+Each worker has its own watch caches and metrics. Where that would show, a worker sends a *question*
+to all of them, through `workers/`, and waits for their answers:
+
+- `reach REVISION`: wait until your caches have this revision.
+- `bookmark REVISION`: do the same, and then send a bookmark on every watch.
+- `metrics`: return your Prometheus metrics.
+"""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -16,22 +24,24 @@ CONFIGURING_GROUPS: Final = frozenset(
 """Groups that configure the API server: a write returns once every worker has seen it."""
 
 Answer = Callable[[bytes], Awaitable[bytes]]
+"""Takes a question, and returns its answer."""
 
 
 class Worker:
-    """The only worker of an API server."""
+    """A worker that is the only one, and so has nothing to coordinate. Also the base class."""
 
     number = 1
 
     def __init__(self, caches: Caches) -> None:
         self.own_metrics: Callable[[], bytes] = bytes
+        """Renders this worker's metrics. It returns nothing until startup replaces it."""
         self._caches = caches
 
     async def others_started(self) -> None:
         """Wait until the workers that this one supervises are serving."""
 
     async def stop_others(self) -> None:
-        """Make those workers drain, and wait until they have exited."""
+        """Make the supervised workers drain, and wait until they have exited."""
 
     async def committed(self, group: str, revision: int) -> None:
         """After a write that configures the API server, wait until all workers have it."""
@@ -52,7 +62,7 @@ class Worker:
 
 
 class CoordinatedWorker(Worker):
-    """One of several workers: its questions to all of them, and its own answers."""
+    """One of several workers. It asks all of them, and answers their questions."""
 
     def __init__(self, caches: Caches, number: int, ask_all: Answer) -> None:
         """`ask_all` returns the concatenated answers of all serving workers, this one included."""

@@ -47,9 +47,7 @@ PAGE_BYTES = 4 << 20
 """Target page size of a scan; the key limit is estimated from the previous page."""
 
 PAGE_KEYS_SAFE = 32
-"""A key count per page that fits in one message even at 1.5 MiB per value, the store's default
-limit.
-"""
+"""A page of this many keys fits in one message even at the store's limit of 1.5 MiB a value."""
 
 RETRY_INITIAL_S = 0.02
 RETRY_MAX_S = 0.5
@@ -182,7 +180,7 @@ class Etcd:
         """The member that currently receives requests."""
         return self._members[self._member_index]
 
-    def leave(self, member: Member) -> None:
+    def fail_over_from(self, member: Member) -> None:
         """Fail over to the next member, if `member` is still the current one."""
         if member is self.member:
             self._member_index = (self._member_index + 1) % len(self._members)
@@ -326,12 +324,14 @@ class Etcd:
             return await self._call(lambda member: member.maintenance.Alarm, request, ("alarm", ""))
 
         response = await alarm(pb.AlarmRequest(action=pb.AlarmRequest.GET))
-        members = [each.memberID for each in response.alarms if each.alarm == pb.NOSPACE]
-        for id in members:
+        member_ids = [raised.memberID for raised in response.alarms if raised.alarm == pb.NOSPACE]
+        for member_id in member_ids:
             await alarm(
-                pb.AlarmRequest(action=pb.AlarmRequest.DEACTIVATE, memberID=id, alarm=pb.NOSPACE)
+                pb.AlarmRequest(
+                    action=pb.AlarmRequest.DEACTIVATE, memberID=member_id, alarm=pb.NOSPACE
+                )
             )
-        return bool(members)
+        return bool(member_ids)
 
     async def _call(
         self,
@@ -343,7 +343,11 @@ class Etcd:
         on_retry: Callable[[], None] | None = None,
         is_probe: bool = False,
     ) -> R:
-        """Call the store with retries. `labels` is the operation and a key, for metrics."""
+        """Call the store, and retry transient failures on the next member.
+
+        `labels` is the operation and a key, for metrics. Only transactions pass `on_retry`. A probe
+        is sent even while the store is thought to have no quorum.
+        """
         loop = asyncio.get_running_loop()
         started = loop.time()
         deadline = started + CALL_TIMEOUT_S
@@ -360,21 +364,23 @@ class Etcd:
             except grpc.aio.AioRpcError as error:
                 if error.code() not in _TRANSIENT:
                     if _DISK_FULL in (error.details() or ""):
-                        self.leave(member)  # fail over: the next member may have free space
-                    raise translated(error) from None
-                self.leave(member)
+                        self.fail_over_from(
+                            member
+                        )  # fail over: the next member may have free space
+                    raise translate_error(error) from None
+                self.fail_over_from(member)
                 wait_s = delay_s(
                     attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng
                 )
                 if loop.time() + wait_s >= deadline:
-                    raise translated(error) from None
+                    raise translate_error(error) from None
             attempt += 1
             if on_retry is not None:
                 on_retry()
             await asyncio.sleep(wait_s)
 
 
-def translated(
+def translate_error(
     error: grpc.aio.AioRpcError,
 ) -> ApiError | CompactedError | LeaseLostError:
     """Translate a gRPC error from the store into the exception for our callers."""
@@ -400,7 +406,10 @@ def not_attempted(message: str) -> Unavailable:
 
 @contextmanager
 def partly_done() -> Iterator[None]:
-    """Wrap the steps after a request's first commit, since NO_QUORUM implies no change."""
+    """Wrap the steps after a request's first commit, to reword their NO_QUORUM error.
+
+    That error tells clients that nothing was changed, which is no longer true.
+    """
     try:
         yield
     except Unavailable as error:
@@ -439,5 +448,5 @@ def _own_commit_revision(transaction: Transaction, current: Mapping[str, KeyValu
     if not transaction.puts:
         deleted = [key for key in transaction.deletes if key in transaction.guards]
         if deleted and all(current[key] is None for key in deleted):
-            return max(transaction.guards.values())
+            return max(transaction.guards.values())  # a deleted key does not tell its revision
     return revision

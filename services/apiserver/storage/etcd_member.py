@@ -26,7 +26,7 @@ class Member:
         self.batcher = Batcher(self.channel, tls)
         self.txn = self.batcher.method("/etcdserverpb.KV/Txn", pb.TxnResponse.FromString)
         self.get = self.batcher.method("/etcdserverpb.KV/Range", pb.RangeResponse.FromString)
-        """For one key only: a large range would delay the other calls of its stream."""
+        """A batched Range call, for one key only: a large range would delay the other calls."""
         self.lease = pb_grpc.LeaseStub(self.channel)
         self.watch = pb_grpc.WatchStub(self.channel)
         self.maintenance = pb_grpc.MaintenanceStub(self.channel)

@@ -53,8 +53,9 @@ class Timings:
 
     def forget(self, deleted: Collection[tuple[str, str]]) -> None:
         """Drop the histograms of deleted resources, given by group and plural."""
-        for labels in [each for each in self.histograms if each[1:] in deleted]:
-            del self.histograms[labels]
+        for operation, group, plural in list(self.histograms):
+            if (group, plural) in deleted:
+                del self.histograms[operation, group, plural]
 
 
 def operation_of(guards: Mapping[str, int], puts: Mapping[str, bytes]) -> tuple[str, str]:

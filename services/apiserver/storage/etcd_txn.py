@@ -9,16 +9,21 @@ from collections.abc import Mapping, Sequence
 
 from pybernetes.schema.wire_parts import varint
 
+# Protobuf tags: a field's number and wire type. Bytes and messages follow with their length first.
+# TxnRequest
 _COMPARE = b"\x0a"
 _SUCCESS = b"\x12"
 _FAILURE = b"\x1a"
+# RequestOp
 _RANGE = b"\x0a"
 _PUT = b"\x12"
 _DELETE = b"\x1a"
+# PutRequest; RangeRequest and DeleteRangeRequest have the same tag for their key
 _KEY = b"\x0a"
 _VALUE = b"\x12"
 _LEASE = b"\x18"
-_TARGET_MOD = b"\x10\x02"
+# Compare
+_TARGET_MOD = b"\x10\x02"  # the tag of `target`, and the value MOD
 _COMPARED_KEY = b"\x1a"
 _MOD_REVISION = b"\x30"
 
@@ -33,30 +38,32 @@ def encode(
     parts: list[bytes] = []
     reads: list[bytes] = []
     for key, revision in guards.items():
-        raw = key.encode()
-        size = varint(len(raw))
+        key_bytes = key.encode()
+        size = varint(len(key_bytes))
         compare = b"%b%b%b%b%b%b" % (
             _TARGET_MOD,
             _COMPARED_KEY,
             size,
-            raw,
+            key_bytes,
             _MOD_REVISION,
             varint(revision),
         )
         parts += (_COMPARE, varint(len(compare)), compare)
-        read = b"%b%b%b" % (_KEY, size, raw)
+        read = b"%b%b%b" % (_KEY, size, key_bytes)
         read = b"%b%b%b" % (_RANGE, varint(len(read)), read)
         reads += (_FAILURE, varint(len(read)), read)
     lease_field = _LEASE + varint(lease) if lease else b""
     for key, value in puts.items():
-        raw = key.encode()
-        head = b"%b%b%b%b%b" % (_KEY, varint(len(raw)), raw, _VALUE, varint(len(value)))
+        key_bytes = key.encode()
+        # The sizes are computed, so that the large value is copied only once, by the final join.
+        head = b"%b%b%b%b%b" % (_KEY, varint(len(key_bytes)), key_bytes, _VALUE, varint(len(value)))
         put_size = len(head) + len(value) + len(lease_field)
         size = varint(put_size)
-        parts += (_SUCCESS, varint(put_size + len(size) + 1), _PUT, size, head, value, lease_field)
+        operation_size = len(_PUT) + len(size) + put_size
+        parts += (_SUCCESS, varint(operation_size), _PUT, size, head, value, lease_field)
     for key in deletes:
-        raw = key.encode()
-        delete = b"%b%b%b" % (_KEY, varint(len(raw)), raw)
+        key_bytes = key.encode()
+        delete = b"%b%b%b" % (_KEY, varint(len(key_bytes)), key_bytes)
         delete = b"%b%b%b" % (_DELETE, varint(len(delete)), delete)
         parts += (_SUCCESS, varint(len(delete)), delete)
     return b"".join([*parts, *reads])

@@ -12,7 +12,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import kv_pb2
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
-from .etcd import CompactedError, Etcd, key_text, prefix_end, translated
+from .etcd import CompactedError, Etcd, key_text, prefix_end, translate_error
 
 if TYPE_CHECKING:
     from .encryption.transformer import Transformer
@@ -75,15 +75,15 @@ class EtcdWatch:
                     raise _cancel_error(response)
                 if response.created:
                     continue
-                batch, pending = _batch(response, pending)
+                batch, pending = _assemble_batch(response, pending)
                 if pending and not batch.changes:
                     continue
-                yield (
-                    batch if self._etcd.vault is None else await _decrypted(batch, self._etcd.vault)
-                )
+                if self._etcd.vault is not None:
+                    batch = await _decrypt(batch, self._etcd.vault)
+                yield batch
         except grpc.aio.AioRpcError as error:
-            self._etcd.leave(self._member)
-            raise translated(error) from None
+            self._etcd.fail_over_from(self._member)
+            raise translate_error(error) from None
         except asyncio.CancelledError:
             if not self._is_abandoned or _is_cancelled():
                 raise
@@ -133,21 +133,21 @@ class EtcdWatch:
     def abandon(self) -> None:
         """Close the stream and fail over, for a member that is connected but silent."""
         self._is_abandoned = True
-        self._etcd.leave(self._member)
+        self._etcd.fail_over_from(self._member)
         if self._call is not None:
             self._call.cancel()
 
 
-async def _decrypted(batch: Batch, vault: "Transformer") -> Batch:
+async def _decrypt(batch: Batch, vault: "Transformer") -> Batch:
     """Return a batch with its values decrypted."""
     changes = []
-    for each in batch.changes:
-        if each.value is None:
-            vault.forget(each.key)
-            changes.append(each)
+    for change in batch.changes:
+        if change.value is None:
+            vault.forget(change.key)
+            changes.append(change)
         else:
-            value, fault = await vault.open(each.key, each.value)
-            changes.append(Change(each.key, value, each.revision, fault))
+            value, fault = await vault.open(change.key, change.value)
+            changes.append(Change(change.key, value, change.revision, fault))
     return Batch(changes, batch.revision)
 
 
@@ -159,8 +159,10 @@ def _is_cancelled() -> bool:
 
 def has_ordered_progress(version: tuple[int, ...]) -> bool:
     """Return whether an etcd version sends progress only after all earlier events."""
-    series = [first for first in ORDERED_PROGRESS_SINCE if first[:2] == version[:2]]
-    return version >= (series[0] if series else ORDERED_PROGRESS_SINCE[-1])
+    for first_fixed in ORDERED_PROGRESS_SINCE:
+        if first_fixed[:2] == version[:2]:  # the same minor release
+            return version >= first_fixed
+    return version >= ORDERED_PROGRESS_SINCE[-1]
 
 
 def _cancel_error(response: Any) -> Exception:
@@ -169,7 +171,7 @@ def _cancel_error(response: Any) -> Exception:
     return Unavailable(f"the store ended the watch: {response.cancel_reason or 'no reason given'}")
 
 
-def _batch(response: Any, pending: list[Change]) -> tuple[Batch, list[Change]]:
+def _assemble_batch(response: Any, pending: list[Change]) -> tuple[Batch, list[Change]]:
     """Return the complete revisions so far, and the changes that wait for the next fragment."""
     changes = pending + [
         Change(
@@ -184,6 +186,5 @@ def _batch(response: Any, pending: list[Change]) -> tuple[Batch, list[Change]]:
         pending = [change for change in changes if change.revision == changes[-1].revision]
         del changes[-len(pending) :]
     # A response with events may lag behind the header's revision: more of them may follow.
-    return Batch(
-        changes, changes[-1].revision if changes else int(response.header.revision)
-    ), pending
+    revision = changes[-1].revision if changes else int(response.header.revision)
+    return Batch(changes, revision), pending

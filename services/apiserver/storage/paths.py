@@ -1,6 +1,6 @@
-"""The etcd key prefix of each resource.
+"""The keys under which objects are stored: `/registry/[GROUP/]PLURAL/[NAMESPACE/]NAME`.
 
-A resource with several versions is stored in one of them only; see `core/convert.py`.
+A resource with several versions is stored in one of them only; see `core/writing/convert.py`.
 """
 
 from pybernetes.machinery.resource import Resource
@@ -53,16 +53,20 @@ class Layout:
         parts = key[len(ROOT) :].split("/", 2)
         if len(parts) < 2 or not (key.isascii() or _is_utf8(key)):
             return None
-        owner = (parts[0], parts[1]) if parts[0] in self._groups else ("", parts[0])
-        if owner in self.stored:
-            return owner
-        return (parts[0], parts[1]) if "." in parts[0] and len(parts) > 2 else None
+        first = parts[0]
+        second = parts[1]
+        built_in = (first, second) if first in self._groups else ("", first)
+        if built_in in self.stored:
+            return built_in
+        is_custom = "." in first and len(parts) > 2
+        return (first, second) if is_custom else None
 
     def namespace_of(self, key: str, owner: tuple[str, str]) -> str:
         """Return the namespace in an object's key; "" if it is cluster-scoped."""
         stored = self.stored.get(owner)
-        if stored is None:
-            return key[len(ROOT) :].split("/", 2)[2].rpartition("/")[0]
+        if stored is None:  # a custom resource, whose scope only the key tells
+            _group, _plural, namespace_and_name = key[len(ROOT) :].split("/", 2)
+            return namespace_and_name.rpartition("/")[0]
         return key.rsplit("/", 2)[-2] if stored.namespaced else ""
 
     def resources(self) -> list[tuple[str, str]]:
@@ -71,4 +75,5 @@ class Layout:
 
 
 def _is_utf8(key: str) -> bool:
+    """Return whether a key was valid UTF-8; other bytes were decoded to surrogates."""
     return not any("\udc80" <= character <= "\udcff" for character in key)

@@ -1,4 +1,4 @@
-"""Releases what the API server remembers of the past, whether or not further writes arrive."""
+"""Expires old watch history and list snapshots on a timer, so that an idle server frees them."""
 
 import asyncio
 from collections import deque

@@ -17,6 +17,7 @@ LOGGED_MAX = 100
 """Maximum number of keys logged at once, since a missing encryption key affects every Secret."""
 
 Owner = tuple[str, str]
+"""The group and plural of a resource."""
 
 log = get_logger("storage")
 
@@ -27,29 +28,29 @@ class UnreadableObjects:
     def __init__(self) -> None:
         self.errors: Counter[Owner] = Counter()
         """How often an object could not be decrypted, decoded or converted."""
-        self._found: dict[Owner, dict[str, Unreadable]] = {}
+        self._by_resource: dict[Owner, dict[str, Unreadable]] = {}
         self._unreported: dict[str, tuple[Owner, Unreadable]] = {}
 
     def __iter__(self) -> Iterator[Unreadable]:
-        for entry in self._found.values():
-            yield from entry.values()
+        for by_key in self._by_resource.values():
+            yield from by_key.values()
 
     def of(self, resource: Resource) -> Mapping[str, Unreadable]:
         """Return a resource's unreadable objects by key."""
-        return self._found.get((resource.group, resource.plural), {})
+        return self._by_resource.get((resource.group, resource.plural), {})
 
     def counts(self) -> Mapping[Owner, int]:
         """Return the number of unreadable objects of each resource that ever had one."""
-        return {owner: len(entries) for owner, entries in self._found.items()}
+        return {owner: len(entries) for owner, entries in self._by_resource.items()}
 
     def add(self, owner: Owner, entry: Unreadable) -> None:
         """Record that a key is unreadable; `report` logs it."""
-        self._found.setdefault(owner, {})[entry.key] = entry
+        self._by_resource.setdefault(owner, {})[entry.key] = entry
         self._unreported[entry.key] = (owner, entry)
 
     def discard(self, owner: Owner, key: str) -> bool:
         """Forget a key; return whether it was unreadable."""
-        entries = self._found.get(owner)
+        entries = self._by_resource.get(owner)
         if not entries or entries.pop(key, None) is None:
             return False
         self._unreported.pop(key, None)
@@ -57,7 +58,7 @@ class UnreadableObjects:
 
     def clear(self) -> None:
         """Forget all keys."""
-        self._found = {owner: {} for owner in self._found}
+        self._by_resource = {owner: {} for owner in self._by_resource}
         self._unreported.clear()
 
     def report(self) -> None:
@@ -72,14 +73,14 @@ class UnreadableObjects:
             log.error("more unreadable objects", count=len(self._unreported) - LOGGED_MAX)
         self._unreported.clear()
 
-    def unconverted(self, resource: Resource, keys: Sequence[str], why: str) -> None:
+    def report_conversion_failure(self, resource: Resource, keys: Sequence[str], why: str) -> None:
         """Log and count a failure of a conversion webhook. Every request tries again."""
         self.errors[resource.group, resource.plural] += len(keys)
         log.error("conversion failed", key=keys[0], objects=len(keys), why=why)
 
     def check(self, resource: Resource, namespace: str, name: str = "") -> None:
         """Raise StorageReadError if an object is unreadable. Empty arguments match everything."""
-        by_key = self._found.get((resource.group, resource.plural))
+        by_key = self._by_resource.get((resource.group, resource.plural))
         if not by_key:
             return
         if name and (namespace or not resource.namespaced):
@@ -89,8 +90,8 @@ class UnreadableObjects:
             prefix = paths.collection(resource, namespace)
             suffix = f"/{name}" if name else ""
             entries = [
-                each
-                for key, each in by_key.items()
+                entry
+                for key, entry in by_key.items()
                 if key.startswith(prefix) and key.endswith(suffix)
             ]
         if entries:

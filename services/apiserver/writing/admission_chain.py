@@ -1,6 +1,10 @@
 """The admission chain: mutating plugins first, then validating plugins.
 
-A write that no plugin handles costs one dictionary lookup.
+This module defines what a plugin is, and `admission/` has the plugins. A write that no plugin
+handles costs one dictionary lookup.
+
+Each plugin has a *basis*: a cache key for everything but the object that its result depends on.
+While all bases stay equal, `template_cache` skips admission for a repeated create.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -42,6 +46,7 @@ class Attributes:
     charge: Charge = field(default_factory=Charge)
     """Quota updates that validating plugins want committed atomically with the object."""
     rounds: Rounds = field(default_factory=Rounds)
+    """Tracks which mutating webhooks and policies must be invoked a second time."""
 
     @property
     def shown_name(self) -> str:
@@ -143,8 +148,12 @@ class Chain:
         enabled: frozenset[str] | None = None,
     ) -> None:
         """`enabled` holds the names of the enabled plugins; None enables all."""
-        self._mutating = [each for each in mutating if enabled is None or each.name in enabled]
-        self._validating = [each for each in validating if enabled is None or each.name in enabled]
+        self._mutating = [
+            plugin for plugin in mutating if enabled is None or plugin.name in enabled
+        ]
+        self._validating = [
+            plugin for plugin in validating if enabled is None or plugin.name in enabled
+        ]
         self._stages: dict[tuple[str, Resource, str], Stages] = {}
 
     def of(self, verb: str, resource: Resource, subresource: str = "") -> Stages:
@@ -153,8 +162,8 @@ class Chain:
         stages = self._stages.get(key)
         if stages is None:
             stages = self._stages[key] = Stages(
-                [each for each in self._mutating if each.handles(*key)],
-                [each for each in self._validating if each.handles(*key)],
+                [plugin for plugin in self._mutating if plugin.handles(*key)],
+                [plugin for plugin in self._validating if plugin.handles(*key)],
             )
         return stages
 

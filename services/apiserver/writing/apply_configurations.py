@@ -16,33 +16,38 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 
 from ..core import meta, trees
-from ..core.writing.patch_errors import converted
+from ..core.writing.patch_errors import reword_mismatch
 from ..wire import json_bodies, protobuf
 from ..wire.decode import Decoded, FieldValidation, read
 from ..wire.json_bodies import JsonError
 
 
-def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Decoded:
+def parse_configuration(body: bytes, type_: Type, validation: FieldValidation) -> Decoded:
     """Parse and validate an apply configuration. Raises BadRequest, Unexplained."""
     is_protobuf = body.startswith(protobuf.MAGIC)  # from a typed gRPC client
-    config = read(body, protobuf.MEDIA_TYPE, type_, validation).tree if is_protobuf else _read(body)
+    if is_protobuf:
+        config = read(body, protobuf.MEDIA_TYPE, type_, validation).tree
+    else:
+        config = _parse_yaml_object(body)
     if (config.get("apiVersion"), config.get("kind")) != (type_.api_version, type_.short_name):
         raise BadRequest(f"invalid object type: {trees.gvk_text(config)}")
     if isinstance(trees.at(config, "metadata.managedFields"), list):
         raise BadRequest("metadata.managedFields must be nil")
-    if errors := typed.faults(type_, config):
+    if faults := typed.faults(type_, config):
         raise Unexplained(
-            f"failed to create typed patch object ({_describe(config)}): {typed.listed(errors)}"
+            f"failed to create typed patch object ({_describe(config)}): {typed.listed(faults)}"
         )
     if is_protobuf or validation is FieldValidation.IGNORE:
         return Decoded(config)
-    repeated = yaml_values.duplicates(body)
-    if repeated and validation is FieldValidation.STRICT:
-        raise BadRequest(f"error strict decoding YAML: error converting YAML to JSON: {repeated}")
-    return Decoded(config, [line.strip() for line in repeated.splitlines()[1:]])
+    duplicates = yaml_values.duplicates(body)
+    if duplicates and validation is FieldValidation.STRICT:
+        raise BadRequest(f"error strict decoding YAML: error converting YAML to JSON: {duplicates}")
+    # The report of duplicate keys has a heading, and then one line for each key.
+    warnings = [line.strip() for line in duplicates.splitlines()[1:]]
+    return Decoded(config, warnings)
 
 
-def _read(body: bytes) -> Json:
+def _parse_yaml_object(body: bytes) -> Json:
     try:
         value = yaml_values.load(body)
         json_bodies.check(value, len(body))
@@ -70,7 +75,10 @@ def check_creatable(served: ResourceType, new: Json, name: str) -> None:
 
 
 def restore_nulls(pruned: Any, merged: Any) -> None:
-    """Put back, in place, a custom resource's pruned nulls: an apply has them validated."""
+    """Copy the nulls that pruning removed from `merged` back into `pruned`.
+
+    An apply to a custom resource validates nulls, whereas other writes drop them.
+    """
     if isinstance(pruned, list) and isinstance(merged, list):
         for pair in zip(pruned, merged, strict=True):
             restore_nulls(*pair)
@@ -80,11 +88,11 @@ def restore_nulls(pruned: Any, merged: Any) -> None:
                 restore_nulls(pruned.setdefault(key, None), value)
 
 
-def inconvertible(config: Json, reason: str) -> Unexplained:
+def schema_mismatch_error(config: Json, reason: str) -> Unexplained:
     """Return the error for an apply whose result does not match the kind's schema."""
     return Unexplained(
         f"failed to convert new object ({_describe(config)}) to proper version: "
-        f"unable to convert unstructured object to {trees.gvk_text(config)}: {converted(reason)}"
+        f"unable to convert unstructured object to {trees.gvk_text(config)}: {reword_mismatch(reason)}"
     )
 
 

@@ -1,7 +1,10 @@
-"""The quota updates that must commit atomically with the write of an object.
+"""The ResourceQuota updates that must commit atomically with the write of an object.
 
-The plugin that adds them holds a lock until the write ends, so that writes to the same quotas are
-serialized instead of conflicting.
+The ResourceQuota admission plugin calls `begin` and fills in `updates`. The transactor adds them to
+the object's transaction, and reports the result. The registry then calls `end`.
+
+A lock is held from `begin` to `end`, so that writes to the same quotas take turns instead of
+conflicting.
 """
 
 import asyncio
@@ -40,17 +43,17 @@ class Charge:
             self._lock.release()
             self._lock = None
 
-    def stored(self, revision: int) -> None:
+    def report_commit(self, revision: int) -> None:
         """Report that the updates were committed at a revision."""
         if self._on_result is not None:
-            for key, item in self.updates.items():
-                self._on_result(KeyValue(key, item.value, revision))
+            for key, update in self.updates.items():
+                self._on_result(KeyValue(key, update.value, revision))
 
-    def refused(self, current: Mapping[str, KeyValue | None]) -> None:
+    def report_refusal(self, current: Mapping[str, KeyValue | None]) -> None:
         """Report the quotas' current values after a failed transaction."""
-        for key, item in self.updates.items():
+        for key, update in self.updates.items():
             record = current.get(key)
-            if (record.revision if record else 0) != item.revision:
+            if (record.revision if record else 0) != update.revision:
                 self.is_outdated = True
             if self._on_result is not None:
-                self._on_result(record or KeyValue(key, b"", item.revision))
+                self._on_result(record or KeyValue(key, b"", update.revision))

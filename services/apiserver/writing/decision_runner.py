@@ -1,4 +1,11 @@
-"""Runs decisions that evaluate users' CEL: inline when cheap, in a thread when costly."""
+"""Runs a decision, which is a synchronous function, without blocking the event loop.
+
+A decision cannot await, so it is interrupted and started again in two cases:
+
+- It raises `MissingInput` if it needs data from the network, such as the response of a conversion
+  webhook. The data is fetched and cached before the next attempt.
+- It spends too long on users' CEL expressions. The next attempt runs in a thread.
+"""
 
 import asyncio
 from collections.abc import Callable

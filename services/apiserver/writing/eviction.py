@@ -17,7 +17,7 @@ from ..core import trees
 from ..core.rules import checks
 from ..core.served_resources import ServedResources
 from ..core.watching.selection import Selection
-from ..core.watching.unreadable import OPTION
+from ..core.watching.unreadable import UNSAFE_DELETE_OPTION
 from ..core.writing import disruption
 from ..reading.reader import Reader
 from ..storage import paths
@@ -26,13 +26,14 @@ from ..storage.etcd import partly_done
 from .registry import Registry, Written
 
 _EVICTION = Resource("policy", "v1", "Eviction", "evictions", namespaced=True)
-_STATUS: Json = {
+CREATED_STATUS: Json = {
     "kind": "Status",
     "apiVersion": "v1",
     "metadata": {},
     "status": "Success",
     "code": 201,
 }
+"""The response to an eviction or a binding."""
 
 
 class Evictions:
@@ -64,14 +65,11 @@ class Evictions:
         """Delete a pod if its PDB allows it. Raises TooManyRequests otherwise."""
         if trees.name_of(eviction) != name:
             raise BadRequest("name in URL does not match name in Eviction object")
-        options = dict(trees.members(eviction, "deleteOptions"))
-        if options.get(OPTION):
-            text = "can not be set for pod eviction, try after removing the option"
-            cause = checks.invalid(f"deleteOptions.{OPTION}", True, text)
-            raise errors.invalid(_EVICTION, name, [cause])
-        if dry_run and options.get("dryRun") not in (None, [], ["All"]):
-            raise BadRequest("Non-matching dry-run options in request and content")
+        options = _delete_options_of(eviction, name, dry_run=dry_run)
         dry_run = dry_run or bool(options.get("dryRun"))
+
+        # A pending, finished or terminating pod is deleted without asking its PDB. A pending
+        # pod may start meanwhile, so the delete is pinned to the resourceVersion that was read.
         tries_left = 1 if disruption.pins_version(options) else disruption.TRIES_MAX
         while True:
             tries_left -= 1
@@ -79,27 +77,35 @@ class Evictions:
             if not disruption.can_ignore_pdb(pod):
                 break
             is_pinned = disruption.may_become_ready(pod) and not disruption.pins_version(options)
-            delete_options = disruption.pinned(options, pod) if is_pinned else options
+            delete_options = (
+                disruption.with_version_precondition(options, pod) if is_pinned else options
+            )
             try:
                 return await self._delete(pods, namespace, name, delete_options, dry_run=dry_run)
             except Conflict:
                 if not tries_left:
                     raise
+
+        # A pod that is not ready may be exempt from the budget, but only while it stays so.
         pdb = self._pdb_of(pod, namespace)
         if pdb is not None and disruption.allows_unhealthy(pdb, pod):
             if disruption.pins_version(options):
                 return await self._delete(pods, namespace, name, options, dry_run=dry_run)
             try:
-                delete_options = disruption.pinned(options, pod)
+                delete_options = disruption.with_version_precondition(options, pod)
                 return await self._delete(pods, namespace, name, delete_options, dry_run=dry_run)
             except Conflict:  # the pod may have become ready
                 raise disruption.stale_status_error(trees.name_of(pdb)) from None
+
+        # Any other pod uses up one of the disruptions that its PDB allows.
         if pdb is not None:
             await self._registry.modify(
                 self._pdbs,
                 namespace,
                 trees.name_of(pdb),
-                lambda pdbs: disruption.spend(pdbs, name, self._clock.now(), self._pdbs.resource),
+                lambda stored: disruption.spend(
+                    stored, name, self._clock.now(), self._pdbs.resource
+                ),
                 dry_run=dry_run,
             )
         with nullcontext() if pdb is None else partly_done():
@@ -114,13 +120,15 @@ class Evictions:
                 pods,
                 namespace,
                 name,
-                lambda pdbs: disruption.marked(pdbs, options, pods.resource, self._clock.now()),
+                lambda pod: disruption.with_disruption_target(
+                    pod, options, pods.resource, self._clock.now()
+                ),
             )
             if disruption.pins_version(options):
-                options = disruption.pinned(options, orjson.loads(marked.raw))
+                options = disruption.with_version_precondition(options, orjson.loads(marked.raw))
         with partly_done():
             await self._registry.delete(pods, namespace, name, options, dry_run=dry_run)
-        return Written(orjson.dumps(_STATUS), is_new=True)
+        return Written(orjson.dumps(CREATED_STATUS), is_new=True)
 
     def _pdb_of(self, pod: Json, namespace: str) -> Json | None:
         """Return the PDB that covers a pod. Raises Internal if there are several."""
@@ -130,9 +138,9 @@ class Evictions:
         for entry in self._caches.of(resource).select(prefix, Selection(namespace)):
             pdb = entry.tree()
             selector = trees.at(pdb, "spec.selector")
-            if selector is not None and labels.from_label_selector(selector).matches(
-                trees.labels_of(pod)
-            ):
+            if selector is None:
+                continue
+            if labels.from_label_selector(selector).matches(trees.labels_of(pod)):
                 pdbs.append(pdb)
         if len(pdbs) > 1:
             raise Internal(
@@ -140,3 +148,15 @@ class Evictions:
                 "which the eviction subresource does not support."
             )
         return pdbs[0] if pdbs else None
+
+
+def _delete_options_of(eviction: Json, name: str, *, dry_run: bool) -> Json:
+    """Return a copy of an Eviction's DeleteOptions. Raises Invalid or BadRequest."""
+    options = dict(trees.members(eviction, "deleteOptions"))
+    if options.get(UNSAFE_DELETE_OPTION):
+        text = "can not be set for pod eviction, try after removing the option"
+        cause = checks.invalid(f"deleteOptions.{UNSAFE_DELETE_OPTION}", True, text)
+        raise errors.invalid(_EVICTION, name, [cause])
+    if dry_run and options.get("dryRun") not in (None, [], ["All"]):
+        raise BadRequest("Non-matching dry-run options in request and content")
+    return options

@@ -1,5 +1,8 @@
 """Updates an object's managedFields on every write.
 
+`pybernetes.schema.managed` has the algorithms. This module adds the API server's rules: which
+fields nobody owns, what a client may do to managedFields, and the errors.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields and
 staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go.
 """
@@ -32,7 +35,9 @@ NAME_CHARS_MAX = 128
 
 UNKNOWN = "unknown"
 
-_PATCH_OPTIONS: Final = Resource("meta.k8s.io", "v1", "PatchOptions", "patchoptions", False)
+_PATCH_OPTIONS: Final = Resource(
+    "meta.k8s.io", "v1", "PatchOptions", "patchoptions", namespaced=False
+)
 
 
 class Ownership:
@@ -40,6 +45,8 @@ class Ownership:
 
     def __init__(self, clock: Clock, release: Release = DEFAULT) -> None:
         self._clock = clock
+        # Where the emulated release differs from the latest: the fields that have an owner only in
+        # the emulated one, and those that lack one only there. Each is "ENDPOINT PATH".
         self._owned = frozenset(release.without("owned"))
         self._unowned = [entry.split() for entry in release.without("unowned")]
 
@@ -48,16 +55,16 @@ class Ownership:
 
         Entries sent with the object are kept only for fields that this request does not set.
         """
-        key = Manager(manager, UPDATE, served.resource.api_version)
-        ignored = self._ignored(served, "")
+        writer = Manager(manager, UPDATE, served.resource.api_version)
+        ignored = self._ignored_fields(served, "")
         try:
-            managers = managed.created(served.type, new, key, self._now(), ignored)
+            managers = managed.created(served.type, new, writer, self._now(), ignored)
         except ValueError:  # list items without unique keys cannot be attributed
             return []
-        client_managers = entries.read(_entries(new))
-        return entries.write(
-            managed.inherited(client_managers, managers) if client_managers else managers
-        )
+        client_managers = entries.read(_managed_fields_of(new))
+        if client_managers:
+            managers = managed.inherited(client_managers, managers)
+        return entries.write(managers)
 
     def updated(
         self, served: ResourceType, old: Json, new: Json, manager: str, subresource: str
@@ -66,29 +73,29 @@ class Ownership:
 
         Sending one empty entry resets managedFields; the next apply restarts tracking.
         """
-        stored = _entries(old)
-        supplied = _entries(new)
+        stored = _managed_fields_of(old)
+        supplied = _managed_fields_of(new)
         managers = entries.read(stored, is_stored=True)
-        # a patch includes the stored ones
+        # A patched object still has the stored entries, so only different ones are the client's.
         if not subresource and supplied is not None and supplied != stored:
             if supplied == [{}]:
                 return []
             managers = entries.read(supplied) or managers
         if not managers:
             return []
-        key = Manager(manager, UPDATE, served.resource.api_version, subresource)
+        writer = Manager(manager, UPDATE, served.resource.api_version, subresource)
         try:
             managers = managed.updated(
                 served.type,
                 old,
                 new,
                 managers,
-                key,
+                writer,
                 self._now(),
-                ignored=self._ignored(served, subresource),
+                ignored=self._ignored_fields(served, subresource),
                 convert=partial(versions.to_version, served),
             )
-        except ValueError:  # as for a new object
+        except ValueError:  # list items without unique keys cannot be attributed
             return []
         return entries.write(managers)
 
@@ -107,17 +114,17 @@ class Ownership:
         Raises Conflict listing the fields of other managers, Unexplained if a list cannot be
         merged.
         """
-        key = Manager(manager, APPLY, served.resource.api_version, subresource)
-        ignored = self._ignored(served, subresource)
-        managers = entries.read(_entries(live), is_stored=True)
+        writer = Manager(manager, APPLY, served.resource.api_version, subresource)
+        ignored = self._ignored_fields(served, subresource)
+        managers = entries.read(_managed_fields_of(live), is_stored=True)
 
-        def merged(*, force: bool) -> tuple[Json, entries.Managers]:
+        def merge(*, force: bool) -> tuple[Json, entries.Managers]:
             return managed.applied(
                 served.type,
                 live,
                 config,
                 managers,
-                key,
+                writer,
                 self._now(),
                 ignored=ignored,
                 force=force,
@@ -126,29 +133,31 @@ class Ownership:
 
         try:
             if not managers and live:
-                before = replace(key, name=managed.BEFORE_APPLY, operation=UPDATE)
+                # The object's fields are not tracked yet, so a placeholder manager gets them all.
+                placeholder = replace(writer, name=managed.BEFORE_APPLY, operation=UPDATE)
                 stored = with_nulls(served.type, live, is_stored=True)
-                managers = managed.created(served.type, stored, before, self._now(), ignored)
+                managers = managed.created(served.type, stored, placeholder, self._now(), ignored)
             try:
-                tree, after = merged(force=force)
+                tree, new_managers = merge(force=force)
             except Conflicts as conflicts:
                 remaining = conflicts.found
                 if manager == client_side.MANAGER:
                     remaining = client_side.remaining_conflicts(served.type, live, remaining)
                 if remaining:
-                    raise _conflict(remaining) from None
-                tree, after = merged(force=True)
+                    raise _conflict_error(remaining) from None
+                tree, new_managers = merge(force=True)
         except ValueError as error:
             raise Unexplained(f"failed to merge config: {error}") from None
         if manager == client_side.MANAGER:
             tree = client_side.with_last_applied(tree, config)
-        return tree, entries.write(after)
+        return tree, entries.write(new_managers)
 
-    def _ignored(self, served: ResourceType, subresource: str) -> Fields:
+    def _ignored_fields(self, served: ResourceType, subresource: str) -> Fields:
         """Return the fields that a write to this resource or subresource cannot change."""
         paths = strategies.of(served).unowned(subresource)
         if self._owned:
-            plural = served.resource.plural if served.type.handling is None else "customresources"
+            is_built_in = served.type.handling is None
+            plural = served.resource.plural if is_built_in else "customresources"
             endpoint = f"{plural}/{subresource}".rstrip("/")
             paths = [path for path in paths if f"{endpoint} {path}" not in self._owned]
             paths += [path for place, path in self._unowned if place == endpoint]
@@ -164,9 +173,9 @@ def set_unstored_managers(
     """Set the managedFields of a review or a TokenRequest, which only its response shows."""
     type_ = scheme.load().kind(resource.group, resource.version, resource.kind)
     assert type_ is not None
-    key = Manager(manager, UPDATE, resource.api_version, subresource)
+    writer = Manager(manager, UPDATE, resource.api_version, subresource)
     with suppress(ValueError):
-        managers = managed.created(type_, obj, key, timestamps.format(now), {})
+        managers = managed.created(type_, obj, writer, timestamps.format(now), {})
         set_managed_fields(obj, entries.write(managers))
 
 
@@ -199,13 +208,15 @@ def force_needs_apply() -> Exception:
 def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None = None) -> None:
     """Set an object's managedFields, keeping the old ones if only timestamps would change."""
     metadata = trees.ensure(new, "metadata")
-    if (
-        old is not None
-        and (before := _entries(old))
-        and equal(managed.without_managers(new), managed.without_managers(old))
-        and _without_times(before) == _without_times(managed_fields)
-    ):
-        managed_fields = before
+    if old is not None:
+        stored = _managed_fields_of(old)
+        only_times_differ = (
+            stored
+            and equal(managed.without_managers(new), managed.without_managers(old))
+            and _without_times(stored) == _without_times(managed_fields)
+        )
+        if only_times_differ:
+            managed_fields = stored
     if managed_fields:
         metadata["managedFields"] = managed_fields
     else:
@@ -216,27 +227,28 @@ def _without_times(managed_fields: list[Json]) -> list[Json]:
     return [trees.without(entry, "time") for entry in managed_fields]
 
 
-def _entries(obj: Json) -> Any:
+def _managed_fields_of(obj: Json) -> Any:
     return trees.at(obj, "metadata.managedFields")
 
 
 @cache
 def _field_set(paths: tuple[str, ...]) -> Fields:
+    """Convert dotted paths, such as `metadata.labels`, to a field set in the FieldsV1 form."""
     result: Fields = {}
     for path in paths:
-        below = result
+        node = result
         for name in path.split("."):
-            below = below.setdefault(fieldsets.member_step(name), {})
+            node = node.setdefault(fieldsets.member_step(name), {})
     return result
 
 
-def _conflict(conflicts: list[managed.Conflict]) -> Conflict:
+def _conflict_error(conflicts: list[managed.Conflict]) -> Conflict:
     causes = [
         {
             "reason": "FieldManagerConflict",
-            "message": f"conflict with {managed.described(each.manager)}",
-            "field": fieldsets.path_text(each.path),
+            "message": f"conflict with {managed.described(conflict.manager)}",
+            "field": fieldsets.path_text(conflict.path),
         }
-        for each in conflicts
+        for conflict in conflicts
     ]
     return Conflict(managed.message(conflicts), details={"causes": causes})

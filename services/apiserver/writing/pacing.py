@@ -1,4 +1,4 @@
-"""Makes overload slow the writers, and nobody else.
+"""Delays writes under overload, so that reads and watches stay fast.
 
 Clients' writes queue here before their expensive part, for two reasons:
 
@@ -44,4 +44,4 @@ class Pacing:
             while revision := self._caches.lag.awaited_revision(now_s=loop.time()):
                 await self._caches.wait_for(revision, STALL_CHECK_S)
         finally:
-            loop.call_soon(self._starts.release)
+            loop.call_soon(self._starts.release)  # in the next iteration of the event loop

@@ -1,4 +1,4 @@
-"""Applies a patch request to an object.
+"""Applies a JSON patch, a merge patch or a strategic merge patch to an object.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go.
 """
@@ -23,13 +23,15 @@ from pybernetes.schema.types import Type
 from ..core import trees
 from ..core.resource import Strategy
 from ..core.rules import checks
-from ..core.writing.patch_errors import converted
-from ..core.writing.patch_errors import refusal as refused
+from ..core.writing.patch_errors import invalid_patch, reword_mismatch
 from ..wire import json_bodies
 from ..wire.decode import Decoded, FieldValidation, normalised, tree_of
 from ..wire.json_bodies import JsonError
 
-_ENTRIES: Final = "metadata.managedFields"
+_MANAGED_FIELDS: Final = "metadata.managedFields"
+_GO_OBJECT_TYPE: Final = "map[string]interface {}"
+_STRING_MEMBERS: Final = ("op", "path", "from")
+"""The members of a JSON Patch operation that must be strings."""
 
 
 class PatchType(Enum):
@@ -46,11 +48,11 @@ def patch_type(media_type: str, *, is_strategic: bool = True) -> PatchType:
 
     `is_strategic`: strategic merge patch is supported, as for every built-in kind.
     """
-    supported = [each for each in PatchType if is_strategic or each is not PatchType.STRATEGIC]
-    for each in supported:
-        if each.value == media_type:
-            return each
-    accepted = ", ".join(each.value for each in supported)
+    supported = [type_ for type_ in PatchType if is_strategic or type_ is not PatchType.STRATEGIC]
+    for type_ in supported:
+        if type_.value == media_type:
+            return type_
+    accepted = ", ".join(type_.value for type_ in supported)
     raise UnsupportedMediaType(
         "the body of the request was in an unknown format - accepted media types include: "
         + accepted
@@ -72,50 +74,63 @@ class Patch:
         """Raises BadRequest if the body is malformed."""
         self._type = request.type
         self._schema = type_
-        self._changes, self._strict_errors = _read(request)
+        self._changes, self._strict_errors = _parse_patch(request)
 
-    def decoded(
+    def apply_to(
         self, old: Json, validation: FieldValidation, strategy: Strategy, manager: str
     ) -> Decoded:
-        """Return the patched object, ready for its strategy. Raises BadRequest or Invalid."""
+        """Return a patched and normalised copy of `old`. Raises BadRequest or Invalid."""
         is_strategic = self._type is PatchType.STRATEGIC
-        shared = self._merged(old)
-        entries = trees.at(old, _ENTRIES)
+        merged = self._merge_into(old)
+        managed_fields = trees.at(old, _MANAGED_FIELDS)
 
         def make_error(why: str) -> Invalid:
             if is_strategic:
-                return refused(golang.text(self._changes), converted(why))
-            return refused(orjson.dumps(shared).decode(), why)
+                return invalid_patch(golang.text(self._changes), reword_mismatch(why))
+            return invalid_patch(orjson.dumps(merged).decode(), why)
 
         if is_strategic:
-            shared = strategy.after_strategic_merge(
-                self._schema, shared, old, self._changes, manager
+            merged = strategy.after_strategic_merge(
+                self._schema, merged, old, self._changes, manager
             )
-            # Its result is not decoded by kind, so clients send any.
-            shared = trees.without(shared, "apiVersion", "kind")
-        # managedFields are half of an object, and are never modified in place
-        keeps_entries = entries and trees.at(shared, _ENTRIES) is entries
-        patched = _copy(without_managers(shared) if keeps_entries else shared)
-        if self._schema.handling is not None:
+            # Kubernetes does not check these two in a strategic merge patch, so clients may send
+            # any values.
+            merged = trees.without(merged, "apiVersion", "kind")
+        # managedFields are half of an object's size and are never modified in place. Unless the
+        # patch touched them, they are neither copied nor normalised, but put back at the end.
+        keeps_managed_fields = (
+            managed_fields and trees.at(merged, _MANAGED_FIELDS) is managed_fields
+        )
+        patched = _copy(without_managers(merged) if keeps_managed_fields else merged)
+        is_custom_resource = self._schema.handling is not None
+        if is_custom_resource:
             _check_custom_version(patched, self._schema)
         try:
             patched = tree_of(patched, self._schema)
         except BadRequest as error:
             raise make_error(error.message) from None
         strict_errors = () if validation is FieldValidation.IGNORE else self._strict_errors
-        unchanged = unchanged_members(shared, old)
+        unchanged = unchanged_members(merged, old)
         decoded = normalised(
-            patched, self._schema, validation, strict_errors, make_error, unchanged
+            patched,
+            self._schema,
+            validation,
+            repeated=strict_errors,
+            make_error=make_error,
+            unchanged=unchanged,
         )
         if is_strategic:  # Kubernetes sorts its unknown fields
             decoded.warnings.sort(key=lambda text: text if text.startswith("unknown") else "")
-        if keeps_entries:
-            decoded.tree["metadata"]["managedFields"] = entries
+        if keeps_managed_fields:
+            decoded.tree["metadata"]["managedFields"] = managed_fields
         return decoded
 
-    def _merged(self, tree: Json) -> Any:
+    def _merge_into(self, tree: Json) -> Any:
         """Return the patched tree, which shares its unchanged parts with `tree`."""
-        # A stored empty list is null, or else a merge would seem to send it.
+        # Kubernetes patches the object as Go encodes it, where some unset fields and empty lists
+        # are null. A JSON patch can refer to those nulls. A merge needs them only in place of an
+        # empty list, which would otherwise look as if the client had sent it. `schema/managed.py`
+        # makes a similar search, but later, and also in the patched object.
         if self._type is PatchType.JSON or b":[]" in orjson.dumps(without_managers(tree)):
             tree = with_nulls(self._schema, tree, is_stored=True)
         match self._type:
@@ -140,21 +155,26 @@ def _check_custom_version(patched: Json, type_: Type) -> None:
     """Raise Invalid if a patch gives a custom resource another apiVersion."""
     version = trees.text(patched, "apiVersion")
     if version and version != type_.api_version:
-        resource = Resource(version.rpartition("/")[0], "", trees.text(patched, "kind"), "", False)
+        group = version.rpartition("/")[0]
+        resource = Resource(
+            group, version="", kind=trees.text(patched, "kind"), plural="", namespaced=False
+        )
         cause = checks.invalid("apiVersion", version, f"must be {type_.api_version}")
         raise errors.invalid(resource, trees.name_of(patched), [cause])
 
 
 def unchanged_members(new: Any, old: Json) -> list[str]:
-    """Return which of `spec` and `status` a patch left as the same JSON: `true` is not `1`."""
-    return [
-        name
-        for name in ("spec", "status")
-        if (before := old.get(name))
-        and (
-            (after := trees.at(new, name)) is before or orjson.dumps(after) == orjson.dumps(before)
-        )
-    ]
+    """Return which of `spec` and `status` a patch left alone, and so need no normalising."""
+    unchanged = []
+    for name in ("spec", "status"):
+        before = old.get(name)
+        if not before:
+            continue
+        after = trees.at(new, name)
+        # The JSON is compared, because `True == 1` in Python.
+        if after is before or orjson.dumps(after) == orjson.dumps(before):
+            unchanged.append(name)
+    return unchanged
 
 
 def _copy(patched: Any) -> Json:
@@ -168,32 +188,31 @@ def _copy(patched: Any) -> Json:
     return copied
 
 
-def _read(request: PatchRequest) -> tuple[Any, list[str]]:
+def _parse_patch(request: PatchRequest) -> tuple[Any, list[str]]:
     """Parse a patch; return it with its strict decoding errors."""
-    is_json = request.type is PatchType.JSON
+    is_json_patch = request.type is PatchType.JSON
     prefix = "" if request.type is PatchType.STRATEGIC else "error decoding patch: "
     try:
         changes = json_bodies.load(request.body)
-        written = json_bodies.check(changes, len(request.body))
-        candidates = json_bodies.strict_errors(request.body, written)
+        encoded = json_bodies.check(changes, len(request.body))
+        candidates = json_bodies.strict_errors(request.body, encoded)
     except JsonError as error:
         raise BadRequest(f"{prefix}{error}") from None
-    expected, type_ = (list, "[]handlers.jsonPatchOp") if is_json else (dict, _OBJECT)
+    expected = list if is_json_patch else dict
+    go_type = "[]handlers.jsonPatchOp" if is_json_patch else _GO_OBJECT_TYPE
     if changes is None:
         changes = expected()
     if not isinstance(changes, expected):
         actual = json_bodies.go_type(changes)
-        raise BadRequest(f"{prefix}json: cannot unmarshal {actual} into Go value of type {type_}")
-    strict_errors = [each for each in candidates if each.startswith("duplicate")]
-    if not is_json:
+        raise BadRequest(f"{prefix}json: cannot unmarshal {actual} into Go value of type {go_type}")
+    strict_errors = [message for message in candidates if message.startswith("duplicate")]
+    if not is_json_patch:
         return changes, strict_errors
-    for at, operation in enumerate(changes):
-        strict_errors += [f'unknown field "[{at}].{name}"' for name in _unknown_members(operation)]
+    for index, operation in enumerate(changes):
+        strict_errors += [
+            f'unknown field "[{index}].{name}"' for name in _unknown_members(operation)
+        ]
     return changes, [f"json patch {message}" for message in strict_errors]
-
-
-_OBJECT: Final = "map[string]interface {}"
-_MEMBERS: Final = ("op", "path", "from")
 
 
 def _unknown_members(operation: Any) -> list[str]:
@@ -204,7 +223,7 @@ def _unknown_members(operation: Any) -> list[str]:
             f"error decoding patch: json: cannot unmarshal {actual} into Go value of type "
             "handlers.jsonPatchOp"
         )
-    for name in _MEMBERS:
+    for name in _STRING_MEMBERS:
         value = operation.get(name)
         if value is not None and not isinstance(value, str):
             actual = json_bodies.go_type(value)
@@ -212,4 +231,4 @@ def _unknown_members(operation: Any) -> list[str]:
                 f"error decoding patch: json: cannot unmarshal {actual} into Go struct field "
                 f"jsonPatchOp.{name} of type string"
             )
-    return [name for name in operation if name not in (*_MEMBERS, "value")]
+    return [name for name in operation if name not in (*_STRING_MEMBERS, "value")]

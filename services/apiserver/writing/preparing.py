@@ -1,6 +1,8 @@
 """Prepares an object for storage: defaulting, validation and managedFields.
 
-All of it is synchronous decision code. The steps follow the order in `core/resource.py`.
+Nothing here awaits or writes, so the registry can repeat it after a conflict. The steps follow the
+order in `core/resource.py`. Each resource's own rules are in its *strategy*, and *emulation* adapts
+fields and errors to the Kubernetes release that the server emulates.
 """
 
 from collections.abc import Callable, Iterator
@@ -36,7 +38,10 @@ from .ownership import Ownership, set_managed_fields
 from .transact import Decision, Leave, Remove, Store
 
 Allocate = Callable[[Resource, Json | None, Json, bool], Json]
-"""Returns the new object with its allocations; the last argument is whether it is a dry run."""
+"""Takes `(resource, old, new, dry_run)`, and returns a Service's copy with its IPs and ports.
+
+It returns any other object itself, and raises ApiError if a requested value is taken.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +57,7 @@ class Options:
     force: bool = False
     """Whether an apply takes ownership of conflicting fields."""
 
-    def by(self, user: Requester | None) -> "Options":
+    def with_user(self, user: Requester | None) -> "Options":
         return Options(self.dry_run, self.validation, user, self.manager, self.force)
 
     @property
@@ -85,15 +90,15 @@ class Preparer:
         self.ownership = Ownership(clock, self._release)
         self._clock = clock
         self._ids = ids
-        self._validated = ValidatedSpecs()
+        self._valid_specs = ValidatedSpecs()
 
-    def begin(
+    def prepare_for_admission(
         self,
         new: Json,
         served: ResourceType,
         namespace: str,
         options: Options,
-        entries: list[Json] | None,
+        managed_fields: list[Json] | None,
     ) -> list[Json]:
         """Default a new object before mutating admission. Raises BadRequest.
 
@@ -101,62 +106,66 @@ class Preparer:
         """
         strategies.of(served).default(new)
         meta.match_request_namespace(trees.ensure(new, "metadata"), served.resource, namespace)
-        if entries is None:
-            entries = self.ownership.created(served, new, options.manager)
-        set_managed_fields(new, entries)
-        return entries
+        if managed_fields is None:
+            managed_fields = self.ownership.created(served, new, options.manager)
+        set_managed_fields(new, managed_fields)
+        return managed_fields
 
-    def new(
+    def prepare_create(
         self,
         new: Json,
         served: ResourceType,
         namespace: str,
         options: Options,
-        entries: list[Json] | None = None,
+        managed_fields: list[Json] | None = None,
     ) -> None:
-        """Default and validate a new object in place; `entries` are its managedFields if known.
+        """Default and validate a new object in place. Raises Invalid or BadRequest.
 
-        Raises Invalid, BadRequest.
+        `managed_fields` are computed if they are None. Kubernetes: `BeforeCreate`.
         """
         resource = served.resource
         strategy = strategies.of(served)
         now = self._clock.now()
         strategy.default(new)
-        if entries is None:
-            entries = self.ownership.created(served, new, options.manager)
+        if managed_fields is None:
+            managed_fields = self.ownership.created(served, new, options.manager)
         meta.prepare_metadata_for_create(new, resource, namespace, now, self._ids)
-        set_managed_fields(new, entries)
+        set_managed_fields(new, managed_fields)
         context = Context(
             now=now, user=options.user, release=self._release, ip_families=self._ip_families
         )
-        self._emulation.drop(served, new)  # before a strategy reads a field, and after it sets one
+        # Fields of later releases are dropped twice: the strategy must neither read nor set them.
+        self._emulation.drop(served, new)
         strategy.prepare_for_create(new, context)
         self._emulation.drop(served, new)
         _fill_empty_status(served, new)
-        spec_key = self._validated.key(strategy, new)
-        is_validated = spec_key in self._validated
-        structural = _structural(served, new, is_validated=is_validated)
+
+        spec_key = self._valid_specs.key(strategy, new)
+        is_validated = spec_key in self._valid_specs
+        structural = _schema_errors(served, new, is_validated=is_validated)
         revise = partial(self._emulation.causes, served, new, None, "")
         try:
             check_create(
                 new, resource, strategy, structural, is_validated=is_validated, revise=revise
             )
         except errors.Invalid:
-            # Kubernetes allocates first, and validates the result.
-            if (allocated := self._allocate(resource, None, new, options.dry_run)) is not new:
+            # Kubernetes allocates a Service's IPs and ports before it validates. To report the same
+            # errors, an invalid Service is validated again with them.
+            allocated = self._allocate(resource, None, new, options.dry_run)
+            if allocated is not new:
                 check_create(allocated, resource, strategy, revise=revise)
             raise
-        self._validated.add(spec_key)
+        self._valid_specs.add(spec_key)
 
-    def managers(
+    def managed_fields(
         self, served: ResourceType, old: Json | None, new: Json, manager: str, subresource: str
     ) -> list[Json]:
-        """Return the managedFields of an updated object that has its defaults."""
+        """Return the managedFields after `manager` replaces `old` by the defaulted `new`."""
         if old is None:
             return self.ownership.created(served, new, manager)
         return self.ownership.updated(served, old, new, manager, subresource)
 
-    def replaced(
+    def decide_update(
         self,
         served: ResourceType,
         namespace: str,
@@ -165,26 +174,25 @@ class Preparer:
         new: Json,
         options: Options,
         subresource: str = "",
-        entries: list[Json] | None = None,
+        managed_fields: list[Json] | None = None,
         operation: str = UPDATE,
     ) -> Decision:
-        """Decide on an update of `old` to `new`, which is modified in place.
+        """Validate the update of `old` to `new`, and decide whether to store or remove the object.
 
-        If it is defaulted already, `entries` are its managedFields, which record `operation`.
+        `new` is modified in place. `old` is None if the update creates the object. A caller that
+        has already defaulted `new` passes its `managed_fields`, and the `operation` (Update or
+        Apply) that they record. Raises Invalid, BadRequest or Conflict. Kubernetes: `BeforeUpdate`.
         """
         resource = served.resource
         strategy: Strategy = strategies.of(served)
-        if entries is None:
+        if managed_fields is None:
             strategy.default(new)
-            entries = self.managers(served, old, new, options.manager, subresource)
+            managed_fields = self.managed_fields(served, old, new, options.manager, subresource)
         if old is None:
-            metadata = trees.ensure(new, "metadata")
-            metadata.pop("resourceVersion", None)
-            meta.match_request_name(metadata, name)
-            self.new(new, served, namespace, options, entries)
-            return Store(new)
+            return self._create_on_update(served, namespace, name, new, options, managed_fields)
         writer = Manager(options.manager, operation, resource.api_version, subresource)
-        subresource = "" if subresource == "scale" else subresource
+        if subresource == "scale":  # the caller has turned the Scale into a whole object
+            subresource = ""
         meta.check_version_is_named(new, resource, strategy, name)
         meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
         context = Context(
@@ -195,48 +203,67 @@ class Preparer:
         )
         if not strategy.counts_dropped_fields:
             self._emulation.drop(served, new, old)
+        # Equal values, such as the quantities 1000m and 1, must not count as a change.
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
         strategy.prepare_for_update(new, comparable_old, context)
         self._emulation.drop(served, new, old)
+
         keeps_spec = strategy.validates_spec_only and new.get("spec") == old.get("spec")
-        spec_key = None if keeps_spec else self._validated.key(strategy, new)
-        is_validated = keeps_spec or spec_key in self._validated
+        spec_key = None if keeps_spec else self._valid_specs.key(strategy, new)
+        is_validated = keeps_spec or spec_key in self._valid_specs
         try:
-            is_valid = check_update(
+            has_no_tolerated_errors = check_update(
                 new,
                 comparable_old,
                 resource,
                 strategy,
-                _structural(served, new, is_validated=is_validated),
-                validate_update(served.type, new, comparable_old),
+                structural=_schema_errors(served, new, is_validated=is_validated),
+                changed=validate_update(served.type, new, comparable_old),
                 subresource=subresource,
                 is_validated=is_validated,
                 revise=partial(self._emulation.causes, served, new, comparable_old, subresource),
             )
         except errors.Invalid:
-            self._allocate(resource, old, new, options.dry_run)  # its errors come first
+            # Kubernetes allocates before it validates, so an allocation error takes precedence.
+            self._allocate(resource, old, new, options.dry_run)
             raise
-        if is_valid and subresource != "status":
-            self._validated.add(spec_key)
-        set_managed_fields(new, entries, comparable_old)
+        if has_no_tolerated_errors and subresource != "status":
+            self._valid_specs.add(spec_key)
+        set_managed_fields(new, managed_fields, comparable_old)
         strategy.after_update(served.type, new, old, writer)
         if deletion.is_removable(new, strategy):
             return Remove(new)
         return Leave() if _is_same(new, old) else Store(new)
 
+    def _create_on_update(
+        self,
+        served: ResourceType,
+        namespace: str,
+        name: str,
+        new: Json,
+        options: Options,
+        managed_fields: list[Json],
+    ) -> Store:
+        """Prepare the object of an update that found nothing stored under its name."""
+        metadata = trees.ensure(new, "metadata")
+        metadata.pop("resourceVersion", None)
+        meta.match_request_name(metadata, name)
+        self.prepare_create(new, served, namespace, options, managed_fields)
+        return Store(new)
+
     def warnings(
         self, served: ResourceType, new: Json, old: Json | None = None, subresource: str = ""
     ) -> list[str]:
         """Return the API warnings for a valid object."""
-        if subresource not in ("", "scale"):
-            texts = (
-                object_warnings.of_status(served.resource, new) if subresource == "status" else []
-            )
+        if subresource == "status":
+            texts = object_warnings.of_status(served.resource, new)
+        elif subresource not in ("", "scale"):
+            texts = []
         elif isinstance(served, CustomResource):
             texts = finalizers.warnings(new, old)
         else:
             texts = object_warnings.of_write(served.resource, new, old)
-        return texts and self._release.warnings(texts)
+        return self._release.warnings(texts) if texts else texts
 
 
 def _is_same(new: Json, old: Json) -> bool:
@@ -249,14 +276,15 @@ def _is_same(new: Json, old: Json) -> bool:
 
 def _fill_empty_status(served: ResourceType, new: Json) -> None:
     """Fill an empty status with the zero values that clients expect in every status."""
-    if new.get("status") == {} and served.type.handling is None:
+    is_built_in = served.type.handling is None
+    if is_built_in and new.get("status") == {}:
         status = served.type.fields["status"].type
         assert status is not None
         normalise(status, new["status"])
 
 
-def _structural(served: ResourceType, obj: Json, *, is_validated: bool) -> Iterator[Cause]:
-    """Lazily yield the schema validation errors."""
+def _schema_errors(served: ResourceType, obj: Json, *, is_validated: bool) -> Iterator[Cause]:
+    """Lazily yield an object's schema errors; only those of its metadata if `is_validated`."""
     if not is_validated:
         yield from validate(served.type, obj)
         return

@@ -1,7 +1,11 @@
-"""The registry: create, update, patch and delete, following each resource's strategy.
+"""The registry: create, update, patch, apply and delete, for every resource.
 
-The steps of a write follow the order in `core/resource.py`. They run in the client's API version;
-the result is stored in the resource's storage version.
+A write runs mutating admission, then defaulting and validation (`Preparer`), then validating
+admission, and is then committed (`Transactor`). `core/resource.py` lists the steps in detail. They
+run in the client's API version; the result is stored in the resource's storage version.
+
+A create passes through the steps in a straight line. The other writes depend on the stored object,
+so they give the transactor a `decide` function, which it calls again after each conflict.
 """
 
 from collections.abc import Callable
@@ -32,12 +36,12 @@ from ..core.writing import deletion, scale, versions
 from ..storage.etcd import partly_done
 from ..wire.decode import Decoded, FieldValidation, normalised
 from .admission_chain import Attributes, Chain, Stages
-from .apply_configurations import check_creatable, inconvertible, restore_nulls
+from .apply_configurations import check_creatable, restore_nulls, schema_mismatch_error
 from .decision_runner import run_decision
 from .patches import Patch, PatchRequest, unchanged_members
 from .preparing import Options as Options
 from .preparing import Preparer
-from .removal import deleting, removing
+from .removal import delete_decision, removal_decision
 from .reviewing import Review
 from .transact import Decision, Leave, Outcome, Store, Transactor
 from .updating import Change, Update
@@ -58,7 +62,7 @@ class Written:
     is_new: bool = False
     warnings: list[str] = field(default_factory=list)
     is_accepted: bool = False
-    """The client is told that a deletion is not complete."""
+    """Whether to respond with 202 Accepted, because a deletion is not complete."""
 
 
 class Registry:
@@ -83,12 +87,12 @@ class Registry:
         """Return whether any admission plugin handles such a write."""
         return bool(self._admission.of(verb, resource, subresource))
 
-    async def admit(self, attrs: Attributes) -> None:
+    async def admit(self, attributes: Attributes) -> None:
         """Run admission for a request that stores no object: a binding, eviction or connect."""
-        stages = self._admission.of(attrs.verb, attrs.resource, attrs.subresource)
+        stages = self._admission.of(attributes.verb, attributes.resource, attributes.subresource)
         if stages:
-            await stages.admit(attrs)
-            await stages.validate(attrs)
+            await stages.admit(attributes)
+            await stages.validate(attributes)
 
     async def create(
         self,
@@ -97,45 +101,53 @@ class Registry:
         tree: Json,
         options: Options,
         *,
-        entries: list[Json] | None = None,
+        managed_fields: list[Json] | None = None,
     ) -> Written:
         """Store a new, schema-conforming object. Raises AlreadyExists.
 
-        Takes ownership of `tree`. `entries` are its managedFields, if they are known.
+        Takes ownership of `tree`. `managed_fields` are its managedFields, if they are known.
         """
         resource = served.resource
         if isinstance(served, CustomResource) and served.definition.is_terminating:
             reason = "create not allowed while custom resource definition is terminating"
             raise errors.forbidden(resource, trees.name_of(tree), reason)
-        generates = not trees.name_of(tree) and bool(trees.text(tree, "metadata.generateName"))
+        generates_name = not trees.name_of(tree) and bool(trees.text(tree, "metadata.generateName"))
         new = tree
-        version = trees.ensure(new, "metadata").pop("resourceVersion", None)
-        if entries is None or not self._release.disables("1.37"):
+        sent_version = trees.ensure(new, "metadata").pop("resourceVersion", None)
+        # Before 1.37, an apply could create an object with a deletionTimestamp.
+        is_apply = managed_fields is not None
+        if not (is_apply and self._release.disables("1.37")):
             meta.clear_deletion(new)
-        dropped = meta.drop_duplicate_owners(new)
+        request_warnings = meta.drop_duplicate_owners(new)
         stages = self._admission.of("create", resource)
-        attrs = creation(new, resource, namespace, options)
+        attributes = create_attributes(new, resource, namespace, options)
         if stages.mutating:
-            entries = self._preparer.begin(new, served, namespace, options, entries)
-            await stages.admit(attrs)
-        dropped += object_warnings.of_request(resource, new)
-        for attempt in range(GENERATED_TRIES if generates else 1):
-            if attempt:
-                trees.ensure(new, "metadata").pop("name")
-            await run_decision(
-                partial(self._preparer.new, new, served, namespace, options, entries)
+            managed_fields = self._preparer.prepare_for_admission(
+                new, served, namespace, options, managed_fields
             )
-            warnings = dropped + self._preparer.warnings(served, new)
+            await stages.admit(attributes)
+        request_warnings += object_warnings.of_request(resource, new)
+
+        for attempt in range(GENERATED_TRIES if generates_name else 1):
+            if attempt:
+                trees.ensure(new, "metadata").pop("name")  # it is taken, so generate another
+            await run_decision(
+                partial(
+                    self._preparer.prepare_create, new, served, namespace, options, managed_fields
+                )
+            )
+            warnings = request_warnings + self._preparer.warnings(served, new)
             with warn_on_error(warnings):
                 try:
-                    outcome = await self._store_new(new, served, stages, attrs, version)
+                    outcome = await self._store_new(new, served, stages, attributes, sent_version)
                 except AlreadyExists:
-                    if not generates:
+                    if not generates_name:
                         raise
                     continue
             raw = await _served_json(outcome, served)
-            if options.dry_run and version and version.isdecimal():
-                raw = with_version(raw, int(version))
+            if options.dry_run and sent_version and sent_version.isdecimal():
+                # As in Kubernetes, a dry run echoes the resourceVersion that it was sent.
+                raw = with_version(raw, int(sent_version))
             return Written(raw, is_new=True, warnings=warnings)
         error = errors.already_exists(resource, trees.name_of(new))
         error.message += "; the server was not able to generate a unique name for the object"
@@ -146,40 +158,45 @@ class Registry:
         new: Json,
         served: ResourceType,
         stages: Stages,
-        attrs: Attributes,
-        version: str | None,
+        attributes: Attributes,
+        sent_version: str | None,
     ) -> Outcome:
         """Run validating admission and store the object.
 
-        `version` is the resourceVersion that was sent; it must be empty, which is checked last.
+        `sent_version` is the client's resourceVersion. It must be empty, which is checked last.
         """
-        charge = attrs.charge
+        charge = attributes.charge
         resource = served.resource
-        if (allocated := self._transactor.allocated(resource, None, new, attrs.dry_run)) is not new:
-            attrs = replace(attrs, new=allocated)
+        # Validating plugins must see a Service with the IPs and ports that it is going to get.
+        allocated = self._transactor.try_allocate(resource, None, new, attributes.dry_run)
+        if allocated is not new:
+            attributes = replace(attributes, new=allocated)
 
         async def revalidate() -> None:
+            """Run validating admission again if another write has changed a ResourceQuota."""
             if charge.is_outdated:
                 charge.end()
-                await stages.validate(attrs)
+                await stages.validate(attributes)
 
         try:
-            await stages.validate(attrs)
-            if not attrs.dry_run:  # kube-apiserver checks it in its storage layer
-                meta.check_version_of_new(version or "")
+            await stages.validate(attributes)
+            if not attributes.dry_run:  # kube-apiserver checks it in its storage layer
+                meta.check_version_of_new(sent_version or "")
             stored = await run_decision(partial(versions.to_storage, new, served))
             return await self._transactor.write(
                 versions.stored_as(served),
                 trees.namespace_of(new),
                 trees.name_of(new),
-                if_absent(resource, trees.name_of(new), Store(stored)),
-                dry_run=attrs.dry_run,
+                store_if_absent(resource, trees.name_of(new), Store(stored)),
+                dry_run=attributes.dry_run,
                 review=revalidate,
                 charge=charge,
             )
         except AlreadyExists:
-            if attrs.user:  # Kubernetes allocates first; the server's own creates may race
-                self._transactor.allocate(resource, None, new, attrs.dry_run)
+            # Kubernetes allocates first, so a client hears that an IP or port is taken instead.
+            # The server's own creates may race with another server's, and need AlreadyExists.
+            if attributes.user:
+                self._transactor.allocate(resource, None, new, attributes.dry_run)
             raise
         finally:
             charge.end()
@@ -195,10 +212,24 @@ class Registry:
         subresource: str = "",
         reread: Callable[[], Json] | None = None,
     ) -> Written:
-        """Replace an object or a subresource. With `reread`, for retries, `tree` is not copied."""
-        unused, again = ([tree], reread) if reread else ([], partial(_copy, tree))
-        change = Change(lambda _: Decoded(unused.pop() if unused else again()))
-        return await self._write(served, namespace, name, change, options, subresource)
+        """Replace an object or a subresource by `tree`.
+
+        Each attempt modifies the object that it is given, and so gets a copy of `tree`. A caller
+        can save the first copy by giving up `tree`, and passing `reread` to decode it again.
+        """
+        is_tree_used = False
+
+        def replacement(_current: Json) -> Decoded:
+            nonlocal is_tree_used
+            if reread is None:
+                return Decoded(_copy(tree))
+            if is_tree_used:
+                return Decoded(reread())
+            is_tree_used = True
+            return Decoded(tree)
+
+        change = Change(replacement)
+        return await self._commit_change(served, namespace, name, change, options, subresource)
 
     async def patch(
         self,
@@ -214,11 +245,11 @@ class Registry:
         patch = Patch(request, scale.written_as(served, subresource).type)
         strategy = strategies.of(served)
 
-        def patched(old: Json) -> Decoded:
-            return patch.decoded(old, options.validation, strategy, options.manager)
+        def apply_patch(old: Json) -> Decoded:
+            return patch.apply_to(old, options.validation, strategy, options.manager)
 
-        change = Change(patched, is_patch=True)
-        return await self._write(served, namespace, name, change, options, subresource)
+        change = Change(apply_patch, is_patch=True)
+        return await self._commit_change(served, namespace, name, change, options, subresource)
 
     async def apply(
         self,
@@ -232,16 +263,22 @@ class Registry:
     ) -> Written:
         """Server-side apply a configuration, creating the object if it does not exist."""
         written_as = scale.written_as(served, subresource)
-        entries: list[Json] = []
+        managed_fields: list[Json] = []
 
-        def merged(live: Json) -> Decoded:
-            tree, entries[:] = self._preparer.ownership.applied(
+        def merge_into(live: Json) -> Decoded:
+            """Return `live` with the configuration applied, and refill `managed_fields`."""
+            tree, new_managed_fields = self._preparer.ownership.applied(
                 written_as, live, config, options.manager, subresource, force=options.force
             )
-            error = partial(inconvertible, config)
+            managed_fields[:] = new_managed_fields
             unchanged = unchanged_members(tree, live)
-            ignore = FieldValidation.IGNORE
-            decoded = normalised(_copy(tree), written_as.type, ignore, (), error, unchanged)
+            decoded = normalised(
+                _copy(tree),
+                written_as.type,
+                FieldValidation.IGNORE,
+                make_error=partial(schema_mismatch_error, config),
+                unchanged=unchanged,
+            )
             if isinstance(written_as, CustomResource):
                 restore_nulls(decoded.tree, tree)
             return decoded
@@ -250,17 +287,21 @@ class Registry:
         while True:
             tries_left -= 1
             try:
-                change = Change(merged, is_patch=True, applied=entries)
-                return await self._write(served, namespace, name, change, options, subresource)
+                change = Change(merge_into, is_patch=True, managed_fields=managed_fields)
+                return await self._commit_change(
+                    served, namespace, name, change, options, subresource
+                )
             except NotFound:
                 if subresource:
                     raise
-            new = merged({}).tree
+            new = merge_into({}).tree
             check_creatable(served, new, name)
-            if not options.dry_run:  # as in Kubernetes, a dry run returns the one that it got
+            if not options.dry_run:  # as in Kubernetes, a dry run echoes the resourceVersion
                 new["metadata"].pop("resourceVersion", None)
             try:
-                return await self.create(served, namespace, new, options, entries=list(entries))
+                return await self.create(
+                    served, namespace, new, options, managed_fields=list(managed_fields)
+                )
             except AlreadyExists:  # created concurrently: retry as an update
                 if not tries_left:
                     raise
@@ -301,7 +342,7 @@ class Registry:
     ) -> Written:
         """Delete an object or mark it for deletion; return a Status once it is removed."""
         resource = served.resource
-        attrs = Attributes(
+        attributes = Attributes(
             user=user,
             verb="delete",
             resource=resource,
@@ -310,24 +351,28 @@ class Registry:
             options=delete_options,
             dry_run=dry_run,
         )
-        review = Review(self._admission, attrs, served)
+        review = Review(self._admission, attributes, served)
         write = partial(self._transactor.write, versions.stored_as(served), namespace, name)
-        decide = deleting(served, name, delete_options, review, self._clock)
+        decide = delete_decision(served, name, delete_options, review, self._clock)
         warnings = deletion.warnings(delete_options, resource)
         with warn_on_error(warnings):
             outcome = await write(decide, dry_run=dry_run, review=review.validation)
         is_removed = outcome.is_removed
         strategy = strategies.of(served)
-        may_be_due = strategy.has_grace_period and not is_removed
-        if may_be_due and deletion.is_removable(orjson.loads(outcome.raw), strategy):
+        # A pod is always marked as terminating first. If neither a grace period nor a finalizer
+        # holds it, a second write removes it at once.
+        is_only_marked = strategy.has_grace_period and not is_removed
+        if is_only_marked and deletion.is_removable(orjson.loads(outcome.raw), strategy):
             is_removed = True
-            with partly_done(), suppress(NotFound):  # its node was faster
-                outcome = outcome if dry_run else await write(removing(resource, outcome.raw))
+            if not dry_run:
+                with partly_done(), suppress(NotFound):  # its node agent may remove it first
+                    outcome = await write(removal_decision(resource, outcome.raw))
         if is_removed and not deletion.returns_deleted_object(resource):
             status = deletion.success(resource, orjson.loads(outcome.raw))
             return Written(orjson.dumps(status), warnings=warnings)
         is_accepted = not is_removed and delete_options.get("orphanDependents") is False
-        return Written(await _served_json(outcome, served), False, warnings, is_accepted)
+        raw = await _served_json(outcome, served)
+        return Written(raw, warnings=warnings, is_accepted=is_accepted)
 
     async def delete_if_exists(
         self,
@@ -345,17 +390,18 @@ class Registry:
         except NotFound:
             return
 
-    async def _write(
+    async def _commit_change(
         self,
         served: ResourceType,
         namespace: str,
         name: str,
-        change: "Change",
+        change: Change,
         options: Options,
         subresource: str,
     ) -> Written:
+        """Admit, validate and commit the change of an update, a patch or an apply."""
         resource = served.resource
-        attrs = Attributes(
+        attributes = Attributes(
             user=options.user,
             verb="update",
             resource=resource,
@@ -366,31 +412,35 @@ class Registry:
             dry_run=options.dry_run,
             is_patch=change.is_patch,
         )
-        review = Review(self._admission, attrs, served)
-        update = Update(self._preparer, self._transactor, served, attrs, change, options, review)
+        review = Review(self._admission, attributes, served)
+        update = Update(
+            self._preparer, self._transactor, served, attributes, change, options, review
+        )
         try:
-            with warn_on_error(update.warnings, update.advice):
+            with warn_on_error(update.body_warnings, update.object_warnings):
                 outcome = await self._transactor.write(
                     versions.stored_as(served),
                     namespace,
                     name,
                     update.decide,
                     dry_run=options.dry_run,
-                    prepare=review.mutation(update.want),
+                    prepare=review.mutation(update.requested_object),
                     review=review.validation,
-                    charge=attrs.charge,
+                    charge=attributes.charge,
                 )
         finally:
-            attrs.charge.end()
-        raw = update.last or await _served_json(outcome, served)
-        if options.dry_run and outcome.is_new and update.version.isdecimal():
-            raw = with_version(raw, int(update.version))
+            attributes.charge.end()
+        raw = update.removed_json or await _served_json(outcome, served)
+        if options.dry_run and outcome.is_new and update.sent_version.isdecimal():
+            raw = with_version(raw, int(update.sent_version))  # as in `create`
         if subresource == "scale":
             raw = orjson.dumps(scale.view(orjson.loads(raw), served))
-        return Written(raw, outcome.is_new, [*update.warnings, *update.advice])
+        return Written(raw, outcome.is_new, [*update.body_warnings, *update.object_warnings])
 
 
-def creation(new: Json, resource: Resource, namespace: str, options: Options) -> Attributes:
+def create_attributes(
+    new: Json, resource: Resource, namespace: str, options: Options
+) -> Attributes:
     """Return the admission attributes of a create."""
     return Attributes(
         user=options.user,
@@ -404,8 +454,8 @@ def creation(new: Json, resource: Resource, namespace: str, options: Options) ->
     )
 
 
-def if_absent(resource: Resource, name: str, new: Store) -> Callable[[Json | None], Decision]:
-    """Return the decision to store a new object, which raises AlreadyExists if there is one."""
+def store_if_absent(resource: Resource, name: str, new: Store) -> Callable[[Json | None], Decision]:
+    """Return a function that decides on `new`, or raises AlreadyExists if the object exists."""
 
     def decide(old: Json | None) -> Decision:
         if old is not None:

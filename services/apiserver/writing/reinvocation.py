@@ -1,5 +1,8 @@
 """Reinvocation: runs a mutating plugin once more if a later one changed the object.
 
+Mutating admission has at most two rounds. In the second, a hook (a webhook or a policy) with
+`reinvocationPolicy: IfNeeded` runs again if the object changed after its first invocation.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/reinvocation.go and
 .../plugin/webhook/mutating/reinvocationcontext.go.
 """
@@ -12,21 +15,23 @@ from pybernetes.machinery.resource import Json
 class PluginState:
     """The reinvocation state of one plugin's webhooks or policies."""
 
-    __slots__ = ("_invoked", "_last", "_to_reinvoke")
+    __slots__ = ("_invoked", "_last_output", "_to_reinvoke")
 
     def __init__(self) -> None:
         self._invoked: set[str] = set()
         """Invoked hooks that must be reinvoked if the object changes later."""
         self._to_reinvoke: set[str] = set()
-        self._last = b""
+        self._last_output = b""
+        """The object's JSON when this plugin finished its last round."""
 
     def begin(self, new: Json | None, *, is_second: bool) -> None:
-        if is_second and orjson.dumps(new) != self._last:
+        """Start a round. If other plugins changed the object, the invoked hooks are due again."""
+        if is_second and orjson.dumps(new) != self._last_output:
             self._schedule_reinvocation()
 
     def end(self, new: Json | None) -> None:
         """Record the object's state at the end of a round."""
-        self._last = orjson.dumps(new)
+        self._last_output = orjson.dumps(new)
 
     def is_due(self, name: str) -> bool:
         """Return whether a hook must be reinvoked in the second round."""

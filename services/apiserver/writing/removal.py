@@ -34,10 +34,10 @@ UNSAFE_VERB = "unsafe-delete-ignore-read-errors"
 log = get_logger("storage")
 
 
-def deleting(
+def delete_decision(
     served: ResourceType, name: str, options: Json, review: Review, clock: Clock
 ) -> Decide:
-    """Return the decision of a normal deletion. `options` is a DeleteOptions."""
+    """Return the function that decides on a normal delete. `options` is a DeleteOptions."""
     resource = served.resource
     strategy = strategies.of(served)
 
@@ -56,8 +56,11 @@ def deleting(
     return decide
 
 
-def removing(resource: Resource, marked: bytes) -> Decide:
-    """Return the decision that removes an object whose grace period has just been set to 0."""
+def removal_decision(resource: Resource, marked: bytes) -> Decide:
+    """Return the function that decides to remove an object whose grace period was just set to 0.
+
+    `marked` is the object's JSON after that write. A newer object of the same name is left alone.
+    """
     metadata = orjson.loads(marked)["metadata"]
 
     def decide(old: Json | None) -> Decision:
@@ -90,8 +93,10 @@ class UnsafeDeletions:
         """Delete an object and return a Status. Raises Forbidden, Invalid if it is readable."""
         resource = served.resource
         if user is not None:
-            location = (resource.group, resource.version, resource.plural, namespace, name)
-            await self._authorize(user, access_to(UNSAFE_VERB, *location))
+            access = access_to(
+                UNSAFE_VERB, resource.group, resource.version, resource.plural, namespace, name
+            )
+            await self._authorize(user, access)
         key = paths.key(versions.stored_as(served), namespace, name)
         item = await self._etcd.get(key)
         if item is None:

@@ -1,7 +1,13 @@
-"""Runs admission for an update, including an update that creates the object.
+"""Runs admission for an update or a delete, including an update that creates the object.
 
-Mutating plugins run on the desired object before the decision; validating plugins run on its
-result. Both run again whenever the stored object turns out to have changed.
+The transactor decides on a write in a synchronous function, but admission plugins may await. So
+they run around the decision, and `Review` carries the objects between the steps:
+
+1. `mutation` runs the mutating plugins on the object that the client requests.
+2. The decision takes their result with `take_desired`, and reports its own with `record`.
+3. `validation` runs the validating plugins on what was recorded.
+
+All three run again whenever the stored object turns out to have changed.
 """
 
 import dataclasses
@@ -16,8 +22,8 @@ from ..core.writing import scale, versions
 from .admission_chain import Attributes, Chain, Stages
 from .decision_runner import run_decision
 
-Want = Callable[[Json | None], Json]
-"""Maps the stored object to the object that the client wants."""
+RequestedObject = Callable[[Json | None], Json]
+"""Maps the stored object (None if there is none) to the object that the client requests."""
 
 _NO_PLUGINS = Stages((), ())
 
@@ -36,12 +42,16 @@ class Review:
         self._served = served
         self._attributes = attributes
         self._stages = chain.of(attributes.verb, resource, attributes.subresource)
-        self._creating = chain.of("create", resource) if may_create else _NO_PLUGINS
-        self.has_mutation = bool(self._stages.mutating or self._creating.mutating)
+        self._create_stages = chain.of("create", resource) if may_create else _NO_PLUGINS
+        self.has_mutation = bool(self._stages.mutating or self._create_stages.mutating)
         self._admitted: Json | None = None
+        """The result of mutating admission, until the decision takes it."""
         self._decided: Attributes | None = None
+        """The attributes of the last decision, for validating admission."""
 
-    def mutation(self, want: Want) -> Callable[[Json | None], Awaitable[None]] | None:
+    def mutation(
+        self, requested_object: RequestedObject
+    ) -> Callable[[Json | None], Awaitable[None]] | None:
         """Return the mutation step to await before each decision; None without mutating plugins."""
         if not self.has_mutation:
             return None
@@ -53,45 +63,47 @@ class Review:
                 old = await run_decision(partial(versions.from_storage, stored, self._served))
             stages, attributes = self._stages_for(old)
             if stages.mutating:
-                new = want(old)
+                new = requested_object(old)
                 metadata = trees.ensure(new, "metadata")
                 meta.match_request_namespace(metadata, attributes.resource, attributes.namespace)
                 is_scale = attributes.subresource == "scale"
                 if is_scale and old is not None:
                     old = scale.view(old, self._served)
                 await stages.admit(dataclasses.replace(attributes, old=old, new=new))
-                if not is_scale:
+                if not is_scale:  # what the plugins added needs defaults too
                     strategies.of(self._served).default_update(new, old or {})
                 self._admitted = new
 
         return mutate
 
-    def desired(self, old: Json | None, want: Want) -> Json:
+    def take_desired(self, old: Json | None, requested_object: RequestedObject) -> Json:
         """Return the desired object, after mutating admission."""
         admitted = self._admitted
         self._admitted = None
-        return want(old) if admitted is None else admitted
+        return requested_object(old) if admitted is None else admitted
 
     @property
     def validation(self) -> Callable[[], Awaitable[None]] | None:
         """The validation step to await after each decision; None if no plugin applies."""
-        return self._validate if self._stages or self._creating else None
+        return self._validate if self._stages or self._create_stages else None
 
     def record(self, old: Json | None, new: Json | None) -> None:
         """Record the decision for validation; `new` is None for a delete."""
-        if self._stages or self._creating:
-            self._decided = dataclasses.replace(self._stages_for(old)[1], old=old, new=new)
+        if self._stages or self._create_stages:
+            _, attributes = self._stages_for(old)
+            self._decided = dataclasses.replace(attributes, old=old, new=new)
 
     async def _validate(self) -> None:
         if self._decided is None:
             return
-        self._attributes.charge.end()
+        self._attributes.charge.end()  # an earlier attempt may still hold the quota lock
         stages, _ = self._stages_for(self._decided.old)
         if self._decided.verb == "delete":  # mutating plugins may reject a delete too
             await stages.admit(self._decided)
         await stages.validate(self._decided)
 
     def _stages_for(self, old: Json | None) -> tuple[Stages, Attributes]:
+        """Return the plugins and attributes: those of a create if no object is stored."""
         if old is not None:
             return self._stages, self._attributes
-        return self._creating, dataclasses.replace(self._attributes, verb="create")
+        return self._create_stages, dataclasses.replace(self._attributes, verb="create")

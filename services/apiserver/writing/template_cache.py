@@ -1,4 +1,12 @@
-"""A fast path for creating objects that repeat an earlier one: its results are reused."""
+"""A fast path for creating objects that differ only in name, such as a ReplicaSet's pods.
+
+When a request body is seen for the second time, the object that it produces is kept as a template.
+Later requests fill in a name, a UID and timestamps, and skip defaulting, validation and admission.
+A template's key includes everything else that those steps depend on.
+
+`Operations` calls `key` and then `create`. If that returns None, it uses the registry, and passes
+the result to `keep`.
+"""
 
 import orjson
 
@@ -13,7 +21,7 @@ from ..core.writing import object_templates
 from ..wire.decode import RequestBody
 from .admission_chain import Chain
 from .preparing import Options
-from .registry import Written, creation, if_absent
+from .registry import Written, create_attributes, store_if_absent
 from .transact import Store, Transactor
 
 
@@ -32,14 +40,16 @@ class TemplateCache:
     ) -> object_templates.Key | None:
         """Return the template key for a new object; None if it is not eligible."""
         resource = served.resource
-        if not strategies.of(served).is_templated or body.repeated:
+        if not strategies.of(served).is_templated:
+            return None
+        if body.repeated:  # it may have duplicate fields, which the full path reports
             return None
         text = object_templates.without_name(body.text, trees.name_of(body.tree))
         if text is None or not self._templates.is_repeated(text):
             return None
-        attributes = creation(body.tree, resource, namespace, options)
+        attributes = create_attributes(body.tree, resource, namespace, options)
         basis = self._admission.of("create", resource).basis(attributes)
-        if basis is None:
+        if basis is None:  # some admission plugin must see every request
             return None
         return (resource, namespace, options.manager, options.validation, basis), text
 
@@ -62,7 +72,8 @@ class TemplateCache:
         if not given_name:
             prefix = trees.text(body.tree, "metadata.generateName")
             name = names.generated(prefix, self._ids.suffix(names.GENERATED_SUFFIX_LENGTH))
-            if names.dns1123_label(name):
+            name_errors = names.dns1123_label(name)
+            if name_errors:
                 return None
         resource = served.resource
         time = timestamps.format(self._clock.now())
@@ -74,7 +85,7 @@ class TemplateCache:
                 resource,
                 namespace,
                 name,
-                if_absent(resource, name, store),
+                store_if_absent(resource, name, store),
                 dry_run=options.dry_run,
             )
         except AlreadyExists:
@@ -82,7 +93,7 @@ class TemplateCache:
                 for warning in template.warnings:
                     request_notes.warn(warning)
                 raise
-            return None
+            return None  # the generated name is taken; the full path tries others
         return Written(outcome.raw, is_new=True, warnings=list(template.warnings))
 
     def forget(self, body: RequestBody) -> None:

@@ -1,14 +1,17 @@
-"""One write of one object with optimistic concurrency: commits only if it is unchanged.
+"""Commits one write of one object, on the condition that the object has not changed meanwhile.
 
-The decision is first made on the cached object, which is nearly always current, so a write costs
-one transaction. Otherwise the failed transaction returns the current value, and the decision is
-made again. An error based on cached objects is raised only after the store confirms them.
+The caller supplies a *decision*: a function from the stored object to `Store`, `Remove` or `Leave`.
+It is first made on the cached object, which is nearly always current, so a write costs one
+transaction. If the cache was stale, the transaction fails and returns the current value, and the
+decision is made again.
+
+An error or a `Leave` sends no transaction that could reveal a stale cache. So the object is read
+from the store before either is reported. Kubernetes: `GuaranteedUpdate`.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Container, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Container, Sequence
 from dataclasses import field
-from itertools import chain, repeat
 
 import orjson
 
@@ -80,7 +83,8 @@ class _Observed:
     key: str
     namespace_key: str = ""
     """The key of the object's namespace, if it has one."""
-    found: Entry | None = None
+    entry: Entry | None = None
+    """The object; None if it does not exist."""
     namespace_entry: Entry | None = None
     """The object's namespace, if it has one."""
     is_live: bool = False
@@ -88,9 +92,10 @@ class _Observed:
     taken: set[str] = field(default_factory=set)
     """Allocation keys found to be held by other Services."""
 
-    def versions(self) -> tuple[int, int]:
+    def revisions(self) -> tuple[int, int]:
+        """Return the revisions of the object and of its namespace; 0 for a missing one."""
         return (
-            self.found.revision if self.found else 0,
+            self.entry.revision if self.entry else 0,
             self.namespace_entry.revision if self.namespace_entry else 0,
         )
 
@@ -128,33 +133,33 @@ class Transactor:
         """
         state = self._read_cache(resource, namespace, name)
         if dry_run:
-            await self._read_store(state)
+            await self._refresh_from_store(state)
         now = asyncio.get_running_loop().time
         deadline_s = now() + RETRY_S
         while now() < deadline_s:
             try:
-                decision = await _decided(decide, prepare, state.found)
+                decision = await _make_decision(decide, prepare, state.entry)
                 if review is not None:
                     await review()
-                unchanged = state.found if isinstance(decision, Leave) else None
+                unchanged = state.entry if isinstance(decision, Leave) else None
                 if unchanged is not None and await self._etcd.is_stale(state.key):
                     decision = Store(unchanged.tree())  # re-encrypt with the newest key
-                transaction = self._transaction(state, decision, dry_run)
+                transaction = self._build_transaction(state, decision, dry_run)
                 if charge is not None:
                     _add_charge(transaction, charge)
             except ApiError as error:
-                if await self._read_store(state):
-                    continue
+                if await self._refresh_from_store(state):
+                    continue  # the error came from a stale cache
                 if isinstance(error, AlreadyExists) and state.namespace_key:
                     _check_namespace(state, name)  # as in Kubernetes, this error comes first
                 raise
             if isinstance(decision, Leave):
-                if not await self._read_store(state):
-                    assert state.found is not None
-                    return Outcome(state.found.raw)
-                continue
+                if await self._refresh_from_store(state):
+                    continue
+                assert state.entry is not None
+                return Outcome(state.entry.raw)
             if dry_run:
-                return _outcome(state, decision, transaction, 0)
+                return _outcome(state, decision, transaction, revision=0)
             transaction.lease = await self._leases.of(resource)
             try:
                 reply = await self._etcd.commit(transaction)
@@ -164,17 +169,17 @@ class Transactor:
             if revision := _committed_revision(state, transaction, reply):
                 self._caches.lag.record_write(revision, now_s=now())
                 if charge is not None:
-                    charge.stored(revision)
+                    charge.report_commit(revision)
                 await self._worker.committed(resource.group, revision)
                 return _outcome(state, decision, transaction, revision)
             assert isinstance(reply, Refused)
             self._observe_failure(state, reply)
             if charge is not None:
-                charge.refused(reply.current)
+                charge.report_refusal(reply.current)
         raise errors.conflict(resource, name, "too many concurrent writes to the object")
 
     async def add(self, objects: Sequence[tuple[Resource, Json]]) -> bool:
-        """Create complete objects atomically; none are created if any of them exists."""
+        """Create complete objects atomically; return False, and create none, if any exists."""
         puts = {
             paths.key(resource, trees.namespace_of(tree), trees.name_of(tree)): value_of(tree)
             for resource, tree in objects
@@ -182,80 +187,90 @@ class Transactor:
         transaction = Transaction(guards=dict.fromkeys(puts, 0), puts=puts)
         return isinstance(await self._etcd.commit(transaction), Committed)
 
-    def allocated(self, resource: Resource, old: Json | None, new: Json, dry_run: bool) -> Json:
-        """Return an object with the addresses and ports that its write is going to allocate."""
+    def try_allocate(self, resource: Resource, old: Json | None, new: Json, dry_run: bool) -> Json:
+        """Like `allocate`, but return `new` itself if a value is not available."""
         try:
             return self.allocate(resource, old, new, dry_run)
         except ApiError:  # the write raises it, once the store has confirmed it
             return new
 
     def allocate(self, resource: Resource, old: Json | None, new: Json, dry_run: bool) -> Json:
-        """Like `allocated`, but raises ApiError if the cache says that a value is not available."""
-        if _allocates(resource):
+        """Return a copy of a Service with the IPs and ports that its write is going to allocate.
+
+        Nothing is reserved yet. Any other object is returned itself. Raises ApiError if the cache
+        says that a value is not available.
+        """
+        if _needs_allocation(resource):
             new = orjson.loads(orjson.dumps(new))
             self.allocation.allocate(old, new, *self._claims(), dry_run=dry_run)
         return new
 
     def _claims(self) -> tuple[Container[str], ...]:
+        """Return the store keys of the allocated node ports and cluster IPs, as cached."""
         return self._caches.claims, self._caches.of(IP_ADDRESSES)
 
-    async def live(self, resource: Resource, key: str) -> Entry | None:
+    async def _read_from_store(self, resource: Resource, key: str) -> Entry | None:
         """Read an object from the store, bypassing the cache."""
         return self._entry(resource, await self._etcd.get(key))
 
     def _read_cache(self, resource: Resource, namespace: str, name: str) -> _Observed:
         namespace_key = paths.key(NAMESPACES, "", namespace) if namespace else ""
         state = _Observed(resource, namespace, paths.key(resource, namespace, name), namespace_key)
-        state.found = self._caches.of(resource).get(state.key)
+        state.entry = self._caches.of(resource).get(state.key)
         if state.namespace_key:
             state.namespace_entry = self._caches.of(NAMESPACES).get(state.namespace_key)
         return state
 
-    async def _read_store(self, state: _Observed) -> bool:
+    async def _refresh_from_store(self, state: _Observed) -> bool:
         """Re-read from the store, at most once per write; return whether anything changed."""
         if state.is_live:
             return False
-        before = state.versions()
+        before = state.revisions()
         has_advanced = False
-        if _allocates(state.resource):  # a ClusterIP or NodePort may have been released
+        if _needs_allocation(state.resource):  # a ClusterIP or NodePort may have been released
             before_sync = self._caches.revision
             has_advanced = await self._caches.fresh() != before_sync
-        state.found = await self.live(state.resource, state.key)
+        state.entry = await self._read_from_store(state.resource, state.key)
         if state.namespace_key:
-            state.namespace_entry = await self.live(NAMESPACES, state.namespace_key)
+            state.namespace_entry = await self._read_from_store(NAMESPACES, state.namespace_key)
         state.is_live = True
-        return has_advanced or state.versions() != before
+        return has_advanced or state.revisions() != before
 
     def _observe_failure(self, state: _Observed, response: Refused) -> None:
         """Update the observed state from a failed transaction."""
         for key, item in response.current.items():
             if key == state.key:
-                state.found = self._entry(state.resource, item)
+                state.entry = self._entry(state.resource, item)
             elif key == state.namespace_key:
                 state.namespace_entry = self._entry(NAMESPACES, item)
             elif item is not None:
                 state.taken.add(key)
 
-    def _transaction(self, state: _Observed, decision: Decision, dry_run: bool) -> Transaction:
-        transaction = Transaction(guards={state.key: state.found.revision if state.found else 0})
+    def _build_transaction(
+        self, state: _Observed, decision: Decision, dry_run: bool
+    ) -> Transaction:
+        """Build the transaction for a decision, guarded by the revisions that it was based on."""
+        transaction = Transaction(guards={state.key: state.entry.revision if state.entry else 0})
         if isinstance(decision, Leave):
             return transaction
         new = decision.tree if isinstance(decision, Store) else None
-        if state.found is None and state.namespace_key:
+        if state.entry is None and state.namespace_key:
+            # A create is also guarded by its namespace, which must not start terminating meanwhile.
             _check_namespace(state, trees.name_of(new))
             assert state.namespace_entry is not None
             transaction.guards[state.namespace_key] = state.namespace_entry.revision
-        if _allocates(state.resource):
-            old = state.found.tree() if state.found else None
+        if _needs_allocation(state.resource):
+            old = state.entry.tree() if state.entry else None
             # Allocate on a copy: the result may turn out to be taken, and the decision is reused.
             new = None if new is None else orjson.loads(orjson.dumps(new))
             self.allocation.extend(
                 transaction, old, new, *self._claims(), state.taken, dry_run=dry_run
             )
-            if new is None:  # as in Kubernetes, its Endpoints are deleted with it
+            if new is None:  # as in Kubernetes, a Service's Endpoints are deleted with it
                 key = paths.key(_ENDPOINTS, state.namespace, trees.name_of(old))
-                found = self._caches.of(_ENDPOINTS).get(key)
-                if not (found and trees.items(found.tree(), "metadata.finalizers")):
+                endpoints = self._caches.of(_ENDPOINTS).get(key)
+                has_finalizers = endpoints and trees.items(endpoints.tree(), "metadata.finalizers")
+                if not has_finalizers:
                     transaction.deletes.append(key)
         if new is None:
             transaction.deletes.append(state.key)
@@ -283,7 +298,7 @@ def _add_charge(transaction: Transaction, charge: Charge) -> None:
         transaction.puts[key] = item.value
 
 
-def _allocates(resource: Resource) -> bool:
+def _needs_allocation(resource: Resource) -> bool:
     """Return whether a resource's objects are allocated ClusterIPs or NodePorts."""
     return (resource.group, resource.plural) == ("", "services")
 
@@ -291,40 +306,54 @@ def _allocates(resource: Resource) -> bool:
 def _committed_revision(
     state: _Observed, transaction: Transaction, reply: Committed | Refused
 ) -> int:
-    """Return the revision at which any attempt committed; 0 if none did. Raises Timeout."""
+    """Return the revision at which the transaction committed; 0 if it did not. Raises Timeout.
+
+    The etcd client resends a transaction whose response was lost. A refusal is then doubtful: the
+    first attempt may have committed, and so broken the guard of the second.
+    """
     if isinstance(reply, Committed):
         return reply.revision
-    return _own_revision(state, transaction, reply) if reply.is_doubtful else 0
+    return _earlier_commit_revision(state, transaction, reply) if reply.is_doubtful else 0
 
 
-def _own_revision(state: _Observed, transaction: Transaction, response: Refused) -> int:
+def _earlier_commit_revision(state: _Observed, transaction: Transaction, response: Refused) -> int:
     """Return the revision at which an earlier attempt created the object; 0 if none did.
 
     The object may have changed since. Raises Timeout for an update: it is unknown whether the
     earlier attempt committed, and repeating it might apply it twice.
     """
     record = response.current.get(state.key)
-    if state.found is not None:
-        if record is not None and record.revision == state.found.revision:
+    if state.entry is not None:
+        if record is not None and record.revision == state.entry.revision:
             return 0
         raise Timeout("the store timed out; the change may or may not have been applied")
     if record is None or state.key not in transaction.puts:
         return 0
     if record.fault or decoding_fault(record.key, record.value, ""):
         return 0
-    attempted, stored = (orjson.loads(raw) for raw in (transaction.puts[state.key], record.value))
+    attempted = orjson.loads(transaction.puts[state.key])
+    stored = orjson.loads(record.value)
     is_ours = trees.text(attempted, "metadata.uid") == trees.text(stored, "metadata.uid")
     return record.created if is_ours else 0
 
 
-async def _decided(decide: Decide, prepare: Prepare | None, entry: Entry | None) -> Decision:
-    """Prepare and decide on one copy of the object; a repeated decision gets a new one."""
-    copies: Iterator[Json | None] = iter(entry.tree, None) if entry else repeat(None)
+async def _make_decision(decide: Decide, prepare: Prepare | None, entry: Entry | None) -> Decision:
+    """Await `prepare` and call `decide`, on the same copy of the stored object."""
+    prepared_copy = None
     if prepare is not None:
-        first = next(copies)
-        await prepare(first)
-        copies = chain((first,), copies)
-    return await run_decision(lambda: decide(next(copies)))
+        prepared_copy = entry.tree() if entry else None
+        await prepare(prepared_copy)
+
+    def decide_on_copy() -> Decision:
+        # `run_decision` may call this again, after an attempt that has modified its copy.
+        nonlocal prepared_copy
+        old = prepared_copy
+        prepared_copy = None
+        if old is None and entry is not None:
+            old = entry.tree()
+        return decide(old)
+
+    return await run_decision(decide_on_copy)
 
 
 def _outcome(
@@ -339,5 +368,5 @@ def _outcome(
     if revision:
         raw = with_version(value, revision)
     else:
-        raw = with_version(value, state.found.revision) if state.found else value
-    return Outcome(raw, is_new=state.found is None)
+        raw = with_version(value, state.entry.revision) if state.entry else value
+    return Outcome(raw, is_new=state.entry is None)

@@ -1,4 +1,9 @@
-"""The decision of one update, patch or apply, which is made again whenever the object changes.
+"""Decides what one update, patch or apply stores.
+
+The three differ only in their `Change`: how they get from the stored object to the requested one.
+The transactor calls `Update.decide`, and calls it again whenever the stored object has changed.
+For the scale subresource, the client and the admission plugins see a Scale, which is written back
+into its workload before validation.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/{update,patch}.go.
 """
@@ -26,22 +31,23 @@ from .transact import Decision, Leave, Remove, Store, Transactor
 class Change:
     """What a request does to an object, or to its Scale."""
 
-    of: Callable[[Json], Decoded]
-    """Maps the current object to the one that the client wants."""
+    apply_to: Callable[[Json], Decoded]
+    """Maps the current object to the one that the client requests."""
     is_patch: bool = False
-    applied: list[Json] | None = None
-    """For an apply: its managedFields, which `of` computes."""
+    """Whether the request is a PATCH, which includes an apply."""
+    managed_fields: list[Json] | None = None
+    """For an apply, the resulting managedFields. Each call of `apply_to` refills this list."""
 
 
 class Update:
-    """One request's way from the stored object to a decision."""
+    """One update, patch or apply. Its public attributes describe the latest attempt."""
 
     def __init__(
         self,
         preparer: Preparer,
         transactor: Transactor,
         served: ResourceType,
-        attrs: Attributes,
+        attributes: Attributes,
         change: Change,
         options: Options,
         review: Review,
@@ -49,100 +55,123 @@ class Update:
         self._preparer = preparer
         self._transactor = transactor
         self._served = served
-        self._attrs = attrs
+        self._attributes = attributes
         self._change = change
         self._options = options
         self._review = review
-        self._is_scale = attrs.subresource == "scale"
-        self._entries: list[Json] = []
-        self._pending: dict[str, Json] = {}
-        """Decided objects by resourceVersion, kept while a webhook converts them."""
-        self.warnings: list[str] = []
+        self._is_scale = attributes.subresource == "scale"
+        self._managed_fields: list[Json] = []
+        """The managedFields that `requested_object` computed."""
+        self._awaiting_conversion: dict[str, Json] = {}
+        """Objects that wait for a conversion webhook, by the resourceVersion that they replace."""
+        # The registry holds references to these two lists, so they are changed in place.
+        self.body_warnings: list[str] = []
         """The warnings about the request's body."""
-        self.advice: list[str] = []
+        self.object_warnings: list[str] = []
         """The warnings about the resulting object."""
-        self.version = ""
+        self.sent_version = ""
         """The resourceVersion that the client sent."""
-        self.last = b""
+        self.removed_json = b""
         """The object, if the update removed its last finalizer and so was never stored."""
 
-    def want(self, old: Json | None) -> Json:
+    def requested_object(self, old: Json | None) -> Json:
         """Return the client's object, and compute its managedFields before admission changes it."""
-        attrs = self._attrs
+        attributes = self._attributes
         change = self._change
         served = self._served
-        may_create = strategies.of(served).creates_on_update and not attrs.subresource
+        may_create = strategies.of(served).creates_on_update and not attributes.subresource
         if old is None and (change.is_patch or not may_create):
-            raise errors.not_found(served.resource, attrs.name)
+            raise errors.not_found(served.resource, attributes.name)
         if old is not None and self._is_scale:
             old = scale.with_managers(old, served)
-        decoded = change.of(old or {})
+        decoded = change.apply_to(old or {})
         new = decoded.tree
-        self.version = trees.text(new, "metadata.resourceVersion")
-        self.warnings[:] = [*decoded.warnings, *meta.drop_duplicate_owners(new)]
+        self.sent_version = trees.text(new, "metadata.resourceVersion")
+        self.body_warnings[:] = [*decoded.warnings, *meta.drop_duplicate_owners(new)]
         if old is not None and change.is_patch:
-            meta.check_has_name(new, attrs.name)
-            meta.match_request_name(new["metadata"], attrs.name)
+            meta.check_has_name(new, attributes.name)
+            meta.match_request_name(new["metadata"], attributes.name)
         if not self._is_scale:
-            keeps_spec = attrs.subresource == "status" and not self._review.has_mutation
+            # A status update's spec is discarded later, by `Strategy.keep_all_but_status`. So it is
+            # not worth defaulting, unless a mutating plugin will see it.
+            keeps_spec = attributes.subresource == "status" and not self._review.has_mutation
             strategies.of(served).default_update(new, old or {}, keeps_spec=keeps_spec)
-        if change.applied is not None:
-            self._entries = list(change.applied)
+        if change.managed_fields is not None:
+            self._managed_fields = list(change.managed_fields)
         else:
-            written_as = scale.written_as(served, attrs.subresource)
+            written_as = scale.written_as(served, attributes.subresource)
             manager = self._options.manager
-            self._entries = self._preparer.managers(
-                written_as, old, new, manager, attrs.subresource
+            self._managed_fields = self._preparer.managed_fields(
+                written_as, old, new, manager, attributes.subresource
             )
         return new
 
     def decide(self, old: Json | None) -> Decision:
-        """Return the decision on the stored object, in its storage version."""
+        """Decide what to do with the stored object. Input and result are in the storage version."""
         served = self._served
         version = trees.text(old, "metadata.resourceVersion")
-        if version in self._pending:
-            return Store(versions.to_storage(self._pending[version], served))
+        if version in self._awaiting_conversion:
+            return Store(versions.to_storage(self._awaiting_conversion[version], served))
         current = None if old is None else versions.from_storage(old, served)
-        decision = self._replaced(current, self._review.desired(current, self.want))
+        desired = self._review.take_desired(current, self.requested_object)
+        decision = self._decide_in_served_version(current, desired)
         if isinstance(decision, Leave) and current and versions.needs_migration(old, served):
-            decision = Store(current)
-        is_removed = isinstance(decision, Remove)
-        new = decision.last if isinstance(decision, Remove) else current
-        new = decision.tree if isinstance(decision, Store) else new
-        assert new is not None
-        allocated = self._transactor.allocated(served.resource, current, new, self._options.dry_run)
-        self._review.record(self._viewed(current), self._viewed(allocated))
-        self.advice[:] = self._preparer.warnings(served, new, current, self._attrs.subresource)
-        self.last = orjson.dumps(allocated) if is_removed else b""
+            decision = Store(current)  # rewrite it in the CRD's current storage version
+
+        if isinstance(decision, Store):
+            new = decision.tree
+        elif isinstance(decision, Remove):
+            new = decision.last
+        else:
+            assert current is not None
+            new = current
+        allocated = self._transactor.try_allocate(
+            served.resource, current, new, self._options.dry_run
+        )
+        self._review.record(self._admission_view(current), self._admission_view(allocated))
+        self.object_warnings[:] = self._preparer.warnings(
+            served, new, current, self._attributes.subresource
+        )
+        self.removed_json = orjson.dumps(allocated) if isinstance(decision, Remove) else b""
         if not isinstance(decision, Store):
             return decision
-        self._pending[version] = new
+
+        # If `to_storage` needs a conversion webhook, it raises MissingInput, and this method is
+        # called again after the webhook has responded. That call must convert the same object.
+        self._awaiting_conversion[version] = new
         stored = versions.to_storage(new, served)
-        del self._pending[version]
+        del self._awaiting_conversion[version]
         return Store(stored)
 
-    def _replaced(self, old: Json | None, new: Json) -> Decision:
-        attrs = self._attrs
-        entries = self._entries
+    def _decide_in_served_version(self, old: Json | None, new: Json) -> Decision:
+        """Check the preconditions, validate and decide, all in the client's API version."""
+        attributes = self._attributes
+        managed_fields = self._managed_fields
         if old is not None and self._is_scale:
             metadata = trees.ensure(new, "metadata")
-            meta.match_request_namespace(metadata, attrs.resource, attrs.namespace)
-            meta.match_request_name(metadata, attrs.name)
+            meta.match_request_namespace(metadata, attributes.resource, attributes.namespace)
+            meta.match_request_name(metadata, attributes.name)
             if self._change.is_patch:
                 scale.check_patched_uid(metadata, old, self._served)
             new = scale.apply(old, new, self._served)
-            entries = scale.parent_managers(old, entries, self._served)
-        if not self._change.is_patch:  # a patched UID is invalid instead
-            current = old or {"metadata": {"name": attrs.name}}
+            managed_fields = scale.parent_managers(old, managed_fields, self._served)
+        if not self._change.is_patch:  # a patch that changes the UID fails validation instead
+            current = old or {"metadata": {"name": attributes.name}}
             meta.check_preconditions(
-                {"uid": trees.at(new, "metadata.uid")}, current, attrs.resource
+                {"uid": trees.at(new, "metadata.uid")}, current, attributes.resource
             )
-        operation = UPDATE if self._change.applied is None else APPLY
-        place = (self._served, attrs.namespace, attrs.name)
-        return self._preparer.replaced(
-            *place, old, new, self._options, attrs.subresource, entries, operation
+        return self._preparer.decide_update(
+            self._served,
+            attributes.namespace,
+            attributes.name,
+            old=old,
+            new=new,
+            options=self._options,
+            subresource=attributes.subresource,
+            managed_fields=managed_fields,
+            operation=UPDATE if self._change.managed_fields is None else APPLY,
         )
 
-    def _viewed(self, obj: Json | None) -> Json | None:
+    def _admission_view(self, obj: Json | None) -> Json | None:
         """Return the object as validating plugins see it."""
         return scale.view(obj, self._served) if obj and self._is_scale else obj

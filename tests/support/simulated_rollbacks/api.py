@@ -42,7 +42,9 @@ class WorkloadApi(Api):
 
     def defaulted(self, manifest: Json, manager: str = "any", entries: Any = None) -> Json:
         new = self._normalised(manifest)
-        self._preparer.new(new, self._served, "default", Options(manager=manager), entries)
+        self._preparer.prepare_create(
+            new, self._served, "default", Options(manager=manager), entries
+        )
         return new
 
     def apply(self, manifest: Json, applier: str, *, is_first: bool = False) -> None:
@@ -58,7 +60,7 @@ class WorkloadApi(Api):
                 options = Options(manager=applier)
                 new = self._normalised(new)
                 strategies.of(self._served).default(new)
-                self._replace(new, options, entries=entries, operation="Apply")
+                self._replace(new, options, managed_fields=entries, operation="Apply")
             return
         last = self._last_release
         self._last_release = manifest
@@ -82,7 +84,7 @@ class WorkloadApi(Api):
         options = Options(manager=manager)
         patch = Patch(request, self._served.type)
         strategy = strategies.of(self._served)
-        new = patch.decoded(self.workload, options.validation, strategy, manager)
+        new = patch.apply_to(self.workload, options.validation, strategy, manager)
         if new.tree["metadata"]["resourceVersion"] != self.workload["metadata"]["resourceVersion"]:
             raise errors.Conflict("the object has been modified")
         self._replace(new.tree, options, **more)
@@ -92,7 +94,9 @@ class WorkloadApi(Api):
 
     def _replace(self, new: Json, options: Options, *, dry_run: bool = False, **more: Any) -> None:
         old = self.workload
-        decision = self._preparer.replaced(self._served, "default", NAME, old, new, options, **more)
+        decision = self._preparer.decide_update(
+            self._served, "default", NAME, old, new, options, **more
+        )
         if isinstance(decision, Store) and not dry_run:
             self._store.put(self.ref, decision.tree)
 

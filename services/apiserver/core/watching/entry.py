@@ -105,11 +105,13 @@ class Entry:
         encoded = forms.get(name)
         if encoded is None:
             encoded = make(self.raw)
-            encoded = forms[name] = encoded if encoded is self.raw else trimmed(encoded)
+            if encoded is not self.raw:
+                encoded = trimmed(encoded)
+            forms[name] = encoded
         return encoded
 
     def bare(self) -> "Entry":
-        """Return a copy without what was computed from the JSON."""
+        """Return a copy without the cached labels, fields and encodings."""
         return Entry(self.key, self.namespace, self.raw, self.revision, self._fields_of)
 
     def at(self, revision: int) -> "Entry":
@@ -127,22 +129,25 @@ def value_of(tree: Json) -> bytes:
 
 
 def with_version(value: bytes, revision: int) -> bytes:
-    """Return an object's JSON with its resourceVersion, which the store does not hold."""
-    at = value.find(_METADATA)
-    if at < 0:
+    """Return an object's JSON with its resourceVersion, which the store does not hold.
+
+    To avoid parsing, it is spliced in as the first member of `metadata`.
+    """
+    offset = value.find(_METADATA)
+    if offset < 0:
         tree: Json = orjson.loads(value)
         tree["metadata"] = {"resourceVersion": str(revision), **(tree.get("metadata") or {})}
         return orjson.dumps(tree)
-    at += len(_METADATA)
-    comma = b"" if value[at : at + 1] == b"}" else b","
-    return b'%b%b%d"%b%b' % (value[:at], _VERSION, revision, comma, value[at:])
+    offset += len(_METADATA)
+    comma = b"" if value[offset : offset + 1] == b"}" else b","
+    return b'%b%b%d"%b%b' % (value[:offset], _VERSION, revision, comma, value[offset:])
 
 
 def without_version(raw: bytes) -> bytes:
     """Undo `with_version`."""
-    at = raw.find(_METADATA) + len(_METADATA)
-    assert raw.startswith(_VERSION, at)
-    end = raw.index(b'"', at + len(_VERSION)) + 1
+    offset = raw.find(_METADATA) + len(_METADATA)
+    assert raw.startswith(_VERSION, offset)
+    end = raw.index(b'"', offset + len(_VERSION)) + 1
     if raw[end : end + 1] == b",":
         end += 1
-    return raw[:at] + raw[end:]
+    return raw[:offset] + raw[end:]

@@ -26,11 +26,11 @@ EVENT_BYTES: Final = 1 << 10
 
 LASTING_EVENTS_MAX: Final = 100
 LASTING_BYTES_MAX: Final = 256 << 10
-"""The newest events do not expire: kube-apiserver also keeps at least 100, however old they are."""
+"""Events within both of these limits do not expire. kube-apiserver also keeps at least 100."""
 
 
 class Event:
-    """One change, with the new and the old object."""
+    """One change. `entry` is None for a deletion, and `previous` is None for a creation."""
 
     __slots__ = ("entry", "previous", "revision")
 
@@ -100,7 +100,8 @@ class History:
 
     def since(self, revision: int) -> list[Event]:
         """Return the events after a revision, oldest first."""
-        return [*takewhile(lambda event: event.revision > revision, self.newest_first())][::-1]
+        newer = takewhile(lambda event: event.revision > revision, self.newest_first())
+        return list(newer)[::-1]
 
     def shrink_to(self, bytes_max: int) -> None:
         while self.bytes > bytes_max:

@@ -1,4 +1,4 @@
-"""Decides when writers must wait for the watch cache. Pure.
+"""Decides when writers must wait for the watch cache. `writing/pacing.py` makes them wait.
 
 The store acknowledges writes whether or not the cache has received them, so busy writers could
 leave it ever further behind. One acknowledged write at a time is timed. If the cache still lacks it
@@ -8,7 +8,8 @@ after LAG_S, new writes wait until it has arrived.
 LAG_S = 0.25
 """How long the timed write may be missing from the cache.
 
-The cache then lacks at most the writes of twice this time. A slow one takes longer to apply them.
+The next write is timed only once this one is cached, so the cache lacks at most the writes of twice
+this time. A slow cache may take longer than that to apply them.
 """
 
 STALLED_S = 3.0
@@ -22,6 +23,9 @@ class Lag:
         self._timed_revision = 0
         self._timed_since_s = 0.0
         self._cached_revision = 0
+        """A copy of `Caches.revision`, recorded with its time, so that this class needs no
+        cache.
+        """
         self._advanced_s = 0.0
 
     def record_advance(self, revision: int, *, now_s: float) -> None:

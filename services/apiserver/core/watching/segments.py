@@ -66,14 +66,15 @@ class Ordered:
     def __init__(self, segments: list[Segment]) -> None:
         """Takes ownership of a list of consecutive, non-empty segments."""
         self._segments = segments
-        self._firsts = [segment.keys[0] for segment in segments]
+        self._first_keys = [segment.keys[0] for segment in segments]
 
     def below(self, prefix: str, after: str = "") -> Iterator[Segment]:
-        """Yield the objects under a prefix, past the key `after`, as whole segments where
-        possible.
+        """Yield the objects under a prefix, past the key `after`.
+
+        Segments are yielded whole where possible, so that their cached encodings are used.
         """
         start = max(prefix, after)
-        end = prefix + "\U0010ffff"
+        end = prefix + "\U0010ffff"  # the highest code point
         for index in range(self._segment_index(start), len(self._segments)):
             segment = self._segments[index]
             keys = segment.keys
@@ -81,8 +82,8 @@ class Ordered:
                 return
             if keys[0] > start and keys[-1] < end:
                 yield segment
-            elif first_last := _within(keys, start, end):
-                yield segment.between(*first_last)
+            elif bounds := _bounds_between(keys, start, end):
+                yield segment.between(*bounds)
 
     def at(self, key: str) -> Entry | None:
         """Look up an entry by key."""
@@ -99,7 +100,7 @@ class Ordered:
 
     def _segment_index(self, key: str) -> int:
         """Return the index of the segment that has or would have a key."""
-        return max(bisect_right(self._firsts, key) - 1, 0)
+        return max(bisect_right(self._first_keys, key) - 1, 0)
 
 
 class Segments(Ordered):
@@ -132,22 +133,22 @@ class Segments(Ordered):
             return None
         index = self._segment_index(key)
         old = self._segments[index]
-        at = bisect_left(old.keys, key)
+        position = bisect_left(old.keys, key)
         entries = old.entries.copy()
         if previous is not None:
-            entries[at] = entry
+            entries[position] = entry
             self._segments[index] = Segment(old.keys, entries)
             return previous
         keys = old.keys.copy()
-        keys.insert(at, key)
-        entries.insert(at, entry)
+        keys.insert(position, key)
+        entries.insert(position, entry)
         new = Segment(keys, entries)
         if len(keys) > 2 * self._length:
             half = len(keys) // 2
             self._replace(index, 1, [new.between(0, half), new.between(half, len(keys))])
         else:
             self._segments[index] = new
-            self._firsts[index] = keys[0]
+            self._first_keys[index] = keys[0]
         return None
 
     def remove(self, key: str) -> Entry | None:
@@ -157,9 +158,10 @@ class Segments(Ordered):
             return None
         index = self._segment_index(key)
         old = self._segments[index]
-        at = bisect_left(old.keys, key)
+        position = bisect_left(old.keys, key)
         remaining = Segment(
-            old.keys[:at] + old.keys[at + 1 :], old.entries[:at] + old.entries[at + 1 :]
+            old.keys[:position] + old.keys[position + 1 :],
+            old.entries[:position] + old.entries[position + 1 :],
         )
         if not remaining.keys:
             self._replace(index, 1, [])
@@ -172,8 +174,9 @@ class Segments(Ordered):
         return previous
 
     def _replace(self, index: int, count: int, segments: list[Segment]) -> None:
+        """Replace `count` segments, starting at `index`, by other segments."""
         self._segments[index : index + count] = segments
-        self._firsts[index : index + count] = [segment.keys[0] for segment in segments]
+        self._first_keys[index : index + count] = [segment.keys[0] for segment in segments]
 
 
 def cut(entries: list[Entry], length: int = LENGTH) -> Iterator[Segment]:
@@ -183,7 +186,8 @@ def cut(entries: list[Entry], length: int = LENGTH) -> Iterator[Segment]:
         yield Segment([entry.key for entry in chunk], chunk)
 
 
-def _within(keys: list[str], start: str, end: str) -> tuple[int, int] | None:
+def _bounds_between(keys: list[str], start: str, end: str) -> tuple[int, int] | None:
+    """Return the slice bounds of the keys strictly between two keys; None if there are none."""
     first = bisect_right(keys, start)
     last = bisect_left(keys, end)
     return (first, last) if first < last else None

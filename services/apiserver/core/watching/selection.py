@@ -30,9 +30,10 @@ class Selection:
         """A (field, value) pair that every selected object must have, for indexing; or None."""
         if self.name:
             return NAME, self.name
-        for term in self.by_fields.terms if self.by_fields is not None else ():
-            if not term.is_negated:
-                return term.field, term.value
+        if self.by_fields is not None:
+            for term in self.by_fields.terms:
+                if not term.is_negated:
+                    return term.field, term.value
         return (NAMESPACE, self.namespace) if self.namespace else None
 
     def matches(self, entry: Entry) -> bool:

@@ -14,13 +14,19 @@ from pybernetes.primitives.dataclass import dataclass
 KEYS_SHOWN_MAX: Final = 5
 """Maximum number of keys named in one error, which must fit into gRPC trailers."""
 
-OPTION: Final = "ignoreStoreReadErrorWithClusterBreakingPotential"
+UNSAFE_DELETE_OPTION: Final = "ignoreStoreReadErrorWithClusterBreakingPotential"
 """The field of DeleteOptions that deletes an unreadable object."""
 
 INVALID_VERSION: Final = "request to convert CR from an invalid group/version"
 
-_ENCRYPTED: Final = b"k8s:enc:"
-_PROTOBUF: Final = b"k8s\0"
+# A corrupt value may hold text of any length, so errors quote no more than a valid one could have.
+_KIND_CHARS_MAX: Final = 63
+_NAME_CHARS_MAX: Final = 253
+_API_VERSION_CHARS_MAX: Final = 317
+_ERROR_CHARS_MAX: Final = 200
+
+_ENCRYPTED_PREFIX: Final = b"k8s:enc:"
+_PROTOBUF_PREFIX: Final = b"k8s\0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,18 +88,22 @@ def decoding_fault(key: str, value: bytes, kind: str) -> str:
 
     `kind` is empty for custom resources.
     """
+    decoder = _CRD if kind == "CustomResourceDefinition" else _OBJECT
     try:
-        decoded = (_CRD if kind == "CustomResourceDefinition" else _OBJECT).decode(value)
+        decoded = decoder.decode(value)
         if not value.isascii():
             value.decode()  # the decoder does not check the strings that it skips
     except (ValueError, RecursionError) as error:
-        if value.startswith(_ENCRYPTED):
+        if value.startswith(_ENCRYPTED_PREFIX):
             return "the value is encrypted, but --encryption-provider-config is not set"
-        if value.startswith(_PROTOBUF):
+        if value.startswith(_PROTOBUF_PREFIX):
             return "the value is protobuf; this server stores JSON"
-        return f"the value is not a valid object: {str(error)[:200]}"
-    if (kind and decoded.kind != kind) or decoded.metadata.name != key[key.rfind("/") + 1 :]:
-        return f"the value is another object: {decoded.kind[:63]} {decoded.metadata.name[:253]!r}"
+        return f"the value is not a valid object: {str(error)[:_ERROR_CHARS_MAX]}"
+    name = decoded.metadata.name
+    name_in_key = key[key.rfind("/") + 1 :]
+    if (kind and decoded.kind != kind) or name != name_in_key:
+        description = f"{decoded.kind[:_KIND_CHARS_MAX]} {name[:_NAME_CHARS_MAX]!r}"
+        return f"the value is another object: {description}"
     return ""
 
 
@@ -105,6 +115,7 @@ class StoredVersions:
         self._heads = tuple(
             f'{{"kind":"{kind}","apiVersion":"{version}",'.encode() for version in api_versions
         )
+        """How this server's JSON of such objects begins, for a check without parsing."""
 
     def fault(self, raw: bytes) -> str:
         """Return why an object cannot be converted; "" if it can."""
@@ -113,21 +124,21 @@ class StoredVersions:
         version = _OBJECT.decode(raw).api_version
         if version in self.api_versions:
             return ""
-        return f"{INVALID_VERSION}: {version[:317]}"
+        return f"{INVALID_VERSION}: {version[:_API_VERSION_CHARS_MAX]}"
 
 
 def read_error(group: str, plural: str, unreadable: Sequence[Unreadable]) -> StorageReadError:
     """Return the error for a request that needs unreadable objects."""
     reported = unreadable[:KEYS_SHOWN_MAX]
-    summary = "; ".join(f"{each.key}: {each.why}" for each in reported)
+    summary = "; ".join(f"{item.key}: {item.why}" for item in reported)
     if len(unreadable) > len(reported):
         summary += f"; and {len(unreadable) - len(reported)} more"
     causes = [
-        {"reason": "UnexpectedServerResponse", "field": each.key, "message": each.why}
-        for each in reported
+        {"reason": "UnexpectedServerResponse", "field": item.key, "message": item.why}
+        for item in reported
     ]
     return StorageReadError(
         f"failed to read one or more {qualified(group, plural)} from the storage: {summary}"
-        f" (restore what is missing, or delete with the option {OPTION})",
+        f" (restore what is missing, or delete with the option {UNSAFE_DELETE_OPTION})",
         details={"group": group, "kind": plural, "causes": causes},
     )

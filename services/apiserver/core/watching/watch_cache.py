@@ -21,8 +21,9 @@ PENDING_BYTES_MAX = 8 << 20
 
 
 class Delivery:
-    """An event with its type (ADDED, MODIFIED or DELETED), shared by all watchers that get that
-    type.
+    """An event as watchers receive it: ADDED, MODIFIED or DELETED.
+
+    The type depends on a watcher's selectors. All watchers that get the same type share one.
     """
 
     __slots__ = ("_forms", "_frame", "entry", "previous", "type")
@@ -54,7 +55,10 @@ class Delivery:
 
 
 def _type_for(event: Event, selection: Selection) -> str:
-    """Return an event's type for a selection, or "". An update can look like a deletion."""
+    """Return an event's type for a selection, or "" if the event does not concern it.
+
+    An update that moves an object into or out of the selection is ADDED or DELETED.
+    """
     is_selected = event.entry is not None and selection.matches(event.entry)
     was_selected = event.previous is not None and selection.matches(event.previous)
     if is_selected:
@@ -74,8 +78,8 @@ class Watcher:
     """One watch and its queue of unsent events."""
 
     __slots__ = (
-        "_bytes",
         "_is_finished",
+        "_pending_bytes",
         "after",
         "is_cut",
         "needs_progress",
@@ -93,7 +97,7 @@ class Watcher:
         """The watch must end: it fell too far behind, or the cache was refilled."""
         self.needs_progress = False
         """A progress notification was requested; it is sent after the pending events."""
-        self._bytes = 0
+        self._pending_bytes = 0
         self._is_finished = False
         self.wake = wake
         """Callback that wakes the sender when events are pending or the watch state changes."""
@@ -102,8 +106,8 @@ class Watcher:
         """Queue an event and wake the sender; terminate the watch if its queue is full."""
         if self.is_cut or revision <= self.after:
             return
-        self._bytes += len(delivery.entry.raw)
-        if len(self.pending) >= PENDING_EVENTS_MAX or self._bytes > PENDING_BYTES_MAX:
+        self._pending_bytes += len(delivery.entry.raw)
+        if len(self.pending) >= PENDING_EVENTS_MAX or self._pending_bytes > PENDING_BYTES_MAX:
             self.cut()
             return
         self.pending.append(delivery)
@@ -113,7 +117,7 @@ class Watcher:
         """Return and clear the pending events."""
         deliveries = self.pending
         self.pending = []
-        self._bytes = 0
+        self._pending_bytes = 0
         if self._is_finished and not self.is_cut:
             self.cut()
         return deliveries
@@ -121,7 +125,10 @@ class Watcher:
     def finish(self) -> None:
         """End this watch once everything pending has been taken."""
         self._is_finished = True
-        self.wake() if self.pending else self.cut()
+        if self.pending:
+            self.wake()
+        else:
+            self.cut()
 
     def request_progress(self) -> None:
         """Request a progress notification for this watch."""
@@ -212,12 +219,17 @@ class WatchCache:
 
     def replace(self, key: str, entry: Entry | None) -> None:
         """Replace an object without an event. Watchers see the change only after `expire`."""
-        self._objects.remove(key) if entry is None else self._objects.put(entry)
+        if entry is None:
+            self._objects.remove(key)
+        else:
+            self._objects.put(entry)
         for listener in self._listeners:
             listener()
 
     def forget_encodings(self, *, of_objects: bool) -> None:
-        """Drop what lists cached for a former CRD, and optionally each object's conversions."""
+        """Drop the lists' cached encodings after a CRD changed; with `of_objects`, the objects'
+        too.
+        """
         entries = self.select("", Selection())
         self._objects = Segments(map(Entry.bare, entries) if of_objects else entries)
 
@@ -258,15 +270,16 @@ class WatchCache:
         watcher.needs_progress = after < self._progress_requested
         for event in self.history.since(after):
             if not watcher.is_cut and (type := _type_for(event, selection)):
-                watcher.offer(_delivery(self._replayed(event), type), event.revision)
+                watcher.offer(_delivery(self._copy_for_replay(event), type), event.revision)
         if watcher.is_cut:
             raise Gone(f"too old resource version: {after} ({self.revision})")
         self._watchers.add(watcher)
         return watcher
 
     def request_progress(self) -> None:
-        """Request progress notifications for all watches, including later ones from older
-        revisions.
+        """Request a progress notification for every watch.
+
+        A watch that starts later, from an older revision, gets one too.
         """
         self._progress_requested = self.revision
         for watcher in self._watchers:
@@ -286,7 +299,7 @@ class WatchCache:
         """Unregister a watcher."""
         self._watchers.remove(watcher)
 
-    def _replayed(self, recorded: Event) -> Event:
+    def _copy_for_replay(self, recorded: Event) -> Event:
         """Copy an event, so that the encodings that a watch adds do not stay in the history."""
         event = recorded.bare()
         live = event.entry and self._objects.get(event.entry.key)
@@ -300,14 +313,10 @@ def selected(
 ) -> Iterator[Entry]:
     """Yield the selected objects under a prefix in key order, past the key `after`."""
     if selection.name:
-        entry_by_name = objects.at(prefix + selection.name)
-        if (
-            entry_by_name is not None
-            and entry_by_name.key > after
-            and selection.matches(entry_by_name)
-        ):
-            yield entry_by_name
-        if entry_by_name is not None or prefix.endswith(f"/{selection.namespace}/"):
+        named = objects.at(prefix + selection.name)
+        if named is not None and named.key > after and selection.matches(named):
+            yield named
+        if named is not None or prefix.endswith(f"/{selection.namespace}/"):
             return  # otherwise, other namespaces may have objects of that name
     selects_all = selection.selects_all
     for segment in objects.below(prefix, after):

@@ -41,6 +41,7 @@ class Watchers(Generic[W]):
     def __init__(self) -> None:
         self._groups: dict[Selection, Group[W]] = {}
         self._pinned: dict[tuple[str, str], dict[Selection, Group[W]]] = {}
+        """The groups by their *pin*: the field and the value that their selection requires."""
         self._unindexed: dict[Selection, Group[W]] = {}
         self._fields: Counter[str] = Counter()  # number of groups indexed by each field
 
@@ -60,14 +61,18 @@ class Watchers(Generic[W]):
                 self._unindexed[selection] = group
             else:
                 self._pinned.setdefault(pin, {})[selection] = group
-                self._fields[pin[0]] += 1
+                field_name, _ = pin
+                self._fields[field_name] += 1
         group.watchers[id(watcher)] = watcher
 
     def remove(self, watcher: W) -> None:
         """Unregister a watcher, if it is registered."""
         selection = watcher.selection
         group = self._groups.get(selection)
-        if group is None or group.watchers.pop(id(watcher), None) is None or group.watchers:
+        if group is None:
+            return
+        removed = group.watchers.pop(id(watcher), None)
+        if removed is None or group.watchers:
             return
         del self._groups[selection]
         pin = selection.pin
@@ -78,9 +83,10 @@ class Watchers(Generic[W]):
         del pinned[selection]
         if not pinned:
             del self._pinned[pin]
-        self._fields[pin[0]] -= 1
-        if not self._fields[pin[0]]:
-            del self._fields[pin[0]]
+        field_name, _ = pin
+        self._fields[field_name] -= 1
+        if not self._fields[field_name]:
+            del self._fields[field_name]
 
     def candidates(self, *states: Entry | None) -> Iterator[Group[W]]:
         """Yield the groups that may match the old or new state of an object."""

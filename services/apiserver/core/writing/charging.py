@@ -53,40 +53,41 @@ def charge(
 
     `usage` is the usage of `new`, if it depends on other objects.
     """
-    is_plain = (group_resource, subresource) == (quota.PODS, "")
-    if old is not None and is_plain and quota.is_terminating(old) == quota.is_terminating(new):
-        return []  # no other change in a plain pod update affects quota
+    is_pod_itself = (group_resource, subresource) == (quota.PODS, "")
+    # Except through `resize`, an update of a pod matters only if it changes the Terminating scope.
+    if old is not None and is_pod_itself and quota.is_terminating(old) == quota.is_terminating(new):
+        return []
     matching = [
         resource_quota for resource_quota in quotas if _matches(resource_quota, group_resource, new)
     ]
     for resource_quota in matching:
-        _check_counted(resource_quota, group_resource, new)
+        _check_chargeable(resource_quota, group_resource, new)
     if not matching:
         return []
     usage = usage or quota.usage(group_resource, new, now)
-    _check_positive(usage)
-    before = {} if old is None else quota.usage(group_resource, old, now)
+    _check_not_negative(usage)
+    old_usage = {} if old is None else quota.usage(group_resource, old, now)
     changed = []
     for resource_quota in matching:
-        charged_before = bool(before) and _matches(resource_quota, group_resource, old or {})
-        delta = _increase(usage, before if charged_before else {})
-        delta = {
-            name: delta[name]
-            for name in delta
-            if name in trees.members(resource_quota, "status.hard")
-        }
+        charged_before = bool(old_usage) and _matches(resource_quota, group_resource, old or {})
+        increase = _increase(usage, old_usage if charged_before else {})
+        hard = trees.members(resource_quota, "status.hard")
+        delta = {name: amount for name, amount in increase.items() if name in hard}
         if delta:
-            changed.append(_charged(resource_quota, delta, is_forced=subresource == "status"))
+            changed.append(
+                _with_added_usage(resource_quota, delta, is_forced=subresource == "status")
+            )
     return changed
 
 
 def _matches(resource_quota: Json, group_resource: quota.GroupResource, obj: Json) -> bool:
-    return bool(_limited(resource_quota, group_resource)) and quota.is_in_scope(
-        trees.members(resource_quota, "spec"), group_resource, obj
-    )
+    """Return whether a quota limits this resource, and the object is in its scopes."""
+    if not _limited_names(resource_quota, group_resource):
+        return False
+    return quota.is_in_scope(trees.members(resource_quota, "spec"), group_resource, obj)
 
 
-def _limited(resource_quota: Json, group_resource: quota.GroupResource) -> list[str]:
+def _limited_names(resource_quota: Json, group_resource: quota.GroupResource) -> list[str]:
     """Return the names in a quota's hard limits that the resource consumes."""
     return sorted(
         name
@@ -95,12 +96,14 @@ def _limited(resource_quota: Json, group_resource: quota.GroupResource) -> list[
     )
 
 
-def _check_counted(resource_quota: Json, group_resource: quota.GroupResource, new: Json) -> None:
-    limited = _limited(resource_quota, group_resource)
-    if group_resource == quota.PODS and (
-        missing := _missing_resources(new, _REQUIRED.intersection(limited))
-    ):
-        raise RefusedError(f"failed quota: {trees.name_of(resource_quota)}: must specify {missing}")
+def _check_chargeable(resource_quota: Json, group_resource: quota.GroupResource, new: Json) -> None:
+    """Raise RefusedError if a pod omits a limited resource, or the quota's usage is unknown."""
+    limited = _limited_names(resource_quota, group_resource)
+    if group_resource == quota.PODS:
+        missing = _missing_resources(new, _REQUIRED.intersection(limited))
+        if missing:
+            quota_name = trees.name_of(resource_quota)
+            raise RefusedError(f"failed quota: {quota_name}: must specify {missing}")
     used = trees.members(resource_quota, "status.used")
     if any(name not in used for name in limited):
         names = ",".join(limited)
@@ -126,7 +129,7 @@ def _missing_resources(pod: Json, required: Iterable[str]) -> str:
     return "; ".join(f"{name} for: {','.join(sorted(missing[name]))}" for name in sorted(missing))
 
 
-def _check_positive(usage: Mapping[str, str]) -> None:
+def _check_not_negative(usage: Mapping[str, str]) -> None:
     negative = sorted(name for name, amount in usage.items() if quantity.parse(amount) < 0)
     if negative:
         raise RefusedError(f"quota usage is negative for resource(s): {','.join(negative)}")
@@ -142,7 +145,7 @@ def _increase(usage: Mapping[str, str], before: Mapping[str, str]) -> dict[str, 
     return increases
 
 
-def _charged(resource_quota: Json, delta: Mapping[str, str], *, is_forced: bool) -> Json:
+def _with_added_usage(resource_quota: Json, delta: Mapping[str, str], *, is_forced: bool) -> Json:
     """Add usage to a quota. Raises RefusedError if that exceeds a hard limit, unless forced."""
     hard = trees.members(resource_quota, "status.hard")
     used = trees.members(resource_quota, "status.used")

@@ -28,16 +28,16 @@ _ESCAPED: Final = {ord(character): f"\\u{ord(character):04x}" for character in "
 def remaining_conflicts(type_: Type, live: Json, conflicts: list[Conflict]) -> list[Conflict]:
     """Drop the conflicts on fields that still have their last-applied values."""
     try:
-        last = json.loads(trees.annotations_of(live).get(well_known.LAST_APPLIED) or "")
-        if last.get("apiVersion") != live.get("apiVersion"):
+        last_applied = json.loads(trees.annotations_of(live).get(well_known.LAST_APPLIED) or "")
+        if last_applied.get("apiVersion") != live.get("apiVersion"):
             return conflicts
         shape = of_type(type_)
-        comparison = apply.compare(shape, last, live)
-        unchanged = fieldsets.difference(apply.fields_of(shape, last), comparison.changed)
+        comparison = apply.compare(shape, last_applied, live)
+        unchanged = fieldsets.difference(apply.fields_of(shape, last_applied), comparison.changed)
     except (ValueError, AttributeError, TypeError):  # invalid JSON, or not an object of this kind
         return conflicts
     allowed = set(fieldsets.paths(fieldsets.difference(unchanged, comparison.removed)))
-    return [each for each in conflicts if each.path not in allowed]
+    return [conflict for conflict in conflicts if conflict.path not in allowed]
 
 
 def with_last_applied(tree: Json, config: Json) -> Json:

@@ -31,7 +31,7 @@ OLD_AUTOSCALERS = Resource(
     "autoscaling", "v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers", namespaced=True
 )
 
-_CONVERTED = frozenset(each.plural for each in (EVENTS, AUTOSCALERS))
+_CONVERTED_PLURALS = frozenset(resource.plural for resource in (EVENTS, AUTOSCALERS))
 """Fast path: other plurals skip the lookup."""
 
 _EVENT_NAMES = {
@@ -48,24 +48,24 @@ _STORED_EVENT_NAMES = {new: old for old, new in _EVENT_NAMES.items()}
 _ALWAYS_IN_V1: Json = {"involvedObject": {}, "source": {}, "reportingComponent": ""}
 
 CPU_UTILIZATION_PERCENT = 80
-_USAGES = "autoscaling.alpha.kubernetes.io/metrics"
+_METRICS = "autoscaling.alpha.kubernetes.io/metrics"
 _BEHAVIOR = "autoscaling.alpha.kubernetes.io/behavior"
 _CONDITIONS = "autoscaling.alpha.kubernetes.io/conditions"
 _CURRENT_METRICS = "autoscaling.alpha.kubernetes.io/current-metrics"
-ANNOTATIONS = frozenset({_USAGES, _BEHAVIOR, _CONDITIONS, _CURRENT_METRICS})
+ANNOTATIONS = frozenset({_METRICS, _BEHAVIOR, _CONDITIONS, _CURRENT_METRICS})
 """The annotations that exist only in autoscaling/v1."""
 
 
 def storage_of(resource: Resource) -> Resource:
     """Return a resource's storage version, which is usually the resource itself."""
-    if resource.plural not in _CONVERTED:
+    if resource.plural not in _CONVERTED_PLURALS:
         return resource
     return _STORED_AS.get(resource, resource)
 
 
 def to_storage(obj: Json, resource: Resource) -> Json:
     """Convert an object from the served `resource` to the storage version."""
-    if resource.plural not in _CONVERTED:
+    if resource.plural not in _CONVERTED_PLURALS:
         return obj
     converter = _TO_STORAGE.get(resource)
     return converter(obj) if converter else obj
@@ -73,7 +73,7 @@ def to_storage(obj: Json, resource: Resource) -> Json:
 
 def from_storage(obj: Json, resource: Resource) -> Json:
     """Convert a stored object to the served `resource`."""
-    if resource.plural not in _CONVERTED:
+    if resource.plural not in _CONVERTED_PLURALS:
         return obj
     converter = _FROM_STORAGE.get(resource)
     return converter(obj) if converter else obj
@@ -82,8 +82,8 @@ def from_storage(obj: Json, resource: Resource) -> Json:
 def to_version(obj: Json, version: str) -> tuple[Type, Json] | None:
     """Convert an object to another version and return it with its type; None if there is none."""
     kind = obj["kind"]
-    source = _served(obj["apiVersion"], kind)
-    target = _served(version, kind)
+    source = _resource_type_of(obj["apiVersion"], kind)
+    target = _resource_type_of(version, kind)
     if source is None or target is None:
         return None
     if storage_of(source.resource) != storage_of(target.resource):
@@ -91,7 +91,7 @@ def to_version(obj: Json, version: str) -> tuple[Type, Json] | None:
     return target.type, from_storage(to_storage(obj, source.resource), target.resource)
 
 
-def _served(version: str, kind: str) -> ResourceType | None:
+def _resource_type_of(version: str, kind: str) -> ResourceType | None:
     group, _, bare_version = version.rpartition("/")
     return scheme.load().by_kind(group, bare_version, kind)
 
@@ -115,43 +115,49 @@ def _event_from_storage(event: Json) -> Json:
 
 
 def _autoscaler_to_storage(autoscaler: Json) -> Json:
+    """Convert an HPA from autoscaling/v1 to v2. Malformed annotations are dropped."""
     spec = dict(trees.members(autoscaler, "spec"))
     status = trees.members(autoscaler, "status")
     annotations = dict(trees.annotations_of(autoscaler))
-    usages, behavior, current, conditions = (
-        _pop_annotation(annotations, key)
-        for key in (_USAGES, _BEHAVIOR, _CURRENT_METRICS, _CONDITIONS)
-    )
-    metrics = _checked("Spec", "metrics", hpa_metrics.to_v2(usages, "target")) or []
+    v1_metrics = _pop_annotation(annotations, _METRICS)
+    v1_behavior = _pop_annotation(annotations, _BEHAVIOR)
+    v1_current = _pop_annotation(annotations, _CURRENT_METRICS)
+    v1_conditions = _pop_annotation(annotations, _CONDITIONS)
+
+    metrics = _as_v2_field("Spec", "metrics", hpa_metrics.to_v2(v1_metrics, "target")) or []
     utilization = spec.pop("targetCPUUtilizationPercentage", None)
     if utilization is not None:
         metrics.append(_cpu_metric("target", utilization))
     spec["metrics"] = metrics or [default_metric()]
-    if behavior := _checked("Spec", "behavior", hpa_behavior.to_v2(behavior)):
+    if behavior := _as_v2_field("Spec", "behavior", hpa_behavior.to_v2(v1_behavior)):
         spec["behavior"] = hpa_behavior.with_defaults(behavior)
-    status = {key: value for key, value in status.items() if value or key != "currentReplicas"}
-    current = _checked("Status", "currentMetrics", hpa_metrics.to_v2(current, "current"))
+
+    status = dict(status)
+    if not status.get("currentReplicas"):  # v2 omits a zero
+        status.pop("currentReplicas", None)
+    current = _as_v2_field("Status", "currentMetrics", hpa_metrics.to_v2(v1_current, "current"))
     cpu_utilization = status.pop("currentCPUUtilizationPercentage", None)
     if not current and cpu_utilization is not None:
         current = [_cpu_metric("current", cpu_utilization)]
     if current:
         status["currentMetrics"] = current
-    if conditions := _checked("Status", "conditions", conditions):
+    if conditions := _as_v2_field("Status", "conditions", v1_conditions):
         status["conditions"] = conditions
-    return _reassembled(autoscaler, "autoscaling/v2", annotations, spec, status)
+    return _build_autoscaler(autoscaler, "autoscaling/v2", annotations, spec, status)
 
 
-def _checked(part: str, key: str, value: Any) -> Any:
-    """Return an annotation's value as a normalised field of v2; None if it does not fit."""
+def _as_v2_field(part: str, key: str, value: Any) -> Any:
+    """Normalise a value as the field `key` of v2's Spec or Status; None if it does not fit."""
     if not value:
         return None
     tree = {key: value}
     type_ = scheme.load().types[f"autoscaling.v2.HorizontalPodAutoscaler{part}"]
     problems = normalise(type_, tree)
-    return tree.get(key) if all(each.code == "unknown" for each in problems) else None
+    return tree.get(key) if all(problem.code == "unknown" for problem in problems) else None
 
 
 def _autoscaler_from_storage(autoscaler: Json) -> Json:
+    """Convert an HPA from autoscaling/v2 to v1, with annotations for what v1 lacks."""
     spec = dict(trees.members(autoscaler, "spec"))
     status = dict(trees.members(autoscaler, "status"))
     annotations = dict(trees.annotations_of(autoscaler))
@@ -159,20 +165,20 @@ def _autoscaler_from_storage(autoscaler: Json) -> Json:
     if utilization is not None:
         spec["targetCPUUtilizationPercentage"] = utilization
     current = status.pop("currentMetrics", None) or []
-    cpu_utilization, _ = _split_cpu(current[::-1], "current")
+    cpu_utilization, _ = _split_cpu(current[::-1], "current")  # the last one counts
     if cpu_utilization is not None:
         status["currentCPUUtilizationPercentage"] = cpu_utilization
     status.setdefault("currentReplicas", 0)
     status.setdefault("desiredReplicas", 0)
     for key, value in (
-        (_USAGES, hpa_metrics.to_v1(metrics, "target")),
+        (_METRICS, hpa_metrics.to_v1(metrics, "target")),
         (_BEHAVIOR, hpa_behavior.to_v1(spec.pop("behavior", None))),
         (_CURRENT_METRICS, hpa_metrics.to_v1(current, "current")),
-        (_CONDITIONS, [_condition_to_v1(each) for each in status.pop("conditions", ())]),
+        (_CONDITIONS, [_condition_to_v1(condition) for condition in status.pop("conditions", ())]),
     ):
         if value:
             annotations[key] = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
-    return _reassembled(autoscaler, "autoscaling/v1", annotations, spec, status)
+    return _build_autoscaler(autoscaler, "autoscaling/v1", annotations, spec, status)
 
 
 def _condition_to_v1(condition: Any) -> Any:
@@ -182,7 +188,9 @@ def _condition_to_v1(condition: Any) -> Any:
     return head | tail | condition if isinstance(condition, dict) else condition
 
 
-def _reassembled(obj: Json, api_version: str, annotations: Json, spec: Json, status: Json) -> Json:
+def _build_autoscaler(
+    obj: Json, api_version: str, annotations: Json, spec: Json, status: Json
+) -> Json:
     metadata = trees.without(trees.members(obj, "metadata"), "annotations")
     if annotations:
         metadata["annotations"] = annotations
@@ -201,6 +209,7 @@ def _pop_annotation(annotations: Json, key: str) -> Any:
 
 
 def _cpu_metric(member: str, utilization: int) -> Json:
+    """Return a v2 CPU metric. `member` is "target" in a spec, and "current" in a status."""
     value: Json = {"averageUtilization": utilization}
     if member == "target":
         value = {"type": "Utilization", **value}

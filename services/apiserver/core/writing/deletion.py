@@ -1,5 +1,9 @@
 """Decides what a DELETE does: remove the object, set its deletionTimestamp, or nothing.
 
+An object is *marked* with a deletionTimestamp, instead of removed, while finalizers or a grace
+period hold it. A later DELETE can shorten the grace period, but not extend it. The propagation
+policy becomes a finalizer, on which the garbage collector acts.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/delete.go and
 generic/registry/store.go.
 """
@@ -16,7 +20,7 @@ from .. import trees
 from ..custom.definition import DEFINITIONS
 from ..resource import Strategy
 from ..rules import checks
-from ..watching.unreadable import OPTION
+from ..watching.unreadable import UNSAFE_DELETE_OPTION
 
 FINALIZER_FOREGROUND = "foregroundDeletion"
 FINALIZER_ORPHAN = "orphan"
@@ -24,11 +28,12 @@ GRACE_MAX_S = 1 << 33
 """About 270 years. Differs: longer periods are cut, so that the deadline is a valid date."""
 _OPTIONS = Resource("meta.k8s.io", "v1", "DeleteOptions", "deleteoptions", namespaced=False)
 _POLICIES = ("Foreground", "Background", "Orphan")
-_OF_POLICY = {"Orphan": FINALIZER_ORPHAN, "Foreground": FINALIZER_FOREGROUND}
+_FINALIZER_BY_POLICY = {"Orphan": FINALIZER_ORPHAN, "Foreground": FINALIZER_FOREGROUND}
 _PRECONDITIONS = {
     "uid": ("UID", "deleted and then recreated"),
     "resourceVersion": ("ResourceVersion", "modified"),
 }
+"""For each precondition, the words of its error: the field's name, and the likely cause."""
 _NAMESPACES = ("", "namespaces")
 _JOBS = ("batch", "jobs")
 _ORPHANING = (_JOBS, ("", "replicationcontrollers"))
@@ -38,6 +43,7 @@ _RETURNED = frozenset(
     {"persistentvolumeclaims", "persistentvolumes", "pods", "podtemplates", "resourcequotas"}
     | {"namespaces", "serviceaccounts", "services"}
 )
+"""The core resources whose DELETE responds with the object instead of a Status."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +77,9 @@ def decide(
     """Decide what deleting `obj` means. `options` is a DeleteOptions, possibly empty.
 
     Raises Conflict if a precondition fails, Invalid if the options contradict each other. Does
-    not change `obj`.
+    not change `obj`. Kubernetes: `BeforeDelete`, `updateForGracefulDeletionAndFinalizers`.
     """
-    options = _checked(options)
+    options = _validate_options(options)
     _check_preconditions(options.get("preconditions") or {}, obj, resource)
     if strategy.blocks_removal(obj) and trees.text(obj, "metadata.deletionTimestamp"):
         return Keep()
@@ -81,13 +87,13 @@ def decide(
     marked: Json = {**obj, "metadata": {**trees.members(obj, "metadata")}}
     metadata = marked["metadata"]
     is_terminating = bool(metadata.get("deletionTimestamp"))
-    left_s = metadata.get("deletionGracePeriodSeconds", 0) if is_terminating else None
-    if left_s and min(options.get("gracePeriodSeconds", left_s), left_s) == left_s:
-        return Keep()
-    if resource == DEFINITIONS and not is_terminating:  # only marked, whatever the options say
-        metadata["deletionTimestamp"] = timestamps.format(now)
-        strategy.mark_deleted(marked)
-        return Mark(marked)
+    stored_grace_s = metadata.get("deletionGracePeriodSeconds", 0) if is_terminating else None
+    if stored_grace_s and options.get("gracePeriodSeconds", stored_grace_s) >= stored_grace_s:
+        return Keep()  # the request does not shorten the running grace period
+
+    # The first DELETE of a CRD or a namespace only marks it, for its controller to empty it.
+    if resource == DEFINITIONS and not is_terminating:
+        return _mark_for_controller(marked, strategy, now)  # whatever the options say
     is_first_of_namespace = (resource.group, resource.plural) == _NAMESPACES and not is_terminating
     if is_first_of_namespace and options.get("orphanDependents") is False:
         options = {"propagationPolicy": "Foreground"}
@@ -96,26 +102,35 @@ def decide(
         metadata["finalizers"] = finalizers
     else:
         metadata.pop("finalizers", None)
+    if is_first_of_namespace:
+        return _mark_for_controller(marked, strategy, now)
+
     if is_terminating:
-        grace_s = options["gracePeriodSeconds"] if left_s else 0
-    if is_first_of_namespace:  # no grace period or new generation: it waits for its controller
-        metadata["deletionTimestamp"] = timestamps.format(now)
-        strategy.mark_deleted(marked)
-        return Mark(marked)
-    _mark(metadata, grace_s, now)
+        grace_s = options["gracePeriodSeconds"] if stored_grace_s else 0
+    _set_deadline(metadata, grace_s, now)
     if not is_terminating:
         strategy.mark_deleted(marked)
-    if is_removable(marked, strategy) and not (strategy.has_grace_period and left_s != 0):
+    # A pod is stored with a grace period of 0 before it is removed.
+    must_be_marked_first = strategy.has_grace_period and stored_grace_s != 0
+    if is_removable(marked, strategy) and not must_be_marked_first:
         return Remove(obj)
     return Keep() if marked == obj else Mark(marked)
 
 
+def _mark_for_controller(obj: Json, strategy: Strategy, now: datetime) -> Mark:
+    """Set the deletionTimestamp in place, without a grace period or a new generation."""
+    obj["metadata"]["deletionTimestamp"] = timestamps.format(now)
+    strategy.mark_deleted(obj)
+    return Mark(obj)
+
+
 def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> None:
+    """Raise Conflict unless the object has the UID and resourceVersion that are required."""
     if resource != DEFINITIONS and (resource.group, resource.plural) != _NAMESPACES:
         # Kubernetes names the internal kind.
         group = "" if resource.group == "events.k8s.io" else resource.group
         resource = replace(resource, group=group, plural=resource.kind)
-    for key, (name, event) in _PRECONDITIONS.items():
+    for key, (name, likely_cause) in _PRECONDITIONS.items():
         wanted = preconditions.get(key)
         actual = trees.text(obj, f"metadata.{key}")
         if wanted is not None and wanted != actual:
@@ -123,7 +138,7 @@ def _check_preconditions(preconditions: Json, obj: Json, resource: Resource) -> 
                 resource,
                 trees.name_of(obj),
                 f"the {name} in the precondition ({wanted}) does not match the {name} in record "
-                f"({actual}). The object might have been {event}",
+                f"({actual}). The object might have been {likely_cause}",
             )
 
 
@@ -138,16 +153,15 @@ def is_removable(obj: Json, strategy: Strategy) -> bool:
     )
 
 
-def _mark(metadata: Json, grace_s: int, now: datetime) -> None:
+def _set_deadline(metadata: Json, grace_s: int, now: datetime) -> None:
     """Set the deletionTimestamp and grace period. A later request may only shorten them."""
     if not metadata.get("deletionTimestamp"):
         metadata["deletionTimestamp"] = timestamps.format(now + timedelta(seconds=grace_s))
         if generation := metadata.get("generation"):
             metadata["generation"] = generation + 1
     elif grace_s < metadata.get("deletionGracePeriodSeconds", 0):
-        requested_at = timestamps.parse(metadata["deletionTimestamp"]) - timedelta(
-            seconds=metadata["deletionGracePeriodSeconds"]
-        )
+        stored_grace = timedelta(seconds=metadata["deletionGracePeriodSeconds"])
+        requested_at = timestamps.parse(metadata["deletionTimestamp"]) - stored_grace
         deadline = requested_at + timedelta(seconds=grace_s)
         if deadline < now:  # the shorter period is already over; only 0 skips the kubelet
             deadline = now
@@ -165,14 +179,18 @@ def _finalizers(existing: list[str], options: Json, resource: Resource) -> list[
         policy = "Background"  # they cannot be owners
     if policy is None:
         default = [FINALIZER_ORPHAN] if (resource.group, resource.plural) in _ORPHANING else []
-        wanted = [name for name in existing if name in _OF_POLICY.values()] or default
+        wanted = [name for name in existing if name in _FINALIZER_BY_POLICY.values()] or default
     else:
-        wanted = [_OF_POLICY[policy]] if policy in _OF_POLICY else []
-    finalizers = [*(name for name in existing if name not in _OF_POLICY.values()), *wanted]
+        wanted = [_FINALIZER_BY_POLICY[policy]] if policy in _FINALIZER_BY_POLICY else []
+    finalizers = [
+        *(name for name in existing if name not in _FINALIZER_BY_POLICY.values()),
+        *wanted,
+    ]
     return existing if set(finalizers) == set(existing) else finalizers
 
 
-def _checked(options: Json) -> Json:
+def _validate_options(options: Json) -> Json:
+    """Validate DeleteOptions, and return them without a negative grace period. Raises Invalid."""
     policy = options.get("propagationPolicy")
     causes = []
     if policy is not None and options.get("orphanDependents") is not None:
@@ -180,7 +198,7 @@ def _checked(options: Json) -> Json:
         causes.append(checks.invalid("propagationPolicy", policy, text))
     if policy is not None and policy not in _POLICIES:
         causes.append(checks.not_supported("propagationPolicy", policy, (*_POLICIES, "nil")))
-    if any(each != "All" for each in options.get("dryRun") or ()):
+    if any(value != "All" for value in options.get("dryRun") or ()):
         causes.append(checks.not_supported("dryRun", options["dryRun"], ("All",)))
     if causes:
         raise errors.invalid(_OPTIONS, "", causes)
@@ -210,7 +228,7 @@ def is_unsafe(options: Json, *, refuse_dry_run: bool = False, is_collection: boo
 
     Raises Invalid.
     """
-    if not options.get(OPTION):
+    if not options.get(UNSAFE_DELETE_OPTION):
         return False
     if is_collection:
         raise _invalid_option("is not allowed with DELETECOLLECTION, try again after removing it")
@@ -228,7 +246,9 @@ def not_unreadable() -> Invalid:
 
 
 def _invalid_option(detail: str) -> Invalid:
-    return Invalid(f"DeleteOptions.meta.k8s.io is invalid: {OPTION}: Invalid value: true: {detail}")
+    return Invalid(
+        f"DeleteOptions.meta.k8s.io is invalid: {UNSAFE_DELETE_OPTION}: Invalid value: true: {detail}"
+    )
 
 
 def returns_deleted_object(resource: Resource) -> bool:

@@ -19,9 +19,9 @@ TRIES_MAX = 20
 DISRUPTED_PODS_MAX = 2000
 """Limit on status.disruptedPods: evictions whose pods have not been deleted yet."""
 
-_TEXT = "Cannot evict pod as it would violate the pod's disruption budget."
+_VIOLATION_MESSAGE = "Cannot evict pod as it would violate the pod's disruption budget."
 _TERMINAL_PHASES = ("Succeeded", "Failed")
-_ALLOWED = "DisruptionAllowed"
+_ALLOWED_CONDITION = "DisruptionAllowed"
 
 
 def pins_version(options: Json) -> bool:
@@ -29,14 +29,14 @@ def pins_version(options: Json) -> bool:
     return bool(trees.text(options, "preconditions.resourceVersion"))
 
 
-def pinned(options: Json, pod: Json) -> Json:
+def with_version_precondition(options: Json, pod: Json) -> Json:
     """Add the pod's current resourceVersion to the DeleteOptions as a precondition."""
     version = trees.text(pod, "metadata.resourceVersion")
     preconditions = {**trees.members(options, "preconditions"), "resourceVersion": version}
     return {**options, "preconditions": preconditions}
 
 
-def marked(pod: Json, options: Json, resource: Resource, now: datetime) -> Json:
+def with_disruption_target(pod: Json, options: Json, resource: Resource, now: datetime) -> Json:
     """Return the pod with the DisruptionTarget condition. Raises Conflict."""
     meta.check_preconditions(
         options.get("preconditions"), pod, replace(resource, plural=resource.kind)
@@ -108,7 +108,7 @@ def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
     if allowed == 1:
         updated = conditions.put(
             trees.items(status, "conditions"),
-            _ALLOWED,
+            _ALLOWED_CONDITION,
             "False",
             now=now,
             reason="InsufficientPods",
@@ -128,7 +128,7 @@ def _refusal(status: Json) -> str:
     """Explain why no disruption is allowed. The counts are unreliable after a failed sync."""
     healthy = trees.count(status, "currentHealthy")
     desired = trees.count(status, "desiredHealthy")
-    condition = conditions.get(trees.items(status, "conditions"), _ALLOWED) or {}
+    condition = conditions.get(trees.items(status, "conditions"), _ALLOWED_CONDITION) or {}
     message = condition.get("message") if condition.get("status") == "False" else ""
     refuses = "does not allow evicting pods currently"
     if message and condition.get("reason") == "SyncFailed":
@@ -141,7 +141,7 @@ def _refusal(status: Json) -> str:
 def _too_many(message: str, retry_after_s: int = 0) -> TooManyRequests:
     """Build the 429 error. Without Retry-After, clients use their own backoff."""
     return TooManyRequests(
-        _TEXT,
+        _VIOLATION_MESSAGE,
         retry_after_s=retry_after_s,
         details={"causes": [{"reason": "DisruptionBudget", "message": message}]},
     )

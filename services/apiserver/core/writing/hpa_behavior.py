@@ -25,6 +25,7 @@ _RULES: Final = {
     "tolerance": None,
 }
 _FIELDS: Final = {"scaleUp": _RULES, "scaleDown": _RULES}
+"""The fields of a behavior, in Go's order. Each maps to its own fields, or to None."""
 
 
 def with_defaults(behavior: Json) -> Json:
@@ -33,7 +34,10 @@ def with_defaults(behavior: Json) -> Json:
 
 
 def to_v1(value: Any, fields: Any = _FIELDS) -> Any:
-    """Return the annotation's form, which has every field under its Go name."""
+    """Convert a behavior to the annotation's form, which has every field under its Go name.
+
+    `fields` is the part of `_FIELDS` that describes `value`.
+    """
     if fields and isinstance(value, list):
         return [to_v1(item, fields) for item in value]
     if not fields or not isinstance(value, dict):
@@ -47,5 +51,7 @@ def to_v2(value: Any, fields: Any = _FIELDS) -> Any:
         return [to_v2(item, fields) for item in value]
     if not fields or not isinstance(value, dict):
         return value
-    given = {key.lower(): member for key, member in value.items() if member is not None}
-    return {key: to_v2(given[key.lower()], fields[key]) for key in fields if key.lower() in given}
+    members = {key.lower(): member for key, member in value.items() if member is not None}
+    return {
+        key: to_v2(members[key.lower()], fields[key]) for key in fields if key.lower() in members
+    }

@@ -1,6 +1,9 @@
-"""HPA metrics in the form of autoscaling/v1's annotations, and in that of autoscaling/v2.
+"""Converts HPA metrics between the annotations of autoscaling/v1 and the fields of v2.
 
-`member` is "target" for the metrics of a spec and "current" for those of a status.
+A metric has a `type` and one *source*, such as `pods` or `resource`. In v1 a source is flat
+(`targetAverageValue`), and in v2 it is nested (`target.averageValue`). The parameter `member` is
+"target" for the metrics of a spec, and "current" for those of a status.
+
 Source: Kubernetes pkg/apis/autoscaling/v1/conversion.go.
 """
 
@@ -39,8 +42,13 @@ _PATHS: Final = {
 """For each kind of source, v1's fields and their paths in v2; `{}` stands for the member."""
 _REQUIRED: Final = {
     "target": {"object": "targetValue", "pods": "targetAverageValue"},
-    "current": dict.fromkeys(("pods", "resource", "containerResource"), "currentAverageValue")
-    | dict.fromkeys(("object", "external"), "currentValue"),
+    "current": {
+        "object": "currentValue",
+        "pods": "currentAverageValue",
+        "resource": "currentAverageValue",
+        "containerResource": "currentAverageValue",
+        "external": "currentValue",
+    },
 }
 """The quantity that v1 always has; it is 0 if v2 lacks it."""
 _TARGET_TYPES: Final = {
@@ -69,6 +77,7 @@ def to_v1(metrics: list[Json], member: str) -> list[Json]:
 
 
 def _is_v2(kind: str, source: Json, member: str) -> bool:
+    """Return whether a source has v2's form. An `object` source has a `target` in v1 too."""
     return "metric" in source or (kind != "object" and member in source)
 
 
@@ -78,11 +87,12 @@ def _source_to_v2(kind: str, source: Any, member: str) -> Any:
     result: Json = {member: {}}
     for field, path in _PATHS[kind].items():
         if (value := source.get(field.format(member))) is not None:
-            parent, _, key = path.format(member).rpartition(".")
-            (trees.ensure(result, parent) if parent else result)[key] = value
+            parent_key, _, key = path.format(member).rpartition(".")
+            parent = trees.ensure(result, parent_key) if parent_key else result
+            parent[key] = value
     amounts = result[member]
     if member == "target" and "averageValue" in amounts and amounts.get("value") == "0":
-        del amounts["value"]
+        del amounts["value"]  # only there because v1 requires it
     if member == "target":
         types = (name for key, name in _TARGET_TYPES.items() if key in amounts)
         amounts["type"] = next(types, "AverageValue")

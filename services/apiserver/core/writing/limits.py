@@ -18,18 +18,17 @@ def complete(pod: Json, ranges: Iterable[Json]) -> None:
     """Set each container's missing requests and limits from the LimitRange defaults."""
     for limit_range in ranges:
         requests, limits = _defaults(limit_range)
-        messages = [
-            text
-            for key, title in (("containers", "container"), ("initContainers", "init container"))
-            for container in trees.items(pod, f"spec.{key}")
-            for text in _merge(container, requests, limits, title)
-        ]
+        messages: list[str] = []
+        for key, title in (("containers", "container"), ("initContainers", "init container")):
+            for container in trees.items(pod, f"spec.{key}"):
+                messages.extend(_set_defaults(container, requests, limits, title))
         if messages:
             annotations = trees.ensure(trees.ensure(pod, "metadata"), "annotations")
             annotations[ANNOTATION] = f"LimitRanger plugin set: {'; '.join(messages)}"
 
 
 def _defaults(limit_range: Json) -> tuple[dict[str, str], dict[str, str]]:
+    """Return a LimitRange's default requests and default limits for containers."""
     requests: dict[str, str] = {}
     limits: dict[str, str] = {}
     for limit in trees.items(limit_range, "spec.limits"):
@@ -39,7 +38,7 @@ def _defaults(limit_range: Json) -> tuple[dict[str, str], dict[str, str]]:
     return requests, limits
 
 
-def _merge(
+def _set_defaults(
     container: Json, requests: Mapping[str, str], limits: Mapping[str, str], title: str
 ) -> Iterator[str]:
     """Apply defaults and yield a note for each.
@@ -54,7 +53,8 @@ def _merge(
         missing = {name: amount for name, amount in defaults.items() if name not in current}
         if missing:
             resources[key] = {**current, **missing}
-            yield f"{', '.join(sorted(missing))} {key[:-1]} for {title} {container.get('name')}"
+            names = ", ".join(sorted(missing))
+            yield f"{names} {key.removesuffix('s')} for {title} {container.get('name')}"
 
 
 def problems(group_resource: quota.GroupResource, obj: Json, ranges: Iterable[Json]) -> list[str]:
@@ -63,8 +63,8 @@ def problems(group_resource: quota.GroupResource, obj: Json, ranges: Iterable[Js
         messages = [
             text
             for limit in trees.items(limit_range, "spec.limits")
-            for parts in _limited(group_resource, obj, limit)
-            for text in _problems(limit, *parts)
+            for requests, limits in _amounts_limited_by(group_resource, obj, limit)
+            for text in _item_violations(limit, requests, limits)
         ]
         if messages:
             return list(dict.fromkeys(messages))
@@ -76,7 +76,7 @@ Limits = Mapping[str, str] | None
 """None for PVCs, which only have requests."""
 
 
-def _limited(
+def _amounts_limited_by(
     group_resource: quota.GroupResource, obj: Json, limit: Json
 ) -> Iterator[tuple[Requests, Limits]]:
     """Yield the (requests, limits) pairs that a LimitRange item applies to."""
@@ -93,7 +93,8 @@ def _limited(
             yield quota.pod_total(pod, "requests"), quota.pod_total(pod, "limits")
 
 
-def _problems(limit: Json, requests: Requests, limits: Limits) -> Iterator[str]:
+def _item_violations(limit: Json, requests: Requests, limits: Limits) -> Iterator[str]:
+    """Yield the violations of one LimitRange item's minimums, maximums and ratios."""
     type_ = limit["type"]
     for name, minimum in sorted(trees.members(limit, "min").items()):
         detail = _below_min(minimum, requests.get(name), (limits or {}).get(name))
@@ -115,6 +116,7 @@ def _problems(limit: Json, requests: Requests, limits: Limits) -> Iterator[str]:
 
 
 def _below_min(minimum: str, request: str | None, limit: str | None) -> str:
+    """Return the end of the message for a violated minimum, or "" if it is met."""
     if request is None:
         return ".  No request is specified"
     for title, amount in (("request", request), ("limit", limit)):
@@ -124,9 +126,12 @@ def _below_min(minimum: str, request: str | None, limit: str | None) -> str:
 
 
 def _above_max(maximum: str, amounts: Mapping[str, str | None]) -> str:
-    """Check amounts against a maximum; the first one is required."""
+    """Return the end of the message for a violated maximum, or "" if it is met.
+
+    The first of `amounts` must be specified.
+    """
     for number, (title, amount) in enumerate(amounts.items()):
-        if amount is None and not number:
+        if amount is None and number == 0:
             return f".  No {title} is specified"
         if amount is not None and quantity.parse(amount) > quantity.parse(maximum):
             return f", but {title} is {amount}"
@@ -134,12 +139,11 @@ def _above_max(maximum: str, amounts: Mapping[str, str | None]) -> str:
 
 
 def _above_ratio(ratio: str, request: str | None, limit: str | None) -> str:
+    """Return the end of the message for a violated limit-to-request ratio, or "" if it is met."""
     for title, amount in (("request", request), ("limit", limit)):
         if amount is None or not quantity.parse(amount):
             return f"no {title} is specified or {title} is 0"
     actual_ratio = quantity.parse(limit or "0") / quantity.parse(request or "0")
-    return (
-        f"provided ratio is {float(actual_ratio):.6f}"
-        if actual_ratio > quantity.parse(ratio)
-        else ""
-    )
+    if actual_ratio > quantity.parse(ratio):
+        return f"provided ratio is {float(actual_ratio):.6f}"
+    return ""

@@ -24,6 +24,7 @@ BYTES_MAX: Final = 32 << 10
 """Larger request bodies are not cached."""
 
 _PLACEHOLDERS: Final = re.compile(rb"\\u0000(name|uid|time)")
+"""Matches the placeholders below in JSON. A request body that contains NUL is not cached."""
 _NAME = "\0name"
 _UID = "\0uid"
 _TIME = "\0time"
@@ -73,11 +74,10 @@ class ObjectTemplates:
     def __init__(self) -> None:
         self._templates: BoundedCache[Key, ObjectTemplate] = BoundedCache()
         self._seen: dict[int, None] = {}
+        """The hashes of recent request bodies, oldest first."""
 
     def is_repeated(self, body: bytes) -> bool:
-        """Record a request body; return whether it was seen recently, and so is worth a
-        template.
-        """
+        """Record a request body; return whether it was seen recently."""
         digest = hash(body)
         if digest in self._seen:
             return True

@@ -11,23 +11,27 @@ from pybernetes.machinery.errors import Invalid
 
 from ..rules import checks
 
-_MISMATCH = re.compile(r"json: cannot unmarshal (\w+)(?: .*)? into Go struct field .* of type (.+)")
-_KINDS = {"array": "slice", "object": "map", "number": "int64"}
+_MISMATCH = re.compile(
+    r"json: cannot unmarshal (?P<actual>\w+)(?: .*)? into Go struct field .*"
+    r" of type (?P<expected>.+)"
+)
+"""The message of Go's JSON decoder for a value of the wrong type."""
+_GO_KINDS = {"array": "slice", "object": "map", "number": "int64"}
 
 
-def refusal(value: str, detail: str) -> Invalid:
+def invalid_patch(value: str, detail: str) -> Invalid:
     """Return the Invalid error for a patch; `value` is the patch or the patched object."""
     cause: Cause = checks.invalid("patch", value, detail)
     return Invalid(f' "" is invalid: {cause.field}: {cause.message}', [cause])
 
 
-def converted(detail: str) -> str:
+def reword_mismatch(detail: str) -> str:
     """Reword a JSON type mismatch as a strategic merge patch reports it."""
     match = _MISMATCH.match(detail)
     if match is None:
         return detail
-    actual = _KINDS.get(match[1], match[1])
-    expected = match[2]
+    actual = _GO_KINDS.get(match["actual"], match["actual"])
+    expected = match["expected"]
     if expected.startswith("[]"):
         return f"cannot restore slice from {actual}"
     if expected.startswith("map["):

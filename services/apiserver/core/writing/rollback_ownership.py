@@ -1,6 +1,12 @@
-"""Makes the fields that an automatic rollback restores the user's, as if they had applied them.
+"""Gives the fields that an automatic rollback restores to the user's field manager.
 
-Their next apply then has no conflicts, and removes the restored fields that it does not name.
+An automatic rollback is our extension: a controller restores the previous pod template of a
+workload whose rollout failed. If the controller owned those fields, the user's next apply would
+conflict with it. Once they are the user's, that apply has no conflicts, and removes the restored
+fields that it does not name.
+
+Field sets are in the FieldsV1 form of managedFields. Each key is a *step*: `f:NAME` for a member,
+or `k:JSON` for the list item with those keys. A `Shape` tells how a value is merged.
 """
 
 import json
@@ -24,26 +30,30 @@ _ORDER: Final = "$setElementOrder/"
 
 
 def hand_over(type_: Type, new: Json, old: Json, rollback: Manager) -> None:
-    """Update the managedFields and the last applied configuration of `new`, in place."""
+    """Move the fields of the manager `rollback` to the user who manages the pod template.
+
+    Changes the managedFields and the last-applied annotation of `new` in place.
+    """
     before = _managers(old)
     after = _managers(new)
     restored = after.pop(rollback, None)
     users = [key for key, owned in before.items() if trees.at(owned.fields, _TEMPLATE)]
     if restored is not None and users:
 
-        def claim(key: Manager) -> tuple[object, ...]:
-            """Prefer the applier of the failed release, then whoever defines the containers."""
+        def rank(key: Manager) -> tuple[object, ...]:
+            """Prefer the applier of the failed rollout, then whoever defines the containers."""
             is_apply = key.operation == APPLY
-            has_lost = key not in after or after[key].fields != before[key].fields
-            names = _names_containers(before[key].fields)
-            return is_apply and has_lost, names, is_apply, has_lost, before[key].time or ""
+            lost_fields = key not in after or after[key].fields != before[key].fields
+            defines_containers = _names_containers(before[key].fields)
+            last_write = before[key].time or ""
+            return is_apply and lost_fields, defines_containers, is_apply, lost_fields, last_write
 
-        user = max(users, key=claim)
+        user = max(users, key=rank)
         kept = after[user].fields if user in after else {}
         after[user] = Owned(fieldsets.union(kept, restored.fields), before[user].time)
     if before:
         new["metadata"]["managedFields"] = entries.write(after)
-    with suppress(ValueError, TypeError, KeyError):  # there is none, or it is not of this kind
+    with suppress(ValueError, TypeError, KeyError):  # the annotation is missing or malformed
         _update_last_applied(of_type(type_), new, old)
 
 
@@ -57,35 +67,35 @@ def without_unnamed(type_: Type, patched: Any, old: Json, patch: Json, manager: 
     shape = of_type(type_)
     fields = owned.fields if owned else {}
     with suppress(ValueError):  # items without keys, which validation reports
-        patched = apply.remove(shape, patched, _unnamed(shape, patch, fields))
+        patched = apply.remove(shape, patched, _unnamed_items(shape, patch, fields))
     return patched
 
 
-def _unnamed(shape: Shape, patch: Any, owned: Fields) -> Fields:
+def _unnamed_items(shape: Shape, patch: Any, owned: Fields) -> Fields:
     """Return the owned list items that the `$setElementOrder` directives of a patch leave out."""
-    found: Fields = {}
+    unnamed: Fields = {}
     if shape.items is not None:
         for step, item in steps(shape, patch):
-            if step in owned and (below := _unnamed(shape.items, item, owned[step])):
-                found[step] = below
+            if step in owned and (below := _unnamed_items(shape.items, item, owned[step])):
+                unnamed[step] = below
     elif shape is not ATOMIC and isinstance(patch, dict):
         for name, value in patch.items():
             member = name.removeprefix(_ORDER)
             if (step := fieldsets.member_step(member)) not in owned:
                 continue
-            if member == name:
-                below = _unnamed(shape.at(name), value, owned[step])
+            if name.startswith(_ORDER):
+                item_steps = [key for key in owned[step] if key.startswith("k:")]
+                below = {key: LEAF for key in item_steps if not _is_listed(key, value)}
             else:
-                items = [each for each in owned[step] if each.startswith("k:")]
-                below = {each: LEAF for each in items if not _is_listed(each, value)}
-            found = fieldsets.union(found, {step: below} if below else {})
-    return found
+                below = _unnamed_items(shape.at(name), value, owned[step])
+            unnamed = fieldsets.union(unnamed, {step: below} if below else {})
+    return unnamed
 
 
 def _is_listed(step: str, order: Any) -> bool:
-    """Whether an item is in a directive, which names only the first of several keys."""
+    """Return whether a `$setElementOrder` list names an item, if only by its first key."""
     keys = json.loads(step.removeprefix("k:")).items()
-    return not isinstance(order, list) or any(members(each).items() <= keys for each in order)
+    return not isinstance(order, list) or any(members(item).items() <= keys for item in order)
 
 
 def names_containers(obj: Json, writer: Manager) -> bool:
@@ -96,7 +106,7 @@ def names_containers(obj: Json, writer: Manager) -> bool:
 
 def _names_containers(fields: Fields) -> bool:
     containers = trees.members(fields, f"{_TEMPLATE}.f:spec.f:containers")
-    return any("f:name" in each for each in containers.values())
+    return any("f:name" in container for container in containers.values())
 
 
 def _managers(obj: Json) -> Managers:
@@ -105,30 +115,33 @@ def _managers(obj: Json) -> Managers:
 
 def _update_last_applied(shape: Shape, new: Json, old: Json) -> None:
     """Make client-side apply see the restored template as what it applied last."""
-    last = json.loads(trees.annotations_of(new)[well_known.LAST_APPLIED])
+    last_applied = json.loads(trees.annotations_of(new)[well_known.LAST_APPLIED])
     added = apply.compare(shape, without_managers(new), without_managers(old)).removed
-    applied = _only(shape, new, fieldsets.union(apply.fields_of(shape, last), added))
-    last["spec"]["template"] = applied["spec"]["template"]
-    last["metadata"]["annotations"] = trees.annotations_of(applied)
-    annotations = trees.annotations_of(with_last_applied(new, last))
+    applied = _extract_fields(
+        shape, new, fieldsets.union(apply.fields_of(shape, last_applied), added)
+    )
+    last_applied["spec"]["template"] = applied["spec"]["template"]
+    last_applied["metadata"]["annotations"] = trees.annotations_of(applied)
+    annotations = trees.annotations_of(with_last_applied(new, last_applied))
     if well_known.LAST_APPLIED in annotations:
-        # Without kubectl's newline, applying the same template is still a write that we see.
+        # kubectl ends the annotation with a newline. Without it, applying the same template again
+        # still differs from the stored object, and so reaches the server as a write.
         annotations[well_known.LAST_APPLIED] = annotations[well_known.LAST_APPLIED].rstrip()
     new["metadata"]["annotations"] = annotations
 
 
-def _only(shape: Shape, value: Any, fields: Fields) -> Any:
+def _extract_fields(shape: Shape, value: Any, fields: Fields) -> Any:
     """Return the parts of a value that are in a field set; list items keep their keys."""
     if shape is ATOMIC or shape.items is ATOMIC or not value:
         return value
     if shape.items is not None:
         return [
-            json.loads(step.removeprefix("k:")) | _only(shape.items, item, fields[step])
+            json.loads(step.removeprefix("k:")) | _extract_fields(shape.items, item, fields[step])
             for step, item in steps(shape, value)
             if step in fields
         ]
     return {
-        name: _only(shape.at(name), member, fields[step])
+        name: _extract_fields(shape.at(name), member, fields[step])
         for name, member in value.items()
         if (step := fieldsets.member_step(name)) in fields
     }

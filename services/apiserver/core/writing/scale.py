@@ -1,4 +1,8 @@
-"""The scale subresource: reads and writes a workload as an autoscaling/v1 Scale."""
+"""The scale subresource: reads and writes a workload as an autoscaling/v1 Scale.
+
+A Scale is never stored. `view` derives it from its workload, and `apply` writes it back.
+`with_managers` and `parent_managers` do the same for the managedFields of the replica count.
+"""
 
 from dataclasses import replace
 from functools import cache
@@ -42,11 +46,11 @@ def view(obj: Json, served: ResourceType) -> Json:
 
     Raises BadRequest if a value at a scale path has the wrong type.
     """
-    paths = _paths(served)
+    paths = _custom_paths(served)
     if paths is not None:
         desired, current, selector = paths.view(obj)
         custom_status = {"replicas": current, **({"selector": selector} if selector else {})}
-        return _scale(obj, UNSET_REPLICAS if desired is None else desired, custom_status)
+        return _build_scale(obj, UNSET_REPLICAS if desired is None else desired, custom_status)
     status: Json = {"replicas": trees.count(obj, "status.replicas")}
     selector = trees.at(obj, "spec.selector")
     if selector is not None:
@@ -56,23 +60,24 @@ def view(obj: Json, served: ResourceType) -> Json:
             else labels.from_label_selector(selector)
         )
         status["selector"] = str(parsed)
-    return _scale(obj, trees.count(obj, "spec.replicas"), status)
+    return _build_scale(obj, trees.count(obj, "spec.replicas"), status)
 
 
 def read(obj: Json, served: ResourceType) -> Json:
     """Return the Scale of an object. Raises Internal if its replicas field is unset."""
     scale_view = view(obj, served)
-    paths = _paths(served)
+    paths = _custom_paths(served)
     if paths is not None and scale_view["spec"].get("replicas") == UNSET_REPLICAS:
         raise paths.missing_replicas_error()
     return scale_view
 
 
-def _paths(served: ResourceType) -> Paths | None:
+def _custom_paths(served: ResourceType) -> Paths | None:
+    """Return where a custom resource keeps its scale fields; None for a built-in workload."""
     return served.strategy.scale if isinstance(served, CustomResource) else None
 
 
-def _scale(obj: Json, replicas: int, status: Json) -> Json:
+def _build_scale(obj: Json, replicas: int, status: Json) -> Json:
     metadata = trees.members(obj, "metadata")
     return {
         "kind": SCALE.kind,
@@ -84,12 +89,12 @@ def _scale(obj: Json, replicas: int, status: Json) -> Json:
 
 
 def written_as(served: ResourceType, subresource: str) -> ResourceType:
-    """Return the type of the objects that an endpoint takes."""
-    return _scales() if subresource == "scale" else served
+    """Return the type of the objects that clients write: Scale, or the resource's own."""
+    return _scale_resource_type() if subresource == "scale" else served
 
 
 @cache
-def _scales() -> ResourceType:
+def _scale_resource_type() -> ResourceType:
     type_ = scheme.load().types["autoscaling.v1.Scale"]
     return ResourceType(SCALE, "scale", (), (), (), {}, type_, "")
 
@@ -99,7 +104,7 @@ def with_managers(obj: Json, served: ResourceType) -> Json:
     managers = {
         replace(key, api_version=SCALE.api_version): Owned(_REPLICAS, owned.time)
         for key, owned in _managers(obj).items()
-        if fieldsets.intersection(owned.fields, _replicas_of(served))
+        if fieldsets.intersection(owned.fields, _replicas_field(served))
     }
     result = view(obj, served)
     if managers:
@@ -108,26 +113,30 @@ def with_managers(obj: Json, served: ResourceType) -> Json:
 
 
 def parent_managers(obj: Json, of_scale: list[Json], served: ResourceType) -> list[Json]:
-    """Return an object's managedFields, in which its Scale's managers have the replicas.
+    """Return a workload's managedFields after a write to its Scale.
 
-    As in Kubernetes, a new entry has no time. Differs: Kubernetes splits an Update entry that keeps
-    the replicas in two of the same name, of which the next write drops one.
+    `of_scale` are the Scale's new managedFields, which decide who owns the replicas. As in
+    Kubernetes, a new entry has no time. Differs: if an Update entry keeps the replicas, Kubernetes
+    splits it into two of the same name, and the next write drops one. Kubernetes: `ToParent`.
     """
-    replicas = _replicas_of(served)
+    replicas = _replicas_field(served)
     version = served.resource.api_version
-    scalers = {
+    scale_managers = {
         replace(key, api_version=version): fieldsets.intersection(owned.fields, _REPLICAS)
         for key, owned in entries.read(of_scale, is_stored=True).items()
     }
     managers = _managers(obj)
     for key, owned in managers.items():
-        rest = fieldsets.difference(owned.fields, replicas)
-        scaler = replace(key, api_version=version)
-        if scaler not in scalers or not (scalers[scaler] or key.operation == APPLY):
-            managers[key] = Owned(rest, owned.time)
-        elif rest != owned.fields and (rest or key.operation == APPLY):
-            del scalers[scaler]
-    added = {key: Owned(replicas, "") for key, fields in scalers.items() if fields}
+        other_fields = fieldsets.difference(owned.fields, replicas)
+        scale_key = replace(key, api_version=version)
+        is_apply = key.operation == APPLY
+        owned_replicas = other_fields != owned.fields
+        manages_scale = scale_key in scale_managers and (scale_managers[scale_key] or is_apply)
+        if not manages_scale:
+            managers[key] = Owned(other_fields, owned.time)
+        elif owned_replicas and (other_fields or is_apply):
+            del scale_managers[scale_key]  # its entry stays as it is
+    added = {key: Owned(replicas, "") for key, fields in scale_managers.items() if fields}
     return entries.write(managers | added)
 
 
@@ -135,10 +144,12 @@ def _managers(obj: Json) -> Managers:
     return entries.read(trees.at(obj, "metadata.managedFields"), is_stored=True)
 
 
-def _replicas_of(served: ResourceType) -> Fields:
-    paths = _paths(served)
+def _replicas_field(served: ResourceType) -> Fields:
+    """Return the field set that holds only the workload's replica count."""
+    paths = _custom_paths(served)
+    path = paths.replicas if paths else ".spec.replicas"
     fields = LEAF
-    for name in reversed((paths.replicas if paths else ".spec.replicas").split(".")[1:]):
+    for name in reversed(path.split(".")[1:]):
         fields = {fieldsets.member_step(name): fields}
     return fields
 
@@ -147,7 +158,7 @@ def check_patched_uid(metadata: Json, obj: Json, served: ResourceType) -> None:
     """Take the UID out of a patched Scale. Raises Conflict if it is not the workload's."""
     uid = metadata.pop("uid", None)
     resource = served.resource
-    if _paths(served) is None:
+    if _custom_paths(served) is None:
         endpoint = replace(resource, plural=f"{resource.plural}/scale")
         meta.check_preconditions({"uid": uid}, obj, endpoint)
 
@@ -164,16 +175,17 @@ def apply(obj: Json, scale: Json, served: ResourceType) -> Json:
         if scale_metadata.get(key):
             metadata[key] = scale_metadata[key]
     replicas = trees.count(scale, "spec.replicas")
-    if replicas == UNSET_REPLICAS and (paths := _paths(served)) is not None:
+    if replicas == UNSET_REPLICAS and (paths := _custom_paths(served)) is not None:
         raise paths.empty_replicas_error()
-    causes = [] if _paths(served) else [*meta.validate_metadata(scale, SCALE, Scales())]
-    if causes := [*causes, *checks.at_least("spec.replicas", replicas, 0)]:
+    causes = [] if _custom_paths(served) else [*meta.validate_metadata(scale, SCALE, Scales())]
+    causes.extend(checks.at_least("spec.replicas", replicas, 0))
+    if causes:
         raise errors.invalid(SCALE, trees.name_of(obj), causes)
     return {**_with_replicas(obj, replicas, served), "metadata": metadata}
 
 
 def _with_replicas(obj: Json, replicas: int, served: ResourceType) -> Json:
-    paths = _paths(served)
+    paths = _custom_paths(served)
     if paths is not None:
         return paths.set(obj, replicas)
     return {**obj, "spec": {**trees.members(obj, "spec"), "replicas": replicas}}

@@ -26,8 +26,9 @@ class ValidatedSpecs:
         self._keys: BoundedCache[Key, None] = BoundedCache()
 
     def key(self, strategy: Strategy, obj: Json) -> Key | None:
-        """Return an object's cache key; None if it is too large or validation reads more than the
-        spec.
+        """Return an object's cache key, or None if its validation cannot be cached.
+
+        That is so if the spec is too large, or if the strategy validates more than the spec.
         """
         if not strategy.validates_spec_only:
             return None
@@ -40,4 +41,5 @@ class ValidatedSpecs:
     def add(self, key: Key | None) -> None:
         """Record a spec as valid."""
         if key is not None and key not in self._keys:
-            self._keys.put((key[0], trimmed(key[1])), None)
+            strategy, raw = key
+            self._keys.put((strategy, trimmed(raw)), None)

@@ -58,7 +58,9 @@ def check_update(
     is_validated: bool = False,
     revise: Revise | None = None,
 ) -> bool:
-    """Raise Invalid unless `old` may become `new`; return whether it needed no tolerance.
+    """Raise Invalid unless `old` may become `new`.
+
+    Returns False if `new` has errors that are tolerated because `old` has them too.
 
     `structural` are the schema's errors for `new`, and `changed` its immutability errors. Both are
     ignored if the strategy skips schema validation. A status update keeps the spec, which is
@@ -71,13 +73,17 @@ def check_update(
     if strategy_errors and strategy.tolerates_stored_errors:
         stored_errors = set(strategy.validate(old))
         object_errors = [cause for cause in object_errors if cause not in stored_errors]
-    changes = [*_unreported(changed, update_errors, strategy), *update_errors]
+    change_errors = [*_unreported(changed, update_errors, strategy), *update_errors]
+    if strategy.update_errors_first:
+        ordered_errors = change_errors + object_errors
+    else:
+        ordered_errors = object_errors + change_errors
     _raise_if_any(
         [
             *meta.validate_metadata(new, resource, strategy),
             *meta.validate_metadata_update(new, old, strategy),
             *(() if is_status else strategy.validate_metadata(new)),
-            *(changes + object_errors if strategy.update_errors_first else object_errors + changes),
+            *ordered_errors,
         ],
         new,
         resource,

@@ -18,7 +18,7 @@ def patched(type_: PatchType, changes: Any, tree: Json | None = None) -> Json:
     assert schema is not None
     request = PatchRequest(type_, orjson.dumps(changes))
     old = tree or {"data": {"a": "1"}}
-    return Patch(request, schema).decoded(old, FieldValidation.WARN, Strategy(), "a").tree
+    return Patch(request, schema).apply_to(old, FieldValidation.WARN, Strategy(), "a").tree
 
 
 def test_patched_value_is_checked_although_python_finds_it_equal_to_the_stored_one() -> None:
@@ -26,7 +26,7 @@ def test_patched_value_is_checked_although_python_finds_it_equal_to_the_stored_o
     assert schema is not None
     patch = Patch(PatchRequest(PatchType.MERGE, b'{"spec":{"replicas":true}}'), schema)
     with pytest.raises(ApiError, match="cannot unmarshal bool"):
-        patch.decoded({"spec": {"replicas": 1}}, FieldValidation.WARN, Strategy(), "kubectl")
+        patch.apply_to({"spec": {"replicas": 1}}, FieldValidation.WARN, Strategy(), "kubectl")
 
 
 def test_patch_result_is_subject_to_the_nesting_depth_limit() -> None:
@@ -49,7 +49,7 @@ def test_patched_object_does_not_alias_the_original_or_the_patch(type_: PatchTyp
     patch = Patch(PatchRequest(type_, b'{"metadata":{"labels":{"a":"1"}}}'), schema)
     old: Json = {"metadata": {"name": "m", "finalizers": ["a/b"]}, "data": {"a": "1"}}
     for _ in range(2):  # a conflict makes the server apply the patch again
-        result = patch.decoded(old, FieldValidation.WARN, Strategy(), "a").tree
+        result = patch.apply_to(old, FieldValidation.WARN, Strategy(), "a").tree
         assert result["metadata"] == {**old["metadata"], "labels": {"a": "1"}}
         result["metadata"]["labels"]["b"] = result["data"]["b"] = "2"
         result["metadata"]["finalizers"].append("c/d")
@@ -86,4 +86,4 @@ def test_a_merge_does_not_send_a_stored_empty_list(type_: PatchType) -> None:
     for spec in ({}, {"drivers": [{"name": "a", "nodeID": "b"}]}):
         patch = Patch(PatchRequest(type_, orjson.dumps({"spec": spec})), schema)
         old = {"metadata": {"name": "a"}, "spec": {"drivers": []}}
-        assert patch.decoded(old, FieldValidation.WARN, Strategy(), "a").tree["spec"] == spec
+        assert patch.apply_to(old, FieldValidation.WARN, Strategy(), "a").tree["spec"] == spec

@@ -28,7 +28,7 @@ def replaced(old: Json, change: Callable[[Json], Any], subresource: str = "") ->
     preparer = Preparer(FakeClock(), SequentialIds())
     namespace = old["metadata"].get("namespace", "")
     name = old["metadata"]["name"]
-    return preparer.replaced(resource_type, namespace, name, old, new, Options(), subresource)
+    return preparer.decide_update(resource_type, namespace, name, old, new, Options(), subresource)
 
 
 def with_memory(amount: str) -> Json:
@@ -154,9 +154,9 @@ def test_a_tolerated_spec_is_not_cached_as_valid() -> None:
     preparer = Preparer(FakeClock(), SequentialIds())
     namespace = old["metadata"]["namespace"]
     name = old["metadata"]["name"]
-    preparer.replaced(pods, namespace, name, old, new, Options())
+    preparer.decide_update(pods, namespace, name, old, new, Options())
     with pytest.raises(Invalid, match="nodeName"):
-        preparer.new({**new, "metadata": {"name": "other"}}, pods, namespace, Options())
+        preparer.prepare_create({**new, "metadata": {"name": "other"}}, pods, namespace, Options())
 
 
 def test_gated_pod_has_a_condition_with_a_time() -> None:

@@ -52,7 +52,7 @@ async def test_each_attempt_is_mutated_and_validated() -> None:
     for attempt in (1, 2):
         old: Json = {"attempt": attempt}
         await mutate(old)
-        new = admission.desired(old, lambda _: {"never": True})
+        new = admission.take_desired(old, lambda _: {"never": True})
         assert new == {"metadata": {"namespace": "n"}, "spec": {}, "attempts": attempt}
         admission.record(old, new)
         await validate()
@@ -67,7 +67,7 @@ async def test_update_that_creates_an_object_is_admitted_as_a_create() -> None:
     assert mutate is not None
     assert validate is not None
     await mutate(None)
-    admission.record(None, admission.desired(None, lambda _: {}))
+    admission.record(None, admission.take_desired(None, lambda _: {}))
     await validate()
     assert plugin.calls == [("create", None, {"metadata": {"namespace": "n"}, "attempts": 1})]
 

@@ -31,7 +31,7 @@ from pybernetes.services.apiserver.storage.etcd import (
 from pybernetes.services.apiserver.storage.expiry import Leases
 from pybernetes.services.apiserver.storage.unreadable import UnreadableObjects
 from pybernetes.services.apiserver.writing.namespaces import NAMESPACES
-from pybernetes.services.apiserver.writing.registry import if_absent
+from pybernetes.services.apiserver.writing.registry import store_if_absent
 from pybernetes.services.apiserver.writing.transact import (
     Decision,
     Leave,
@@ -259,7 +259,7 @@ async def test_create_in_a_just_terminating_namespace_is_forbidden(world: World)
 async def test_terminating_namespace_is_reported_before_a_name_that_is_taken(world: World) -> None:
     existing = tree(MAPS, "a", data={})
     await world.seed(MAPS, existing)
-    create = if_absent(MAPS, "a", Store(existing))
+    create = store_if_absent(MAPS, "a", Store(existing))
     with pytest.raises(errors.AlreadyExists):
         await world.transactor.write(MAPS, "default", "a", create)
     await world.seed(NAMESPACES, tree(NAMESPACES, "default", status={"phase": "Terminating"}))

@@ -29,13 +29,13 @@ class Writes:
         head = {"apiVersion": resource.api_version, "kind": resource.kind}
         obj = copy.deepcopy({**head, "metadata": {"name": "web", **metadata}, "spec": spec})
         assert normalise(self.served.type, obj) == []
-        self.preparer.new(obj, self.served, "default", Options())
+        self.preparer.prepare_create(obj, self.served, "default", Options())
         return obj
 
     def update(self, old, subresource="", **members):
         new = copy.deepcopy(old | members)
         assert normalise(self.served.type, new) == []
-        self.preparer.replaced(self.served, "default", "web", old, new, Options(), subresource)
+        self.preparer.decide_update(self.served, "default", "web", old, new, Options(), subresource)
         return new
 
     def refusal(self, old, subresource="", **members):

@@ -102,7 +102,9 @@ def test_last_disruption_sets_disruption_allowed_to_false() -> None:
 def test_disruption_target_is_set_only_if_preconditions_hold() -> None:
     existing = pod()
     existing["metadata"] |= {"uid": "u", "resourceVersion": "7"}
-    marked = disruption.marked(existing, disruption.pinned({}, existing), PODS, NOW)
+    marked = disruption.with_disruption_target(
+        existing, disruption.with_version_precondition({}, existing), PODS, NOW
+    )
     assert marked["status"]["conditions"][1] == {
         "type": "DisruptionTarget",
         "status": "True",
@@ -112,4 +114,4 @@ def test_disruption_target_is_set_only_if_preconditions_hold() -> None:
     }
     for other in ({"uid": "v"}, {"resourceVersion": "6"}):
         with pytest.raises(Conflict):
-            disruption.marked(existing, {"preconditions": other}, PODS, NOW)
+            disruption.with_disruption_target(existing, {"preconditions": other}, PODS, NOW)

@@ -6,7 +6,7 @@ from pybernetes.services.apiserver.core.writing import patch_errors
 
 
 def test_error_names_the_patch_not_the_object() -> None:
-    error = patch_errors.refusal('{"a":1}', "oops")
+    error = patch_errors.invalid_patch('{"a":1}', "oops")
     assert error.message == ' "" is invalid: patch: Invalid value: "{\\"a\\":1}": oops'
     assert error.to_status()["details"] == {
         "causes": [
@@ -35,5 +35,5 @@ def test_strategic_merge_type_errors_use_converter_messages(
     given: str, wanted: str, expected: str
 ) -> None:
     message = f"json: cannot unmarshal {given} into Go struct field A.b of type {wanted}"
-    assert patch_errors.converted(message) == expected
-    assert patch_errors.converted("something else") == "something else"
+    assert patch_errors.reword_mismatch(message) == expected
+    assert patch_errors.reword_mismatch("something else") == "something else"
