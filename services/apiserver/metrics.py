@@ -103,11 +103,7 @@ class ApiServerMetrics:
             yield (entry.name,), 0 if is_available(entry.tree()) else 1
 
     def _request_metrics(self) -> "Iterator[Metric]":
-        """Yield the metrics of completed requests.
-
-        A series' `key` has the values of `LABELS`, followed by that of `dry_run`. So `key[:-1]` is
-        the key for a metric without the `dry_run` label.
-        """
+        """Yield the metrics of completed requests."""
         all_series = self._recorder.series()
         yield labelled(
             "apiserver_request_total",
@@ -137,9 +133,7 @@ class ApiServerMetrics:
         )
         throttled: Counter[tuple[str, ...]] = Counter()
         for series in all_series:
-            throttled[*series.key[:-1], COMPONENT, str(TooManyRequests.http_code)] += (
-                series.throttled
-            )
+            throttled[*series.labels, COMPONENT, str(TooManyRequests.http_code)] += series.throttled
         yield labelled(
             "apiserver_request_terminations_total",
             "Requests that the API server rejected to protect itself.",
@@ -151,9 +145,9 @@ class ApiServerMetrics:
             "Response size in bytes, before compression.",
             (*LABELS, "component"),
             [
-                ((*series.key[:-1], COMPONENT), series.sizes)
+                ((*series.labels, COMPONENT), series.sizes)
                 for series in all_series
-                if series.sizes.count and not series.key[-1]
+                if series.sizes.count and not series.dry_run
             ],
         )
 
@@ -170,7 +164,7 @@ class ApiServerMetrics:
             "Watches and other streams that are open.",
             (*LABELS, "component"),
             [
-                ((*series.key[:-1], COMPONENT), series.running)
+                ((*series.labels, COMPONENT), series.running)
                 for series in self._recorder.series()
                 if series.running
             ],

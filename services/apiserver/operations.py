@@ -283,7 +283,7 @@ class Operations:
         if options.manager == auto_rollback.MANAGER and target.subresource == "status":
             # The status of an automatic rollback gets the last logs of the pods that failed.
             pod_target = partial(Target, self.resources.find("", "v1", "pods"), target.namespace)
-            body = await self.sealed_logs.added_to(
+            body = await self.sealed_logs.add_to_patch(
                 request.body, lambda name: self.get(pod_target(name))
             )
             request = replace(request, body=body)

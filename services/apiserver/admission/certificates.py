@@ -43,12 +43,11 @@ class _Signer:
 
     def basis(self, attributes: Attributes) -> None:
         """Not cacheable: every write is authorized."""
-        return
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden unless the user is authorized for the signer."""
         user = attributes.user
-        if user is None or not self.concerns(attributes):
+        if user is None or not self.needs_authorization(attributes):
             return
         signer = trees.text(attributes.old, "spec.signerName")
         if await may_use_signer(self._authorizers, user, self.verb, signer):
@@ -56,7 +55,7 @@ class _Signer:
         reason = f'user not permitted to {self.verb} requests with signerName "{signer}"'
         raise errors.forbidden(attributes.resource, attributes.name, reason)
 
-    def concerns(self, attributes: Attributes) -> bool:
+    def needs_authorization(self, attributes: Attributes) -> bool:
         """Return whether the update requires authorization."""
         return True
 
@@ -76,7 +75,7 @@ class CertificateSigning(_Signer):
     subresource = "status"
     verb = "sign"
 
-    def concerns(self, attributes: Attributes) -> bool:
+    def needs_authorization(self, attributes: Attributes) -> bool:
         """Return whether the certificate or the conditions change."""
         return any(
             (trees.at(attributes.new, field) or None) != (trees.at(attributes.old, field) or None)
@@ -103,4 +102,3 @@ class CertificateSubjectRestriction:
 
     def basis(self, attributes: Attributes) -> None:
         """Not cacheable: every CSR is checked."""
-        return

@@ -34,9 +34,9 @@ class ResourceClaimStatus:
     async def validate(self, attributes: Attributes) -> None:
         """Raise Invalid for each change that the user has no permission for."""
         user = attributes.user
-        causes = []
         if user is None:
             return
+        causes = []
         new = trees.members(attributes.new, "status")
         old = trees.members(attributes.old, "status")
         verb = "patch" if attributes.is_patch else "update"
@@ -50,8 +50,11 @@ class ResourceClaimStatus:
         verbs = [f"arbitrary-node:{verb}"]
         if _is_on_allocated_node(user, new):
             verbs.insert(0, f"associated-node:{verb}")
-        for driver in _changed_drivers(new, old) if new.get("allocation") is not None else ():
-            accesses = [_access(each, "driver", attributes.namespace, driver) for each in verbs]
+        drivers = _changed_drivers(new, old) if new.get("allocation") is not None else []
+        for driver in drivers:
+            accesses = [
+                _access(node_verb, "driver", attributes.namespace, driver) for node_verb in verbs
+            ]
             if denial := await self._refusal(user, *accesses):
                 requirement = (
                     f'resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
@@ -91,8 +94,10 @@ def _changed_drivers(new: Json, old: Json) -> list[str]:
     """Return the drivers of the entries of `devices` that were added, changed or removed."""
     after = trees.items(new, "devices")
     before = trees.items(old, "devices")
-    changed = (each for each in (*after, *before) if each not in after or each not in before)
-    return sorted({each.get("driver") or "" for each in changed})
+    changed = (
+        device for device in (*after, *before) if device not in after or device not in before
+    )
+    return sorted({device.get("driver") or "" for device in changed})
 
 
 def _is_on_allocated_node(user: Requester, status: Json) -> bool:

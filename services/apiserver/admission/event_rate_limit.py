@@ -16,7 +16,9 @@ class EventRateLimit:
         limits = configuration.get("limits") or ()
         if faults := event_limits.faults(limits):
             messages = ", ".join(f"{cause.field}: {cause.message}" for cause in faults)
-            raise ValueError(f"EventRateLimit: {messages if len(faults) == 1 else f'[{messages}]'}")
+            if len(faults) > 1:
+                messages = f"[{messages}]"
+            raise ValueError(f"EventRateLimit: {messages}")
         self._limits = [event_limits.Limit(limit) for limit in limits]
         self._clock = clock
 

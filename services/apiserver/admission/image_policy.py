@@ -4,7 +4,7 @@ Source: Kubernetes plugin/pkg/admission/imagepolicy.
 """
 
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import orjson
 
@@ -21,12 +21,22 @@ from ..writing.admission_chain import Attributes
 
 TIMEOUT_S: Final = 30.0
 _ANNOTATION_PREFIX: Final = "imagepolicywebhook.image-policy.k8s.io/"
-_LIMITS: Final = {
-    "allowTTL": (1.0, 1, 30 * 60, 300.0),
-    "denyTTL": (1.0, 1, 30 * 60, 30.0),
-    "retryBackoff": (0.001, 0.001, 5 * 60, 0.5),
+
+
+class _DurationSetting(NamedTuple):
+    """The unit, range and default of a duration in the plugin's configuration."""
+
+    unit_s: float
+    min_s: float
+    max_s: float
+    default_s: float
+
+
+_DURATIONS: Final = {
+    "allowTTL": _DurationSetting(unit_s=1.0, min_s=1, max_s=30 * 60, default_s=300.0),
+    "denyTTL": _DurationSetting(unit_s=1.0, min_s=1, max_s=30 * 60, default_s=30.0),
+    "retryBackoff": _DurationSetting(unit_s=0.001, min_s=0.001, max_s=5 * 60, default_s=0.5),
 }
-"""Unit, minimum, maximum and default, in seconds."""
 
 log = get_logger("images")
 
@@ -40,10 +50,13 @@ class ImagePolicyWebhook:
         if not config.get("kubeConfigFile"):
             raise ValueError("ImagePolicyWebhook: imagePolicy.kubeConfigFile: Required value")
         self._remote, self._url = webhook(Path(config["kubeConfigFile"]), TIMEOUT_S)
-        self._allow_s, self._deny_s, self._backoff_s = (_seconds(config, key) for key in _LIMITS)
+        self._allow_s = _seconds(config, "allowTTL")
+        self._deny_s = _seconds(config, "denyTTL")
+        self._backoff_s = _seconds(config, "retryBackoff")
         self._fails_open = config.get("defaultAllow") is True
         self._clock = clock
         self._cache: BoundedCache[bytes, tuple[float, Json]] = BoundedCache()
+        """The expiry time and the status of each review, by its spec."""
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         target = (resource.group, resource.plural)
@@ -101,10 +114,12 @@ class ImagePolicyWebhook:
 
 def _seconds(config: Json, key: str) -> float:
     """Return a configured duration: 0 means the default, -1 means zero."""
-    unit, min_s, max_s, default = _LIMITS[key]
+    unit, min_s, max_s, default = _DURATIONS[key]
     value = config.get(key) or 0
-    if value in (0, -1):
-        return 0.0 if value else default
+    if value == 0:
+        return default
+    if value == -1:
+        return 0.0
     if not min_s <= value * unit <= max_s:
         raise ValueError(
             f"ImagePolicyWebhook: imagePolicy.{key}: valid value is between {min_s} s and {max_s} s"
@@ -116,14 +131,14 @@ def _review(attributes: Attributes) -> Json:
     """Return the ImageReview spec for a pod."""
     pod = attributes.new
     parts = ("ephemeralContainers",) if attributes.subresource else ("containers", "initContainers")
-    containers = [each for part in parts for each in trees.items(pod, f"spec.{part}")]
+    containers = [container for part in parts for container in trees.items(pod, f"spec.{part}")]
     annotations = {
         key: text
         for key, text in trees.annotations_of(pod).items()
         if ".image-policy.k8s.io/" in key
     }
     return {
-        "containers": [{"image": each.get("image") or ""} for each in containers],
+        "containers": [{"image": container.get("image") or ""} for container in containers],
         **({"annotations": annotations} if annotations else {}),
         "namespace": attributes.namespace,
     }

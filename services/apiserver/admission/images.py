@@ -13,7 +13,7 @@ _ALWAYS: Final = "Always"
 
 
 class AlwaysPullImages:
-    """Both a mutating and a validating plugin."""
+    """Sets every pull policy to Always, and later validates that no other plugin changed one."""
 
     name = "AlwaysPullImages"
 
@@ -43,7 +43,7 @@ class AlwaysPullImages:
 
 
 def _policies(pod: Json | None) -> Iterator[tuple[str, Json, str]]:
-    """Yield path, holder and key of every pull policy."""
+    """Yield each pull policy's field path, the object that holds it, and its key there."""
     for part in ("initContainers", "containers", "ephemeralContainers"):
         for path, container in trees.indexed(pod, f"spec.{part}"):
             yield f"{path}.imagePullPolicy", container, "imagePullPolicy"
@@ -58,5 +58,5 @@ def _has_new_images(attributes: Attributes) -> bool:
 
 def _images(pod: Json | None) -> set[str]:
     parts = ("initContainers", "containers", "ephemeralContainers")
-    containers = (each for part in parts for each in trees.items(pod, f"spec.{part}"))
+    containers = (container for part in parts for container in trees.items(pod, f"spec.{part}"))
     return {container.get("image") or "" for container in containers}

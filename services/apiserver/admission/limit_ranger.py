@@ -26,7 +26,7 @@ _HANDLED = frozenset(
 
 
 class LimitRanger:
-    """Both a mutating and a validating plugin."""
+    """Sets default requests and limits when mutating, and checks the ranges when validating."""
 
     name = "LimitRanger"
 

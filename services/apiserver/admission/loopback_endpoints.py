@@ -23,10 +23,11 @@ _UNRESTRICTED: Final = {UNSECURED.name, user_of("kube-system", "endpointslicemir
 _POD_CONTROLLERS: Final = {
     user_of("kube-system", name) for name in ("endpoint-controller", "endpointslice-controller")
 }
+"""These copy the IPs of pods, and so may write loopback addresses outside the host's range."""
 _HOST: Final = IPv4Network("127.0.0.0/24")
 """The range in which the host's own servers listen.
 
-No pod has such an address, despite its status.
+No pod has such an address, whatever its status claims.
 """
 
 
@@ -50,14 +51,14 @@ class LoopbackEndpoints:
             for path, address in _addresses(attributes.new)
             if ips.is_loopback(address) and (not follows_pods or ips.parse(address) in _HOST)
         ]
-        before = (
-            {address for _, address in _addresses(attributes.old)} if loopback_addresses else set()
-        )
+        if not loopback_addresses:
+            return
+        old_addresses = {address for _, address in _addresses(attributes.old)}
         causes = [
-            c
-            for path, ip in loopback_addresses
-            if ip not in before
-            for c in ips.reachable(path, ip)
+            cause
+            for path, address in loopback_addresses
+            if address not in old_addresses
+            for cause in ips.reachable(path, address)
         ]
         if causes:
             raise errors.invalid(attributes.resource, attributes.shown_name, causes)

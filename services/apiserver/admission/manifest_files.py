@@ -56,6 +56,7 @@ class ManifestDirectory:
         self._settings = settings
         self._preparer = Preparer(settings.clock, settings.ids, release)
         self._state: object = None
+        """The files, and their states, when they were last read."""
         self._load_if_changed()
 
     async def follow(self) -> None:
@@ -77,7 +78,9 @@ class ManifestDirectory:
         except OSError as error:
             subject = f'manifest directory "{self._path}"'
             raise ValueError(f"failed to read {subject}: {error.strerror}") from None
-        files = [it for it in entries if it.suffix.lower() in _EXTENSIONS and not it.is_dir()]
+        files = [
+            path for path in entries if path.suffix.lower() in _EXTENSIONS and not path.is_dir()
+        ]
         state = [(file, state_of(file)) for file in files]
         if state != self._state:
             self._state = state
@@ -85,23 +88,35 @@ class ManifestDirectory:
             log.info("admission manifests loaded", directory=str(self._path), files=len(files))
 
     def _read(self, files: list[Path]) -> dict[Resource, list[Json]]:
-        found: dict[Resource, dict[str, Json]] = {resource: {} for resource in self._resources}
+        """Return the objects of the files by resource, sorted by name. Raises ValueError."""
+        objects: dict[Resource, dict[str, Json]] = {resource: {} for resource in self._resources}
         for file in files:
             try:
-                for document in map(yaml_text.parse, _SEPARATOR.split(file.read_bytes())):
-                    for resource, tree in self._objects(document) if document is not None else ():
-                        if found[resource].setdefault(trees.name_of(tree), tree) is not tree:
-                            raise ValueError(f'duplicate name "{trees.name_of(tree)}"')
+                for text in _SEPARATOR.split(file.read_bytes()):
+                    document = yaml_text.parse(text)
+                    if document is None:
+                        continue
+                    for resource, tree in self._objects(document):
+                        name = trees.name_of(tree)
+                        if name in objects[resource]:
+                            raise ValueError(f'duplicate name "{name}"')
+                        objects[resource][name] = tree
             except (OSError, ValueError, ApiError) as error:
                 raise ValueError(f"error loading {file}: {error}") from None
-        for name, tree in found[self._resources[-1]].items():
-            policy = trees.text(tree, "spec.policyName")
-            if policy and policy not in found[self._resources[0]]:
+        # A webhook plugin has only one resource, whose objects have no `policyName`.
+        policies_by_name = objects[self._resources[0]]
+        bindings_by_name = objects[self._resources[-1]]
+        for name, binding in bindings_by_name.items():
+            policy = trees.text(binding, "spec.policyName")
+            if policy and policy not in policies_by_name:
                 raise ValueError(
                     f'binding "{name}" references policy "{policy}" which does not exist in the '
                     "manifest directory"
                 )
-        return {key: [named[name] for name in sorted(named)] for key, named in found.items()}
+        return {
+            resource: [by_name[name] for name in sorted(by_name)]
+            for resource, by_name in objects.items()
+        }
 
     def _objects(self, tree: Any) -> Iterator[tuple[Resource, Json]]:
         """Yield the defaulted and validated objects of a document, which may be a list."""
@@ -112,7 +127,7 @@ class ManifestDirectory:
             for item in trees.items(tree, "items"):
                 yield from self._objects(implied | item if isinstance(item, dict) else item)
             return
-        by_type = {(each.api_version, each.kind): each for each in self._resources}
+        by_type = {(resource.api_version, resource.kind): resource for resource in self._resources}
         if (resource := by_type.get((version, kind))) is None:
             raise ValueError(f'unsupported resource type "{kind}" of "{version}"')
         served = self._settings.resources.find(resource.group, resource.version, resource.plural)
@@ -131,7 +146,7 @@ def _check_static(tree: Json) -> None:
     for field in ("spec.paramKind", "spec.paramRef"):
         if trees.at(tree, field) is not None:
             raise ValueError(f'"{name}": {field} is not supported for static manifests')
-    if any(trees.at(each, "clientConfig.service") for each in trees.items(tree, "webhooks")):
+    if any(trees.at(webhook, "clientConfig.service") for webhook in trees.items(tree, "webhooks")):
         raise ValueError(
             f'"{name}": clientConfig.service is not supported for static manifests; use '
             "clientConfig.url instead"

@@ -23,7 +23,7 @@ from .vertical_scaling import VerticalScaling
 from .webhooks import MutatingWebhooks
 
 
-def mutating(caches: Caches, settings: Settings) -> Iterator[Mutating]:
+def mutating_plugins(caches: Caches, settings: Settings) -> Iterator[Mutating]:
     """Yield the mutating plugins. Optional ones are imported only if enabled."""
     enabled = settings.enabled
     if "NamespaceAutoProvision" in enabled:

@@ -1,7 +1,8 @@
 """NamespaceLifecycle: no new objects in terminating namespaces; protects system namespaces.
 
-Every create transaction verifies that the namespace is active (`transact.py`). This plugin checks
-earlier only where other plugins would otherwise look up the namespace's contents first.
+Every create transaction verifies that the namespace is active (`writing/transact.py`). This plugin
+checks earlier, and only for pods. Other plugins look up a pod's ServiceAccount and the like in its
+namespace, and would otherwise report a misleading error first.
 """
 
 from pybernetes.machinery.resource import Json, Resource

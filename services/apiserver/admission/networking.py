@@ -1,4 +1,4 @@
-"""DefaultIngressClass and DenyServiceExternalIPs."""
+"""The DefaultIngressClass and DenyServiceExternalIPs admission plugins."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -66,9 +66,9 @@ class DefaultIngressClass:
 def default_class(classes: Iterable[Json]) -> str:
     """Return the name of the newest default class, or "". Ties are broken by name."""
     defaults = [
-        each
-        for each in classes
-        if trees.annotations_of(each).get(well_known.DEFAULT_INGRESS_CLASS) == "true"
+        ingress_class
+        for ingress_class in classes
+        if trees.annotations_of(ingress_class).get(well_known.DEFAULT_INGRESS_CLASS) == "true"
     ]
     newest = min(defaults, key=_newest_first, default=None)
     return trees.name_of(newest)
@@ -77,7 +77,10 @@ def default_class(classes: Iterable[Json]) -> str:
 def _controllers(classes: Iterable[Json]) -> dict[str, str]:
     """Map class names to controllers. The built-in class need not exist, and also serves ""."""
     builtin = dict.fromkeys(("", ingress_annotations.CLASS), ingress_annotations.CONTROLLER)
-    return builtin | {trees.name_of(each): trees.text(each, "spec.controller") for each in classes}
+    return builtin | {
+        trees.name_of(ingress_class): trees.text(ingress_class, "spec.controller")
+        for ingress_class in classes
+    }
 
 
 def _newest_first(tree: Json) -> tuple[float, str]:
@@ -96,9 +99,8 @@ class DenyServiceExternalIPs:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for an address that the service did not have before."""
-        new, old = (
-            set(trees.items(tree, "spec.externalIPs")) for tree in (attributes.new, attributes.old)
-        )
+        new = set(trees.items(attributes.new, "spec.externalIPs"))
+        old = set(trees.items(attributes.old, "spec.externalIPs"))
         if not new <= old:
             reason = "Use of external IPs is denied by admission control"
             raise attributes.forbidden(reason)

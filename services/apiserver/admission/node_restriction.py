@@ -1,4 +1,7 @@
-"""The NodeRestriction admission plugin: a node agent may write only its own objects."""
+"""The NodeRestriction admission plugin: a node agent may write only its own objects.
+
+The rules are in `core/auth/node_restriction.py`. This module looks up the objects that they need.
+"""
 
 from pybernetes.machinery.resource import Json, Resource
 
@@ -78,6 +81,7 @@ class NodeRestriction:
         return await self._object(_PODS, attributes.namespace, name)
 
     async def _object(self, resource: Resource, namespace: str, name: str) -> Json | None:
+        """Return an object, or None. A cache miss is retried once the caches are current."""
         if not name:
             return None
         cache = self._caches.of(resource)
@@ -89,6 +93,7 @@ class NodeRestriction:
         return entry.tree() if entry is not None else None
 
     async def _identity_violation(self, user: Requester, write: NodeWrite) -> str | None:
+        """Return why a node may not request this pod certificate; None if it may."""
         from ..core.auth import pod_identity
 
         name = trees.text(write.new, "spec.serviceAccountName")
@@ -111,6 +116,7 @@ class NodeRestriction:
         return f'{pod} does not mount a podCertificate projected volume for signer "{signer}"'
 
     async def _audience_violation(self, user: Requester, write: NodeWrite) -> str | None:
+        """Return why a node may not request a token for this audience; None if it may."""
         try:
             audience = node_restriction.foreign_audience(write)
         except ValueError as error:
@@ -134,13 +140,13 @@ class NodeRestriction:
         """Return the token audiences that the CSI drivers of the pod's volumes request."""
         pod = write.pod or {}
         audiences = list[str]()
-        names = {trees.text(each, "csi.driver") for each in trees.items(pod, "spec.volumes")}
+        drivers = {trees.text(volume, "csi.driver") for volume in trees.items(pod, "spec.volumes")}
         for resource, name in pod_references.of_pod(pod):
             if resource == pod_references.CLAIMS:
                 pvc = await self._object(_PVCS, write.namespace, name)
                 pv = await self._object(_PVS, "", trees.text(pvc, "spec.volumeName"))
-                names.add(trees.text(pv, "spec.csi.driver"))
-        for name in names:
+                drivers.add(trees.text(pv, "spec.csi.driver"))
+        for name in drivers:
             requests = trees.items(await self._object(_DRIVERS, "", name), "spec.tokenRequests")
-            audiences += [trees.text(each, "audience") for each in requests]
+            audiences += [trees.text(request, "audience") for request in requests]
         return audiences

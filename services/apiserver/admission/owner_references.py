@@ -28,16 +28,15 @@ class OwnerReferencesPermissionEnforcement:
         self._resources = resources
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Match all creates and updates, except pods/status, which cannot change
-        ownerReferences.
-        """
+        """Match creates and updates, except of pods/status, which cannot change ownerReferences."""
         target = (resource.group, resource.plural, subresource)
         return verb in ("create", "update") and target != ("", "pods", "status")
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for ownerReferences that the user may not set."""
         user = attributes.user
-        owners, before = (trees.items(tree, _OWNERS) for tree in (attributes.new, attributes.old))
+        owners = trees.items(attributes.new, _OWNERS)
+        before = trees.items(attributes.old, _OWNERS)
         if user is None or owners == before:
             return
         resource = attributes.resource
@@ -54,21 +53,22 @@ class OwnerReferencesPermissionEnforcement:
             verdict = await self._authorizers.authorize(user, access)
             if not verdict.allowed:
                 reason = "cannot set an ownerRef on a resource you can't delete"
+                # Kubernetes' message ends with the authorizer's error, which Go prints as <nil>.
                 raise attributes.forbidden(f"{reason}: {verdict.reason}, <nil>")
-        blocked = {each.get("uid") for each in before if each.get("blockOwnerDeletion")}
-        blocking = [
-            each
-            for each in owners
-            if each.get("blockOwnerDeletion") and each.get("uid") not in blocked
+        already_blocked = {owner.get("uid") for owner in before if owner.get("blockOwnerDeletion")}
+        newly_blocked = [
+            owner
+            for owner in owners
+            if owner.get("blockOwnerDeletion") and owner.get("uid") not in already_blocked
         ]
-        if not blocking:
+        if not newly_blocked:
             return
         wildcard = Access(
             verb="update", group=ALL, resource=ALL, subresource="finalizers", name=ALL
         )
         if (await self._authorizers.authorize(user, wildcard)).allowed:
             return
-        for owner in blocking:
+        for owner in newly_blocked:
             verdict = await self._authorizers.authorize(
                 user, self._finalizers_access(owner, attributes)
             )

@@ -88,14 +88,14 @@ class PodNodeSelector:
         spec = trees.ensure(attributes.new or {}, "spec")
         required = await self._namespace_selector(attributes)
         pod_selector = trees.members(spec, "nodeSelector")
-        _check(attributes, required, pod_selector)
+        _check_no_conflict(attributes, required, pod_selector)
         spec["nodeSelector"] = {**required, **pod_selector}
         await self.validate(attributes)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for a selector that the namespace does not allow."""
         node_selector = trees.members(attributes.new, "spec.nodeSelector")
-        _check(attributes, await self._namespace_selector(attributes), node_selector)
+        _check_no_conflict(attributes, await self._namespace_selector(attributes), node_selector)
         allowed = selector_of(self._selectors.get(attributes.namespace) or "")
         if allowed and not node_selector.items() <= allowed.items():
             reason = "pod node label selector labels conflict with its namespace whitelist"
@@ -105,16 +105,15 @@ class PodNodeSelector:
         """Not cacheable: the namespace's selector may change."""
 
     async def _namespace_selector(self, attributes: Attributes) -> Mapping[str, str]:
+        """Return the selector in the namespace's annotation, or else the cluster's default."""
         namespace = await namespace_of(self._objects, attributes.namespace)
         annotation = trees.annotations_of(namespace).get(_SELECTOR)
-        return selector_of(
-            self._selectors.get("clusterDefaultNodeSelector") or ""
-            if annotation is None
-            else annotation
-        )
+        if annotation is not None:
+            return selector_of(annotation)
+        return selector_of(self._selectors.get("clusterDefaultNodeSelector") or "")
 
 
-def _check(
+def _check_no_conflict(
     attributes: Attributes, required: Mapping[str, str], node_selector: Mapping[str, str]
 ) -> None:
     if any(node_selector.get(key, value) != value for key, value in required.items()):
@@ -124,12 +123,14 @@ def _check(
 
 def selector_of(text: str) -> dict[str, str]:
     """Parse `key=value,key=value` into labels. Raises Unexplained."""
+    if not text:
+        return {}
     selector = {}
-    for part in text.split(",") if text else ():
+    for part in text.split(","):
         pair = part.split("=")
         if len(pair) != 2:
             raise Unexplained(f"invalid selector: [{' '.join(pair)}]")
-        key, value = (each.strip() for each in pair)
+        key, value = (side.strip() for side in pair)
         if problems := names.qualified_name(key):
             raise Unexplained(f'<nil>: Invalid value: "{key}": {"; ".join(problems)}')
         if problems := names.label_value(value):

@@ -17,8 +17,8 @@ from .placement import NODES
 from .summary import Objects
 
 
-class PodResizeValidator:
-    name = "PodResizeValidator"
+class ResizePlugin:
+    """Base class of the plugins that check a pod's resize against its node."""
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
@@ -27,13 +27,21 @@ class PodResizeValidator:
         target = (verb, resource.group, resource.plural, subresource)
         return target == ("update", "", "pods", "resize")
 
+    def basis(self, _: Attributes) -> None:
+        """Not cacheable: the node may change."""
+
+
+class PodResizeValidator(ResizePlugin):
+    name = "PodResizeValidator"
+
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if requests exceed the node's allocatable or the node cannot resize."""
         pod = attributes.new
         name = trees.text(attributes.new, "spec.nodeName")
-        generations = [trees.at(tree, "metadata.generation") for tree in (pod, attributes.old)]
-        if pod is None or not name or generations[0] == generations[1]:
+        if pod is None or not name:
             return
+        if trees.at(pod, "metadata.generation") == trees.at(attributes.old, "metadata.generation"):
+            return  # the spec is unchanged
         node = self._objects.of(NODES).get(paths.key(NODES, "", name))
         if node is None:
             raise _forbidden(attributes, f'node "{name}" not found', "")
@@ -41,21 +49,18 @@ class PodResizeValidator:
         if system != "linux":
             detail = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
             raise _forbidden(attributes, detail, "UnsupportedPlatform")
-        if shortages := "; ".join(
-            _shortages(pod, trees.members(node.tree(), "status.allocatable"))
-        ):
+        allocatable = trees.members(node.tree(), "status.allocatable")
+        if shortages := "; ".join(_shortages(pod, allocatable)):
             detail = f"node didn't have enough allocatable resources: {shortages}"
             raise _forbidden(attributes, detail, "NodeCapacity")
 
-    def basis(self, _: Attributes) -> None:
-        """Not cacheable: the node may change."""
-
 
 def _shortages(pod: Json, allocatable: Json) -> Iterator[str]:
+    """Yield a description of each request in the pod's spec that exceeds the allocatable."""
     requests = quota.pod_total({**pod, "status": {}}, "requests")
-    for name, count in (("cpu", quantity.milli), ("memory", quantity.value)):
-        requested = count(requests.get(name, "0"))
-        available = count(allocatable.get(name, "0"))
+    for name, parse_amount in (("cpu", quantity.milli), ("memory", quantity.value)):
+        requested = parse_amount(requests.get(name, "0"))
+        available = parse_amount(allocatable.get(name, "0"))
         if requested > available:
             yield f"{name}, requested: {requested}, allocatable: {available}"
 

@@ -42,9 +42,10 @@ class PodSecurity:
         if faults:
             message = "; ".join(f"{cause.field}: {cause.message}" for cause in faults)
             raise ValueError(f"PodSecurity: {message}")
-        self._users, self._namespaces, self._classes = (
-            frozenset(trees.items(configuration, f"exemptions.{key}"))
-            for key in ("usernames", "namespaces", "runtimeClasses")
+        self._exempt_users = frozenset(trees.items(configuration, "exemptions.usernames"))
+        self._exempt_namespaces = frozenset(trees.items(configuration, "exemptions.namespaces"))
+        self._exempt_runtime_classes = frozenset(
+            trees.items(configuration, "exemptions.runtimeClasses")
         )
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
@@ -74,17 +75,14 @@ class PodSecurity:
         # lazy import: most namespaces are privileged
         from ..core.admission.pod_security import enforcement
 
-        if (
-            is_pod
-            and attributes.old
-            and not enforcement.is_significant_update(attributes.new, attributes.old)
-        ):
+        is_pod_update = is_pod and attributes.old
+        if is_pod_update and not enforcement.is_significant_update(attributes.new, attributes.old):
             return
         group_resource = (attributes.resource.group, attributes.resource.plural)
         pod = attributes.new if is_pod else templates.template_of(group_resource, attributes.new)
         if pod is None:
             return
-        if trees.text(pod, "spec.runtimeClassName") in self._classes:
+        if trees.text(pod, "spec.runtimeClassName") in self._exempt_runtime_classes:
             request_notes.annotate(f"{PREFIX}exempt", "runtimeClass")
             return
         verdict = enforcement.evaluate_pod(pod, policy, faults, is_pod=is_pod)
@@ -113,9 +111,9 @@ class PodSecurity:
     def _is_exempt(self, attributes: Attributes) -> bool:
         """Return whether the user or namespace is exempt, and add the audit annotation."""
         user = attributes.user
-        if attributes.namespace in self._namespaces:
+        if attributes.namespace in self._exempt_namespaces:
             exemption = "namespace"
-        elif user is not None and user.name in self._users:
+        elif user is not None and user.name in self._exempt_users:
             exemption = "user"
         else:
             return False
@@ -123,6 +121,7 @@ class PodSecurity:
         return True
 
     async def _validate_namespace(self, attributes: Attributes) -> None:
+        """Reject newly invalid PSA labels, and warn about pods that a stricter level would deny."""
         name = trees.name_of(attributes.new)
         labels = trees.labels_of(attributes.new)
         if attributes.old is not None and labels == trees.labels_of(attributes.old):
@@ -136,7 +135,7 @@ class PodSecurity:
             raise errors.invalid(attributes.resource, name, faults)
         if attributes.old is not None and not levels.checks_pods(policy, old):
             return
-        if name in self._namespaces:
+        if name in self._exempt_namespaces:
             if message := levels.exempt_namespace_warning(name, policy, self._default, labels):
                 request_notes.warn(message)
         elif attributes.old is not None:
@@ -153,7 +152,7 @@ class PodSecurity:
         pods = enforcement.prioritize_pods(
             tree
             for tree in (entry.tree() for entry in entries)
-            if trees.text(tree, "spec.runtimeClassName") not in self._classes
+            if trees.text(tree, "spec.runtimeClassName") not in self._exempt_runtime_classes
         )
         existing = enforcement.ExistingPodsCheck(namespace, policy.enforce)
         checked = 0

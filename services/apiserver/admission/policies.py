@@ -46,8 +46,10 @@ class ValidatingAdmissionPolicy:
 
     def __init__(self, settings: PolicySettings) -> None:
         self._settings = settings
-        self._policies = Summary(settings.objects, VALIDATING, _listed, settings.manifests)
-        self._bindings = Summary(settings.objects, VALIDATING_BINDINGS, _listed, settings.manifests)
+        self._policies = Summary(settings.objects, VALIDATING, _as_list, settings.manifests)
+        self._bindings = Summary(
+            settings.objects, VALIDATING_BINDINGS, _as_list, settings.manifests
+        )
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Match requests against the constraints of the bound policies."""
@@ -76,8 +78,8 @@ class MutatingAdmissionPolicy:
 
     def __init__(self, settings: PolicySettings) -> None:
         self._settings = settings
-        self._policies = Summary(settings.objects, MUTATING, _listed, settings.manifests)
-        self._bindings = Summary(settings.objects, MUTATING_BINDINGS, _listed, settings.manifests)
+        self._policies = Summary(settings.objects, MUTATING, _as_list, settings.manifests)
+        self._bindings = Summary(settings.objects, MUTATING_BINDINGS, _as_list, settings.manifests)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Match non-delete requests against the constraints of the bound policies."""
@@ -99,5 +101,5 @@ class MutatingAdmissionPolicy:
         return PolicyMutator(self._settings, self._policies, self._bindings)
 
 
-def _listed(trees: Iterable[Json]) -> list[Json]:
+def _as_list(trees: Iterable[Json]) -> list[Json]:
     return list(trees)

@@ -16,6 +16,8 @@ from ..writing.admission_chain import Attributes
 
 
 class _PendingCheck(MissingInput):
+    """Aborts an expression. `run_decision` awaits `fetch`, and then evaluates it again."""
+
     def __init__(self, checks: "AuthorizerChecks", check: AccessCheck) -> None:
         super().__init__(check)
         self._checks = checks

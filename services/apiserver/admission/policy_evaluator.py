@@ -17,7 +17,7 @@ from ..core.admission.policies.validating import Denial, ValidatingPolicy
 from ..writing.admission_chain import Attributes
 from ..writing.decision_runner import run_decision
 from .policy_authorizer import AuthorizerChecks
-from .policy_matching import Case, Cases, refusal, unconfigured
+from .policy_matching import Case, Cases, misconfiguration_message, refusal
 
 _CODES: Final = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
 _FAILURE: Final = "validation.policy.admission.k8s.io/validation_failure"
@@ -27,23 +27,24 @@ AUDITED_FAILURES_MAX: Final = 50
 class PolicyEvaluator(Cases[ValidatingPolicy]):
     """Validates requests against policies."""
 
-    _make = ValidatingPolicy
+    _compile_policy = ValidatingPolicy
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise the ApiError of the first denying policy; add warnings and audit annotations."""
         checks = AuthorizerChecks(self.settings.authorizers(), attributes)
-        common: Json | None = None
+        shared_variables: Json | None = None
         denied: list[tuple[Case[ValidatingPolicy], Denial]] = []
         annotations: dict[str, dict[str, None]] = {}
+        """The distinct values of each audit annotation, in order."""
         audited: list[Json] = []
-        async for case in self.of(attributes):
+        async for case in self.matching_cases(attributes):
             if case.fault:
                 if not case.hook.ignores_faults:
-                    denied.append((case, Denial(unconfigured(case), "")))
+                    denied.append((case, Denial(misconfiguration_message(case), "")))
                 continue
-            if common is None:
-                common = await self.common(attributes, checks)
-            values = await self.variables(case, attributes, common)
+            if shared_variables is None:
+                shared_variables = await self.shared_variables(attributes, checks)
+            values = await self.variables(case, attributes, shared_variables)
             policy = case.hook.policy
             result = await run_decision(partial(policy.evaluate, values))
             for denial in result.denials:
@@ -85,6 +86,7 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
 
 
 def _denial(attributes: Attributes, case: Case[Any], denial: Denial) -> Quoted:
+    """Return the error for a request that a policy denies."""
     binding_text = "" if case.binding is None else f" with binding '{case.binding.name}'"
     name = case.hook.name
     message = f"ValidatingAdmissionPolicy '{name}'{binding_text} denied request: {denial.message}"

@@ -1,5 +1,8 @@
 """Finds the policies, bindings and params that match a request, and their CEL variables.
 
+A policy is evaluated once for each *case*: one of its bindings, with one of that binding's param
+objects. A `Hook` is a compiled policy together with its bindings.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/generic.
 """
 
@@ -20,8 +23,7 @@ from ..core.admission.policies.mutating import MutatingPolicy
 from ..core.admission.policies.params import ParamFault, params_of
 from ..core.admission.policies.validating import ValidatingPolicy
 from ..core.watching.selection import Selection
-from ..core.webhooks.reviews import resource_fields as place_in_review
-from ..core.webhooks.reviews import user_info
+from ..core.webhooks.reviews import resource_fields, user_info
 from ..core.writing import versions
 from ..storage import paths
 from ..writing.admission_chain import Attributes
@@ -42,7 +44,9 @@ class Case(Generic[P]):
 
     hook: Hook[P]
     binding: Binding | None
+    """None if the policy itself is misconfigured."""
     resource: Resource
+    """The request's resource, in the version that the policy matches."""
     param: Json | None = None
     fault: str = ""
     """Why the params could not be resolved."""
@@ -51,7 +55,7 @@ class Case(Generic[P]):
 class Cases(Generic[P]):
     """Policy matching shared by validating and mutating policies."""
 
-    _make: Callable[[Json], P]
+    _compile_policy: Callable[[Json], P]
 
     def __init__(
         self, settings: PolicySettings, policies: Summary[list[Json]], bindings: Summary[list[Json]]
@@ -61,6 +65,7 @@ class Cases(Generic[P]):
         self._bindings = bindings
         self.views = Views(settings.resources)
         self._generation = (-1, -1)
+        """The change counters of the policies and bindings from which `_hooks` was built."""
         self._hooks: Hooks[P] | None = None
         settings.resources.custom.listeners.append(lambda before, after: self._invalidate())
 
@@ -73,13 +78,14 @@ class Cases(Generic[P]):
         return bool(self._invocations(target))
 
     def _invocations(self, target: RequestTarget) -> Sequence[Invocation[Hook[P]]]:
+        """Return the policies whose rules match; they are compiled again after any change."""
         generation = (self._policies.changes, self._bindings.changes)
         if self._hooks is None or generation != self._generation:
             self._hooks = Hooks(self._policies.get(), self._bindings.get(), self._make)
             self._generation = generation
         return self._hooks.invocations(target, self.views.equivalents)
 
-    async def of(self, attributes: Attributes) -> AsyncIterator[Case[P]]:
+    async def matching_cases(self, attributes: Attributes) -> AsyncIterator[Case[P]]:
         """Yield every (policy, binding, param) combination that matches a request."""
         target = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         for invocation in self._invocations(target):
@@ -94,31 +100,30 @@ class Cases(Generic[P]):
                 yield Case(hook, None, invocation.resource, fault=reason)
                 continue
             for binding in hook.bindings:
-                if binding.matcher is not None and not (
-                    binding.matcher.matched(
-                        target, self.views.equivalents(target), _name(attributes)
-                    )
-                    and await self._matches(binding.matcher, target, attributes)
-                ):
-                    continue
+                if binding.matcher is not None:
+                    equivalents = self.views.equivalents(target)
+                    if not binding.matcher.matched(target, equivalents, _name(attributes)):
+                        continue
+                    if not await self._matches(binding.matcher, target, attributes):
+                        continue
                 namespace = _namespace(attributes)
-                find = partial(params_of, kind, binding.param_ref, namespace, self._objects)
+                find = partial(params_of, kind, binding.param_ref, namespace, self._param_objects)
                 try:
-                    result = await run_decision(find)
+                    params = await run_decision(find)
                 except ParamFault as error:
                     yield Case(hook, binding, invocation.resource, fault=str(error))
                     continue
-                for param in result:
+                for param in params:
                     yield Case(hook, binding, invocation.resource, param)
 
     async def _matches(
         self, matcher: Matcher, target: RequestTarget, attributes: Attributes
     ) -> bool:
         """Return whether the request also matches the resource names and selectors."""
-        if matcher.has_names and not matcher.matched(
-            target, self.views.equivalents(target), _name(attributes)
-        ):
-            return False
+        if matcher.has_names:
+            equivalents = self.views.equivalents(target)
+            if not matcher.matched(target, equivalents, _name(attributes)):
+                return False
         if not matcher.namespaces.is_everything and in_namespace(target):
             name = attributes.namespace or attributes.name
             namespace = await namespace_of(self.settings.objects, name)
@@ -133,14 +138,15 @@ class Cases(Generic[P]):
         param_resource = self.settings.resources.by_kind(group, version, kind.get("kind") or "")
         return param_resource.resource if param_resource is not None else None
 
-    def _objects(self, resource: Resource, namespace: str, name: str) -> Iterator[Json]:
+    def _param_objects(self, resource: Resource, namespace: str, name: str) -> Iterator[Json]:
+        """Yield the cached param objects of a resource. An empty namespace or name matches all."""
         resource_type = self.views.served(resource)
         cache = self.settings.objects.of(versions.stored_as(resource_type))
         prefix = paths.collection(versions.stored_as(resource_type), namespace)
         for entry in cache.select(prefix, Selection(namespace, name)):
             yield versions.from_storage(entry.tree(), resource_type)
 
-    async def common(self, attributes: Attributes, checks: AuthorizerChecks) -> Json:
+    async def shared_variables(self, attributes: Attributes, checks: AuthorizerChecks) -> Json:
         """Return the variables that are the same for all policies."""
         namespace = None
         if attributes.namespace:
@@ -157,18 +163,16 @@ class Cases(Generic[P]):
         resource = case.resource
         subresource = attributes.subresource
         namespace = _namespace(attributes)
-        new, old = (
-            self.views.converted(each, subresource, attributes.resource, resource)
-            for each in (attributes.new, attributes.old)
-        )
+        new = self.views.convert(attributes.new, subresource, attributes.resource, resource)
+        old = self.views.convert(attributes.old, subresource, attributes.resource, resource)
         return {
             **common,
-            "object": self.views.shown(new, subresource, resource),
-            "oldObject": self.views.shown(old, subresource, resource, is_old=True),
+            "object": self.views.with_nulls(new, subresource, resource),
+            "oldObject": self.views.with_nulls(old, subresource, resource, is_old=True),
             "params": case.param,
             "request": {
-                **place_in_review(resource, self.views.kind_of(resource, subresource), subresource),
-                **place_in_review(
+                **resource_fields(resource, self.views.kind_of(resource, subresource), subresource),
+                **resource_fields(
                     attributes.resource,
                     self.views.kind_of(attributes.resource, subresource),
                     subresource,
@@ -184,7 +188,7 @@ class Cases(Generic[P]):
         }
 
 
-def unconfigured(case: Case[Any]) -> str:
+def misconfiguration_message(case: Case[Any]) -> str:
     """Return the error message for a misconfigured policy or binding."""
     subject = "policy" if case.binding is None else "binding"
     return f"failed to configure {subject}: {case.fault}"
@@ -214,8 +218,6 @@ def _name(attributes: Attributes) -> str:
 
 def _namespace(attributes: Attributes) -> str:
     """Return the request's namespace; for a Namespace object, its own name."""
-    is_namespace = (attributes.resource.group, attributes.resource.plural) == (
-        "",
-        NAMESPACES.plural,
-    )
+    resource = attributes.resource
+    is_namespace = (resource.group, resource.plural) == ("", NAMESPACES.plural)
     return _name(attributes) if is_namespace else attributes.namespace

@@ -18,13 +18,13 @@ from ..wire.decode import FieldValidation, normalised
 from ..writing.admission_chain import Attributes
 from ..writing.decision_runner import run_decision
 from .policy_authorizer import AuthorizerChecks
-from .policy_matching import Case, Cases, refusal, unconfigured
+from .policy_matching import Case, Cases, misconfiguration_message, refusal
 
 
 class PolicyMutator(Cases[MutatingPolicy]):
     """Applies mutating policies to objects."""
 
-    _make = MutatingPolicy
+    _compile_policy = MutatingPolicy
 
     async def mutate(self, attributes: Attributes) -> None:
         """Apply every matching policy. Raises ApiError if any of them fails."""
@@ -34,8 +34,9 @@ class PolicyMutator(Cases[MutatingPolicy]):
         state.begin(attributes.new, is_second=rounds.is_second)
         common: Json | None = None
         failures: list[str] = []
-        # match against the original object
-        for case in [case async for case in self.of(attributes)]:
+        # All cases are matched first, so that one policy's mutation does not select another.
+        cases = [case async for case in self.matching_cases(attributes)]
+        for case in cases:
             prefix = f'policy "{case.hook.name}" denied request: '
             if case.binding is not None:
                 prefix = (
@@ -43,31 +44,38 @@ class PolicyMutator(Cases[MutatingPolicy]):
                 )
             if case.fault:
                 if not case.hook.ignores_faults:
-                    failures.append(f"{prefix}{unconfigured(case)}")
+                    failures.append(f"{prefix}{misconfiguration_message(case)}")
                 continue
             if common is None:
-                common = await self.common(attributes, checks)
-            key = f"{prefix}{_param_key(case.param)}"
+                common = await self.shared_variables(attributes, checks)
+            key = f"{prefix}{_param_key(case.param)}"  # identifies the case in the second round
             if attributes.new is None or (rounds.is_second and not state.is_due(key)):
                 continue
             before = orjson.dumps(attributes.new)
-            faults = await self._change(case, attributes, common, checks)
+            faults = await self._apply_policy(case, attributes, common)
             if not case.hook.ignores_faults:
                 failures += [f"{prefix}{fault}" for fault in faults]
             has_changed = orjson.dumps(attributes.new) != before
-            rounds.needs_reinvocation = rounds.needs_reinvocation or has_changed
+            if has_changed:
+                rounds.needs_reinvocation = True
             is_reinvocable = case.hook.policy.is_reinvocable
             state.record_invocation(key, is_reinvocable=is_reinvocable, has_changed=has_changed)
         state.end(attributes.new)
         if failures:
-            raise refusal(attributes, "", failures, "Invalid", 403, full_message=failures[0])
+            raise refusal(
+                attributes,
+                detail="",
+                causes=failures,
+                reason="Invalid",
+                code=403,
+                full_message=failures[0],
+            )
 
-    async def _change(
+    async def _apply_policy(
         self,
         case: Case[MutatingPolicy],
         attributes: Attributes,
         common: Json,
-        checks: AuthorizerChecks,
     ) -> list[str]:
         """Apply a policy's mutations in order and return the error messages."""
         policy = case.hook.policy
@@ -99,8 +107,14 @@ class PolicyMutator(Cases[MutatingPolicy]):
             tree = normalised(tree, type_, FieldValidation.IGNORE).tree
         except ApiError as error:
             raise Fault(error.message) from None
-        conversion_args = (tree, attributes.subresource, resource, attributes.resource)
-        converted = await run_decision(partial(self.views.converted, *conversion_args))
+        convert = partial(
+            self.views.convert,
+            tree,
+            attributes.subresource,
+            source=resource,
+            target=attributes.resource,
+        )
+        converted = await run_decision(convert)
         assert converted is not None
         assert attributes.new is not None
         if attributes.subresource != "scale":

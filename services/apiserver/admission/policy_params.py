@@ -21,6 +21,7 @@ from .policies import MUTATING, MUTATING_BINDINGS, VALIDATING, VALIDATING_BINDIN
 from .summary import Objects
 
 _POLICIES: Final = {VALIDATING_BINDINGS.plural: VALIDATING, MUTATING_BINDINGS.plural: MUTATING}
+"""The resource of the policies that each resource of bindings refers to."""
 _PLURALS: Final = (VALIDATING.plural, MUTATING.plural, *_POLICIES)
 
 
@@ -43,17 +44,17 @@ class PolicyParamAccess:
         user = attributes.user
         new = attributes.new
         old = attributes.old
-        policies = _POLICIES.get(attributes.resource.plural)
-        field = "spec.paramRef" if policies else "spec.paramKind"
+        policy_resource = _POLICIES.get(attributes.resource.plural)  # None unless this is a binding
+        field = "spec.paramRef" if policy_resource else "spec.paramKind"
         if user is None or MASTERS in user.groups or trees.at(new, field) is None:
             return
-        if all(trees.at(new, each) == trees.at(old, each) for each in (field, "spec.policyName")):
+        if all(trees.at(new, path) == trees.at(old, path) for path in (field, "spec.policyName")):
             return
         params = trees.members(new, field)
-        if policies:
+        if policy_resource:
             await self._caches.fresh()
-            key = paths.key(policies, "", trees.text(new, "spec.policyName"))
-            entry = self._caches.of(policies).get(key)
+            key = paths.key(policy_resource, "", trees.text(new, "spec.policyName"))
+            entry = self._caches.of(policy_resource).get(key)
             kind = trees.members(entry.tree() if entry else None, "spec.paramKind")
             access = self._access(kind, trees.text(params, "namespace"), trees.text(params, "name"))
             detail = (
@@ -71,10 +72,9 @@ class PolicyParamAccess:
 
     def basis(self, attributes: Attributes) -> None:
         """Not cacheable: every write is authorized."""
-        return
 
     def _access(self, kind: Json, namespace: str, name: str) -> Access:
-        """Return the access that reads params; an unknown kind may turn out to be any."""
+        """Return the access that reads params. An unknown kind needs access to all resources."""
         group, _, version = (kind.get("apiVersion") or f"{ALL}/{ALL}").rpartition("/")
         served = self._resources.by_kind(group, version, trees.text(kind, "kind"))
         return Access(

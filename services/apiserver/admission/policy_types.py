@@ -39,26 +39,27 @@ class PolicyTypes:
         if policy is None or type_checking.is_checked(policy):
             return
         kinds = {}
-        for resource in type_checking.named_kinds(policy, self._at):
+        for resource in type_checking.named_kinds(policy, self._find_resource):
             if (object_type := self._type_of(resource)) is not None:
                 kinds[f"{resource.api_version}, Kind={resource.kind}"] = object_type
-        warnings = type_checking.warnings(policy, kinds, self._params(policy))
+        warnings = type_checking.warnings(policy, kinds, self._params_type(policy))
         policy["status"] = type_checking.status(policy, warnings)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the served kinds may change."""
 
-    def _at(self, group: str, version: str, plural: str) -> Resource | None:
+    def _find_resource(self, group: str, version: str, plural: str) -> Resource | None:
         resolved = self._resources.at(group, version, plural)
         return resolved.resource if resolved is not None else None
 
-    def _params(self, policy: Json) -> "CelType | None":
+    def _params_type(self, policy: Json) -> "CelType | None":
         kind = trees.members(policy, "spec.paramKind")
         group, _, version = trees.text(kind, "apiVersion").rpartition("/")
         resolved = self._resources.by_kind(group, version, trees.text(kind, "kind"))
         return self._type_of(resolved.resource) if resolved is not None else None
 
     def _type_of(self, resource: Resource) -> "CelType | None":
+        """Return the CEL type of a resource's objects; None if its schema gives none."""
         from pybernetes.schema import cel_types
 
         from ..core.custom import rule_types

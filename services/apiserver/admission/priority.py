@@ -39,9 +39,10 @@ class Priority:
         if name and name not in classes.by_name:
             await self._objects.fresh()
             classes = self._classes.get()
-        priority_class = (
-            classes.by_name.get(name) if name else classes.default or priorities.PriorityClass()
-        )
+        if name:
+            priority_class = classes.by_name.get(name)
+        else:
+            priority_class = classes.default or priorities.PriorityClass()
         if priority_class is None:
             raise attributes.forbidden(f"no PriorityClass with name {name} was found")
         if reason := priorities.set_priority(spec, priority_class):

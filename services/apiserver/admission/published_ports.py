@@ -1,7 +1,8 @@
-"""The PublishedPorts admission plugin: publishing a Service on a host port requires the `publish`
-verb.
+"""The PublishedPorts admission plugin: publishing a Service on the host needs the verb `publish`.
 
-Permission to edit Services is not enough: it would let any namespace listen on the host's loopback.
+An annotation, which Kubernetes does not have, makes a Service listen on ports of the host.
+Permission to edit Services is not enough for that: it would let any namespace listen on the host's
+loopback.
 """
 
 from pybernetes.contracts import published_ports
@@ -29,13 +30,9 @@ class PublishedPorts:
         self._authorizers = authorizers
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Match Service creates and updates, including status updates, which can change
-        annotations.
-        """
-        return verb in ("create", "update") and (resource.group, resource.plural) == (
-            "",
-            "services",
-        )
+        """Match Service creates and updates. A status update can change annotations too."""
+        is_service = (resource.group, resource.plural) == ("", "services")
+        return is_service and verb in ("create", "update")
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden without the permission, and Invalid for a value that cannot be served."""
@@ -54,11 +51,11 @@ class PublishedPorts:
         if ANNOTATION not in changed:
             return
         text = new[ANNOTATION]
-        ports = {each.get("port") for each in trees.items(attributes.new, "spec.ports")}
+        ports = {port.get("port") for port in trees.items(attributes.new, "spec.ports")}
         try:
-            for each in published_ports.parse(text):
-                if each.port not in ports:
-                    raise ValueError(f"the Service has no port {each.port}")
+            for published in published_ports.parse(text):
+                if published.port not in ports:
+                    raise ValueError(f"the Service has no port {published.port}")
         except ValueError as error:
             cause = checks.invalid(f"metadata.annotations[{ANNOTATION}]", text, str(error))
             raise errors.invalid(resource, name, [cause]) from error

@@ -56,7 +56,7 @@ class ResourceQuota:
     async def validate(self, attributes: Attributes) -> None:
         """Charge each matching quota. Raises Forbidden if one would be exceeded."""
         namespace = attributes.namespace or trees.namespace_of(attributes.new)
-        if attributes.new is None or not self._has_any(namespace):
+        if attributes.new is None or not self._has_quotas(namespace):
             return
         lock = self._locks.setdefault(namespace, asyncio.Lock())
         await attributes.charge.begin(lock, self._record_write)
@@ -78,16 +78,17 @@ class ResourceQuota:
         assert attributes.new is not None
         quotas_by_name = {trees.name_of(tree): (key, tree) for key, tree in self._quotas(namespace)}
         group_resource = (attributes.resource.group, attributes.resource.plural)
+        usage = None
+        if group_resource == quota.DEVICE_CLAIMS:
+            usage = self._claim_usage(namespace, attributes)
         changed = charging.charge(
-            [tree for _, tree in quotas_by_name.values()],
-            group_resource,
-            attributes.new,
-            attributes.old,
-            self._clock.now(),
-            attributes.subresource,
-            self._claim_usage(namespace, attributes)
-            if group_resource == quota.DEVICE_CLAIMS
-            else None,
+            quotas=[tree for _, tree in quotas_by_name.values()],
+            group_resource=group_resource,
+            new=attributes.new,
+            old=attributes.old,
+            now=self._clock.now(),
+            subresource=attributes.subresource,
+            usage=usage,
         )
         attributes.charge.updates = {}
         for tree in changed:
@@ -101,7 +102,7 @@ class ResourceQuota:
         now = self._clock.now()
         classes = self._caches.of(DEVICE_CLASSES).select(paths.prefix(DEVICE_CLASSES), Selection())
         names = {
-            each.name: trees.text(each.tree(), "spec.extendedResourceName") for each in classes
+            entry.name: trees.text(entry.tree(), "spec.extendedResourceName") for entry in classes
         }
         pod = self._charged_pod(namespace, attributes.resource, claim)
         charged = {} if pod is None else quota.usage(quota.PODS, pod, now)
@@ -109,21 +110,28 @@ class ResourceQuota:
         return device_quota.with_extended(claim_usage, names, charged)
 
     def _charged_pod(self, namespace: str, claims: Resource, claim: Json) -> Json | None:
-        """Return the pod whose extended resources a claim is for, if it is the pod's first."""
+        """Return the pod that was already charged for a ResourceClaim's extended resources.
+
+        None if the claim is not for a pod's extended resources, or the pod has another such claim.
+        """
         if (owner := _pod_of(claim)) is None:
             return None
-        entry = self._caches.of(PODS).get(paths.key(PODS, namespace, owner[0]))
-        if entry is None or trees.text(pod := entry.tree(), "metadata.uid") != owner[1]:
+        pod_name, pod_uid = owner
+        entry = self._caches.of(PODS).get(paths.key(PODS, namespace, pod_name))
+        if entry is None:
+            return None
+        pod = entry.tree()
+        if trees.text(pod, "metadata.uid") != pod_uid:
             return None
         prefix = paths.collection(claims, namespace)
         others = self._caches.of(claims).select(prefix, Selection(namespace))
-        return None if any(_pod_of(each.tree()) == owner for each in others) else pod
+        return None if any(_pod_of(other.tree()) == owner for other in others) else pod
 
     def basis(self, attributes: Attributes) -> str | None:
         """Cacheable only in namespaces without quotas."""
-        return None if self._has_any(attributes.namespace) else ""
+        return None if self._has_quotas(attributes.namespace) else ""
 
-    def _has_any(self, namespace: str) -> bool:
+    def _has_quotas(self, namespace: str) -> bool:
         cache = self._caches.of(QUOTAS)
         if not len(cache):
             return False
@@ -136,7 +144,7 @@ class ResourceQuota:
             newer = self._recent_writes.get(entry.key)
             if newer is None or newer.revision < entry.revision:
                 yield entry.key, entry.tree()
-            elif newer.value:
+            elif newer.value:  # empty if the quota was deleted
                 yield entry.key, orjson.loads(with_version(newer.value, newer.revision))
 
     def _record_write(self, item: KeyValue) -> None:
@@ -144,9 +152,9 @@ class ResourceQuota:
         if len(self._recent_writes) >= RECENT_WRITES_MAX:
             cache_revision = self._caches.revision
             self._recent_writes = {
-                key: each
-                for key, each in self._recent_writes.items()
-                if each.revision > cache_revision
+                key: write
+                for key, write in self._recent_writes.items()
+                if write.revision > cache_revision
             }
         self._recent_writes[item.key] = item
 

@@ -42,30 +42,31 @@ class RoleEscalation:
         if old is not None and only_gc_fields_changed(new, old):
             return
         is_binding = "roleRef" in new
-        access = _binding(attributes, new) if is_binding else _escalation(attributes)
+        access = _bind_access(attributes, new) if is_binding else _escalate_access(attributes)
         if (await self._authorizers.authorize(user, access)).allowed:
             return
         denial = self._refusal(user, attributes, new, old)
         if denial is not None:
-            await self._rbac.refresh()
+            await self._rbac.refresh()  # the role, or the user's own binding, may be new
             denial = self._refusal(user, attributes, new, old)
         if denial is not None:
             raise denial
 
     def basis(self, attributes: Attributes) -> None:
         """Not cacheable: every write is checked."""
-        return
 
     def _refusal(
         self, user: Requester, attributes: Attributes, new: Json, old: Json | None
     ) -> ApiError | None:
+        """Return the error if the user lacks a permission that the object grants; else None."""
         policy = self._rbac.policy
         if reference := new.get("roleRef"):
             is_local = reference["kind"] == "Role"
             role = (attributes.namespace if is_local else "", reference["name"])
             requested = policy.grants_of(role)
             if requested is None:
-                return errors.not_found(KINDS["roles" if is_local else "clusterroles"], role[1])
+                resource = KINDS["roles" if is_local else "clusterroles"]
+                return errors.not_found(resource, reference["name"])
         else:
             requested = tuple(grants.of_rules(new.get("rules") or ()))
         held_grants = list(policy.grants(user, attributes.namespace))
@@ -85,7 +86,7 @@ def _uncovered(held_grants: list[Grant], requested: tuple[Grant, ...]) -> list[G
     return list(escalation.uncovered(held_grants, requested))
 
 
-def _escalation(attributes: Attributes) -> Access:
+def _escalate_access(attributes: Attributes) -> Access:
     return Access(
         verb="escalate",
         group=GROUP,
@@ -95,7 +96,7 @@ def _escalation(attributes: Attributes) -> Access:
     )
 
 
-def _binding(attributes: Attributes, new: Json) -> Access:
+def _bind_access(attributes: Attributes, new: Json) -> Access:
     reference = new["roleRef"]
     return Access(
         verb="bind",
@@ -108,7 +109,6 @@ def _binding(attributes: Attributes, new: Json) -> Access:
 
 def only_gc_fields_changed(new: Json, old: Json) -> bool:
     """Return whether only garbage collection fields changed."""
-    stripped = [
-        {**tree, "metadata": trees.without(tree["metadata"], *_GC_FIELDS)} for tree in (new, old)
-    ]
-    return stripped[0] == stripped[1]
+    new_rest = {**new, "metadata": trees.without(new["metadata"], *_GC_FIELDS)}
+    old_rest = {**old, "metadata": trees.without(old["metadata"], *_GC_FIELDS)}
+    return new_rest == old_rest

@@ -14,7 +14,7 @@ CLASSES: Final = Resource("node.k8s.io", "v1", "RuntimeClass", "runtimeclasses",
 
 
 class RuntimeClass:
-    """Both a mutating and a validating plugin."""
+    """Applies a pod's RuntimeClass when mutating, and checks its overhead when validating."""
 
     name = "RuntimeClass"
 
@@ -27,7 +27,7 @@ class RuntimeClass:
     async def admit(self, attributes: Attributes) -> None:
         """Apply the RuntimeClass to the pod. Raises Forbidden if it is missing or conflicts."""
         spec = trees.members(attributes.new, "spec")
-        runtime = await self._class(attributes, spec)
+        runtime = await self._class_of(attributes, spec)
         if runtime is not None and (reason := runtime_classes.complete(spec, runtime)):
             raise attributes.forbidden(reason)
 
@@ -36,7 +36,7 @@ class RuntimeClass:
         spec = trees.members(attributes.new, "spec")
         if "runtimeClassName" not in spec and "overhead" not in spec:
             return
-        if reason := runtime_classes.fault(spec, await self._class(attributes, spec)):
+        if reason := runtime_classes.fault(spec, await self._class_of(attributes, spec)):
             raise attributes.forbidden(reason)
 
     def basis(self, attributes: Attributes) -> int | None:
@@ -47,7 +47,11 @@ class RuntimeClass:
         entry = self._objects.of(CLASSES).get(paths.key(CLASSES, "", name))
         return entry.revision if entry is not None else None
 
-    async def _class(self, attributes: Attributes, spec: Json) -> Json | None:
+    async def _class_of(self, attributes: Attributes, spec: Json) -> Json | None:
+        """Return the pod's RuntimeClass; None if it names none.
+
+        Raises Forbidden if it is missing.
+        """
         name = spec.get("runtimeClassName")
         if name is None:
             return None

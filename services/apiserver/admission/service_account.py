@@ -39,7 +39,7 @@ class ServiceAccount:
         if attributes.subresource or well_known.MIRROR_POD in trees.annotations_of(pod):
             return
         spec = trees.ensure(pod, "spec")
-        spec["serviceAccountName"] = spec["serviceAccount"] = _name(spec)
+        spec["serviceAccountName"] = spec["serviceAccount"] = _account_name(spec)
         account_volumes.complete(pod, await self._account_of(attributes))
 
     async def validate(self, attributes: Attributes) -> None:
@@ -59,13 +59,13 @@ class ServiceAccount:
     def basis(self, attributes: Attributes) -> int | None:
         """Return the ServiceAccount's revision. The pod has not been validated yet."""
         key = paths.key(
-            ACCOUNTS, attributes.namespace, _name(trees.members(attributes.new, "spec"))
+            ACCOUNTS, attributes.namespace, _account_name(trees.members(attributes.new, "spec"))
         )
         entry = self._caches.of(ACCOUNTS).get(key)
         return entry.revision if entry is not None else None
 
     async def _account_of(self, attributes: Attributes) -> Json:
-        name = _name(trees.members(attributes.new, "spec"))
+        name = _account_name(trees.members(attributes.new, "spec"))
         account = await self._account(attributes.namespace, name)
         if account is None:
             raise attributes.forbidden(
@@ -75,6 +75,7 @@ class ServiceAccount:
         return account
 
     async def _account(self, namespace: str, name: str) -> Json | None:
+        """Return a ServiceAccount, or None. A missing `default` is waited for briefly."""
         cache = self._caches.of(ACCOUNTS)
         key = paths.key(ACCOUNTS, namespace, name)
         entry = cache.get(key)
@@ -95,5 +96,5 @@ class ServiceAccount:
         return entry.tree() if entry is not None else None
 
 
-def _name(spec: Json) -> str:
+def _account_name(spec: Json) -> str:
     return str(spec.get("serviceAccountName") or spec.get("serviceAccount") or DEFAULT)

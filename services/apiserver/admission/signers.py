@@ -1,4 +1,6 @@
-"""Who may act for a signer: publish its ClusterTrustBundles, or answer its PodCertificateRequests.
+"""Admission plugins that check who may act for a certificate signer.
+
+They cover publishing its ClusterTrustBundles, and answering its PodCertificateRequests.
 
 Source: Kubernetes plugin/pkg/admission/certificates/ctbattest,
 pkg/registry/certificates/podcertificaterequest.
@@ -41,7 +43,9 @@ class ClusterTrustBundleAttest:
         new = attributes.new
         old = attributes.old
         signer = trees.text(new, _SIGNER)
-        if user is None or not signer or (new and old and only_gc_fields_changed(new, old)):
+        if user is None or not signer:
+            return
+        if new and old and only_gc_fields_changed(new, old):
             return
         if not await may_use_signer(self._authorizers, user, "attest", signer):
             raise attributes.forbidden(f'user not permitted to attest for signerName "{signer}"')

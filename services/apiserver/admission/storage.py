@@ -43,9 +43,9 @@ class DefaultStorageClass:
         pvc = attributes.new
         assert pvc is not None
         spec = trees.ensure(pvc, "spec")
-        if spec.get(
-            "storageClassName"
-        ) is not None or well_known.BETA_STORAGE_CLASS in trees.annotations_of(pvc):
+        if spec.get("storageClassName") is not None:
+            return
+        if well_known.BETA_STORAGE_CLASS in trees.annotations_of(pvc):
             return
         if default_class := volumes.default_class(self._classes()):
             spec["storageClassName"] = default_class
@@ -55,6 +55,7 @@ class DefaultStorageClass:
         return volumes.default_class(self._classes())
 
     def _classes(self) -> Iterator[tuple[str, float, Mapping[str, str]]]:
+        """Yield the name, creation time and annotations of each StorageClass."""
         entries = self._caches.of(CLASSES).select(paths.prefix(CLASSES), Selection())
         for tree in (entry.tree() for entry in entries):
             created = timestamps.parse(trees.text(tree, "metadata.creationTimestamp"))
@@ -127,5 +128,5 @@ def _grows(new: Json, old: Json) -> bool:
 
 
 def _class_of(pvc: Json) -> str:
-    old = trees.annotations_of(pvc).get(well_known.BETA_STORAGE_CLASS)
-    return trees.text(pvc, "spec.storageClassName") if old is None else old
+    annotated = trees.annotations_of(pvc).get(well_known.BETA_STORAGE_CLASS)
+    return trees.text(pvc, "spec.storageClassName") if annotated is None else annotated

@@ -1,4 +1,8 @@
-"""A value computed from all objects of a resource, cached until one of them changes."""
+"""How admission plugins read the cluster's objects.
+
+`Objects` gives them the watch caches. A `Summary` is a value computed from all objects of a
+resource, such as the default IngressClass, and is cached until one of them changes.
+"""
 
 from collections.abc import Callable, Iterable
 from itertools import chain
@@ -56,6 +60,7 @@ class Summary(Generic[T]):
         self._prefix = paths.prefix(resource)
         self._compute = compute
         self._cached: list[T] = []
+        """The value, or nothing if it must be computed. The value itself may be None."""
         self.changes = 0
         """A change counter; the value is unchanged as long as the counter is."""
         self._cache.listen(self.forget)
@@ -65,7 +70,7 @@ class Summary(Generic[T]):
         if not self._cached:
             entries = self._cache.select(self._prefix, Selection())
             static = self._manifests.objects.get(self._resource, ())
-            self._cached.append(self._compute(chain(static, (each.tree() for each in entries))))
+            self._cached.append(self._compute(chain(static, (entry.tree() for entry in entries))))
         return self._cached[0]
 
     def forget(self) -> None:

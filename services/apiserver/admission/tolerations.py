@@ -1,4 +1,4 @@
-"""DefaultTolerationSeconds, PodTolerationRestriction and ExtendedResourceToleration."""
+"""The admission plugins that add or restrict the tolerations of pods."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -42,7 +42,7 @@ class DefaultTolerationSeconds:
         spec = trees.members(attributes.new, "spec")
         existing_tolerations = trees.items(spec, "tolerations")
         owners = trees.items(attributes.new, "metadata.ownerReferences")
-        is_controlled = any(each.get("controller") for each in owners)
+        is_controlled = any(owner.get("controller") for owner in owners)
         seconds = self._controlled_seconds if is_controlled else self._seconds
         if added := tolerations.missing(existing_tolerations, seconds):
             spec["tolerations"] = [*existing_tolerations, *added]
@@ -102,12 +102,11 @@ class PodTolerationRestriction:
     async def validate(self, attributes: Attributes) -> None:
         """Raise Unexplained if the namespace's allowlist, or else the cluster's, is violated."""
         pod_tolerations = trees.items(attributes.new, "spec.tolerations")
-        annotated = (
-            await self._namespace_tolerations(attributes, _ALLOWED) if pod_tolerations else ()
-        )
-        allowed, scope = (
-            (self._allowed, "cluster") if annotated is None else (annotated, "namespace")
-        )
+        annotated: Sequence[Json] | None = ()
+        if pod_tolerations:
+            annotated = await self._namespace_tolerations(attributes, _ALLOWED)
+        allowed = self._allowed if annotated is None else annotated
+        scope = "cluster" if annotated is None else "namespace"
         if not tolerations.are_allowed(pod_tolerations, allowed):
             raise Unexplained(
                 "pod tolerations (possibly merged with namespace default tolerations) conflict "
@@ -118,6 +117,7 @@ class PodTolerationRestriction:
         """Not cacheable: the namespace's annotations may change."""
 
     async def _namespace_tolerations(self, attributes: Attributes, key: str) -> list[Json] | None:
+        """Return the tolerations in an annotation of the namespace; None if it has none."""
         annotations = trees.annotations_of(await namespace_of(self._objects, attributes.namespace))
         if key not in annotations:
             return None

@@ -38,7 +38,7 @@ from .tolerations import PodTolerationRestriction
 from .webhooks import ValidatingWebhooks
 
 
-def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Validating]:
+def validating_plugins(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Validating]:
     """Yield the validating plugins. Optional ones are imported only if enabled.
 
     ResourceQuota runs last, so that rejected writes are not charged.
@@ -108,8 +108,10 @@ def _certificates(settings: Settings) -> Iterator[Validating]:
     if not settings.policies.resources.release.disables("PodCertificateRequest"):
         from .signers import PodCertificateSigning
 
-        yield PodCertificateSigning(settings.authorizers, SystemClock())  # as certificates have it
-    yield from (CertificateApproval(settings.authorizers), CertificateSigning(settings.authorizers))
+        # Certificates are dated in real time, even if the cluster's clock is not.
+        yield PodCertificateSigning(settings.authorizers, SystemClock())
+    yield CertificateApproval(settings.authorizers)
+    yield CertificateSigning(settings.authorizers)
     if "ClusterTrustBundleAttest" in settings.enabled:
         from .signers import ClusterTrustBundleAttest
 

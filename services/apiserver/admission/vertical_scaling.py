@@ -44,22 +44,22 @@ class VerticalScaling:
         """Set the recommended resources on the pod's containers."""
         pod = attributes.new
         assert pod is not None
-        autoscalers = self._all(AUTOSCALERS, attributes.namespace)
+        autoscalers = self._entries_in(AUTOSCALERS, attributes.namespace)
         if not autoscalers or well_known.MIRROR_POD in trees.annotations_of(pod):
             return
         owners = set(self._owners(pod, attributes.namespace))
         for vpa in sorted((entry.tree() for entry in autoscalers), key=_age):
             target = _group_kind_name(trees.members(vpa, "spec.targetRef"))
             if target in owners and vertical_scaling.mode_of(vpa) != "Off":
-                ranges = [entry.tree() for entry in self._all(RANGES, attributes.namespace)]
+                ranges = [entry.tree() for entry in self._entries_in(RANGES, attributes.namespace)]
                 _scale(pod, vpa, ranges)
                 return
 
     def basis(self, attributes: Attributes) -> Hashable:
         """Cacheable only in namespaces without VPAs, where nothing is mutated."""
-        return None if self._all(AUTOSCALERS, attributes.namespace) else True
+        return None if self._entries_in(AUTOSCALERS, attributes.namespace) else True
 
-    def _all(self, resource: Resource, namespace: str) -> list[Entry]:
+    def _entries_in(self, resource: Resource, namespace: str) -> list[Entry]:
         cache = self._cache_of(resource)
         if not len(cache):
             return []
@@ -73,16 +73,17 @@ class VerticalScaling:
             owner = next((ref for ref in refs if ref.get("controller")), None)
             if owner is None:
                 return
-            identity = _group_kind_name(owner)
-            yield identity
-            resource = _INTERMEDIATE_OWNERS.get(identity[:2])
+            group, kind, name = _group_kind_name(owner)
+            yield group, kind, name
+            resource = _INTERMEDIATE_OWNERS.get((group, kind))
             if resource is None:
                 return
-            entry = self._cache_of(resource).get(paths.key(resource, namespace, identity[2]))
+            entry = self._cache_of(resource).get(paths.key(resource, namespace, name))
             obj = entry.tree() if entry is not None else None
 
 
 def _scale(pod: Json, vpa: Json, ranges: Sequence[Json]) -> None:
+    """Set the recommended resources in place, within the LimitRanges, and annotate the pod."""
     updates = []
     for number, container in enumerate(trees.items(pod, "spec.containers")):
         resources = vertical_scaling.resources_of(container, vpa, ranges)

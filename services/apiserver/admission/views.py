@@ -32,11 +32,11 @@ class Views:
             return ()
         stored = versions.stored_as(resource_type)
         return [
-            each.resource
-            for each in self._resources.all()
-            if each.resource != target.resource
-            and versions.stored_as(each) == stored
-            and (not target.subresource or target.subresource in each.subresources)
+            other.resource
+            for other in self._resources.all()
+            if other.resource != target.resource
+            and versions.stored_as(other) == stored
+            and (not target.subresource or target.subresource in other.subresources)
         ]
 
     def kind_of(self, resource: Resource, subresource: str) -> Kind:
@@ -47,10 +47,13 @@ class Views:
         return Kind(part.group, part.version, part.kind)
 
     def type_of(self, resource: Resource, subresource: str) -> Type:
-        """Return the schema of a request's objects."""
+        """Return the schema of a request's objects.
+
+        Unlike `Scheme.type_of`, it takes a Resource.
+        """
         return self._resources.scheme.type_of(self.served(resource), subresource)
 
-    def shown(
+    def with_nulls(
         self, obj: Json | None, subresource: str, resource: Resource, *, is_old: bool = False
     ) -> Json | None:
         """Return an object with the nulls that webhooks and policies see in Kubernetes."""
@@ -59,10 +62,10 @@ class Views:
         shown: Json = with_nulls(self.type_of(resource, subresource), obj, is_stored=is_old)
         return shown
 
-    def converted(
+    def convert(
         self, obj: Json | None, subresource: str, source: Resource, target: Resource
     ) -> Json | None:
-        """Convert an object to another served version."""
+        """Convert an object to another served version. A kind such as Scale stays as it is."""
         if obj is None or source == target or self.kind_of(source, subresource).kind != source.kind:
             return obj
         stored = versions.to_storage(obj, self.served(source))

@@ -14,16 +14,16 @@ from pybernetes.machinery.resource import Json, Resource
 
 from ..core import request_notes, trees
 from ..core.admission.invocations import Invocation
-from ..core.admission.matching import NAMESPACES as OF_NAMESPACES
+from ..core.admission.matching import NAMESPACES as NAMESPACES_GROUP_RESOURCE
 from ..core.admission.matching import RequestTarget, in_namespace, namespace_labels
 from ..core.webhooks import reviews
 from ..core.webhooks.hooks import Hook
 from ..core.webhooks.outcomes import Outcome
 from ..core.webhooks.reviews import Verdict
-from ..storage import paths
 from ..writing.admission_chain import Attributes
 from ..writing.decision_runner import run_decision
 from ..writing.namespaces import NAMESPACES
+from .namespace_lifecycle import namespace_entry
 from .views import Views
 from .webhook_settings import WebhookSettings
 
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from .webhook_conditions import Conditions
 
 ADMIT: Final = "admit"
+"""The stage of mutating webhooks; the other is "validating"."""
 _CALL_FAILED_CODE: Final = 503
 
 log = get_logger("webhooks")
@@ -61,16 +62,16 @@ class WebhookCalls:
     async def matches_request(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
         """Return whether the selectors and matchConditions match. Raises NotFound, Forbidden."""
         hook = invocation.hook
-        target = place_of(attributes)
+        target = target_of(attributes)
         if not hook.matcher.namespaces.is_everything and in_namespace(target):
             ns_labels = namespace_labels(target, attributes.new, await self._namespace(attributes))
             if not hook.matcher.namespaces.matches(ns_labels):
                 return False
         if not hook.matcher.selects(attributes.new, attributes.old):
             return False
-        return not hook.config.get("matchConditions") or await self._conditions_match(
-            invocation, attributes
-        )
+        if not hook.config.get("matchConditions"):
+            return True
+        return await self._conditions_match(invocation, attributes)
 
     async def _conditions_match(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
         """Return whether the match conditions of a webhook are all true. Raises Forbidden."""
@@ -84,7 +85,9 @@ class WebhookCalls:
         request = await self._request(invocation, attributes)
         outcome = await conditions.are_met(request, attributes, self._settings.authorizers())
         if not outcome:
-            self._settings.metrics.excluded((hook.name, self._stage, attributes.verb.upper()))
+            self._settings.metrics.count_exclusion(
+                (hook.name, self._stage, attributes.verb.upper())
+            )
         return outcome
 
     async def invoke(
@@ -92,7 +95,8 @@ class WebhookCalls:
     ) -> Verdict | None:
         """Call a webhook and return its verdict; None if the call failed open.
 
-        Raises ApiError to reject the request.
+        `index` is the webhook's position, for the audit annotation. Raises ApiError to reject the
+        request.
         """
         hook = invocation.hook
         labels = (hook.name, self._stage, attributes.verb.upper())
@@ -107,7 +111,7 @@ class WebhookCalls:
             if not verdict.is_allowed:
                 denial = reviews.refusal(hook.name, verdict.status)
                 code = denial.http_code
-                metrics.rejected(labels, "no_error", code)
+                metrics.count_rejection(labels, "no_error", code)
                 raise denial
             code = 200
             is_rejected = False
@@ -118,10 +122,10 @@ class WebhookCalls:
             self._record(hook, attributes, str(failure))
             is_rejected = not hook.may_fail
             if is_rejected:
-                metrics.rejected(labels, "calling_webhook_error", code)
-                raise internal(text) from None
+                metrics.count_rejection(labels, "calling_webhook_error", code)
+                raise internal_error(text) from None
             log.warning("webhook call failed", why=text)
-            metrics.failed_open(hook.name, self._stage)
+            metrics.count_fail_open(hook.name, self._stage)
             kind = "mutation" if self._stage == ADMIT else "validating"
             round_ = int(attributes.rounds.is_second)
             key = f"failed-open.{kind}.webhook.admission.k8s.io/round_{round_}_index_{index}"
@@ -132,9 +136,17 @@ class WebhookCalls:
             metrics.observe_call(labels, seconds, code, is_rejected=is_rejected)
 
     def _record(self, hook: Hook, attributes: Attributes, error: str = "") -> None:
-        plural = f"{'mutating' if self._stage == ADMIT else 'validating'}webhookconfigurations"
-        request = attributes.resource.kind, attributes.namespace
-        self._settings.record(Outcome(plural, hook.configuration, hook.name, *request, error))
+        """Report a call's outcome, for the Events on the webhook's configuration."""
+        stage = "mutating" if self._stage == ADMIT else "validating"
+        outcome = Outcome(
+            plural=f"{stage}webhookconfigurations",
+            name=hook.configuration,
+            webhook=hook.name,
+            kind=attributes.resource.kind,
+            namespace=attributes.namespace,
+            error=error,
+        )
+        self._settings.record(outcome)
 
     async def _send_review(self, invocation: Invocation[Hook], attributes: Attributes) -> Verdict:
         hook = invocation.hook
@@ -166,7 +178,7 @@ class WebhookCalls:
     ) -> Json | None:
         """Convert a request's object to another version, which may call a conversion webhook."""
         return await run_decision(
-            partial(self.views.converted, obj, attributes.subresource, source, target)
+            partial(self.views.convert, obj, attributes.subresource, source, target)
         )
 
     async def _request(self, invocation: Invocation[Hook], attributes: Attributes) -> Json:
@@ -175,7 +187,7 @@ class WebhookCalls:
         subresource = attributes.subresource
         kind_of = self.views.kind_of
         namespace = attributes.namespace
-        if (attributes.resource.group, attributes.resource.plural) == OF_NAMESPACES:
+        if (attributes.resource.group, attributes.resource.plural) == NAMESPACES_GROUP_RESOURCE:
             namespace = attributes.name
         new = await self.convert_object(attributes.new, attributes, attributes.resource, target)
         old = await self.convert_object(attributes.old, attributes, attributes.resource, target)
@@ -191,35 +203,34 @@ class WebhookCalls:
             **{key: value for key, value in identity.items() if value},
             "operation": attributes.verb.upper(),
             "userInfo": reviews.user_info(attributes.user),
-            "object": self.views.shown(new, subresource, target),
-            "oldObject": self.views.shown(old, subresource, target, is_old=True),
+            "object": self.views.with_nulls(new, subresource, target),
+            "oldObject": self.views.with_nulls(old, subresource, target, is_old=True),
             "dryRun": attributes.dry_run,
             "options": _options(attributes),
         }
 
     async def _namespace(self, attributes: Attributes) -> Json | None:
-        """Return the stored namespace of a request. Raises NotFound."""
-        is_itself = (attributes.resource.group, attributes.resource.plural) == OF_NAMESPACES
-        name = attributes.name if is_itself else attributes.namespace
-        if is_itself and attributes.verb == "create":
+        """Return the request's stored namespace, with only its labels. Raises NotFound.
+
+        Returns None if the request creates that namespace.
+        """
+        resource = attributes.resource
+        is_namespace = (resource.group, resource.plural) == NAMESPACES_GROUP_RESOURCE
+        if is_namespace and attributes.verb == "create":
             return None
-        key = paths.key(NAMESPACES, "", name)
-        objects = self._settings.objects
-        entry = objects.of(NAMESPACES).get(key)
-        if entry is None:
-            await objects.fresh()
-            entry = objects.of(NAMESPACES).get(key)
+        name = attributes.name if is_namespace else attributes.namespace
+        entry = await namespace_entry(self._settings.objects, name)
         if entry is None:
             raise errors.not_found(NAMESPACES, name)
         return {"metadata": {"labels": entry.labels}}
 
 
-def place_of(attributes: Attributes) -> RequestTarget:
+def target_of(attributes: Attributes) -> RequestTarget:
     """Return the verb, resource and subresource of a request."""
     return RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
 
 
-def internal(text: str) -> Internal:
+def internal_error(text: str) -> Internal:
     """Return an Internal error with Kubernetes' wording."""
     return Internal(f"Internal error occurred: {text}", details={"causes": [{"message": text}]})
 

@@ -23,8 +23,8 @@ class Conditions:
         compiler = Compiler(composes=False)
         self._ignores_faults = webhook.get("failurePolicy") == "Ignore"
         self._conditions = {
-            each["name"]: compiler.compile(each["expression"], (BOOL,))
-            for each in trees.items(webhook, "matchConditions")
+            condition["name"]: compiler.compile(condition["expression"], (BOOL,))
+            for condition in trees.items(webhook, "matchConditions")
         }
 
     async def are_met(

@@ -37,15 +37,15 @@ class WebhookMetrics:
         self._seconds[*labels, rejected].observe(seconds)
         self._requests[*labels, str(min(code, CODE_MAX)), rejected] += 1
 
-    def rejected(self, labels: tuple[str, str, str], error_type: str, code: int) -> None:
+    def count_rejection(self, labels: tuple[str, str, str], error_type: str, code: int) -> None:
         """Count a request rejected by a webhook or because the call failed."""
         self._rejections[*labels, error_type, str(min(code, CODE_MAX))] += 1
 
-    def failed_open(self, name: str, stage: str) -> None:
+    def count_fail_open(self, name: str, stage: str) -> None:
         """Count a failed webhook call that was ignored (fail open)."""
         self._failed_open[name, stage] += 1
 
-    def excluded(self, labels: tuple[str, str, str]) -> None:
+    def count_exclusion(self, labels: tuple[str, str, str]) -> None:
         """Count a request excluded from a webhook by a match condition."""
         self._excluded[labels] += 1
 
@@ -53,8 +53,10 @@ class WebhookMetrics:
         """Drop the series of a stage's other webhooks."""
         counters = (self._requests, self._rejections, self._failed_open, self._excluded)
         for series in (self._seconds, *counters):
-            for labels in [each for each in series if each[1] == stage and each[0] not in names]:
-                del series[labels]
+            for labels in list(series):
+                name, series_stage, *_ = labels
+                if series_stage == stage and name not in names:
+                    del series[labels]
 
     def collect(self) -> "Iterator[Metric]":
         prefix = "apiserver_admission_webhook"
@@ -64,22 +66,24 @@ class WebhookMetrics:
             (*_LABELS, "rejected"),
             self._seconds.items(),
         )
-        for name, help_, label_names, counts in (
-            ("request_total", "Calls.", (*_LABELS, "code", "rejected"), self._requests),
-            (
-                "rejection_count",
-                "Requests rejected by a webhook, or because calling it failed.",
-                (*_LABELS, "error_type", "rejection_code"),
-                self._rejections,
-            ),
-            (
-                "fail_open_count",
-                "Webhook failures that were ignored (fail open).",
-                _LABELS[:2],
-                self._failed_open,
-            ),
-        ):
-            yield labelled(f"{prefix}_{name}", help_, label_names, counts.items())
+        yield labelled(
+            f"{prefix}_request_total",
+            "Calls.",
+            (*_LABELS, "code", "rejected"),
+            self._requests.items(),
+        )
+        yield labelled(
+            f"{prefix}_rejection_count",
+            "Requests rejected by a webhook, or because calling it failed.",
+            (*_LABELS, "error_type", "rejection_code"),
+            self._rejections.items(),
+        )
+        yield labelled(
+            f"{prefix}_fail_open_count",
+            "Webhook failures that were ignored (fail open).",
+            ("name", "type"),
+            self._failed_open.items(),
+        )
         yield labelled(
             "apiserver_admission_match_condition_exclusions_total",
             "Requests excluded from a webhook by its match conditions.",

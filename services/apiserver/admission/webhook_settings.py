@@ -27,5 +27,6 @@ class WebhookSettings:
     authorizers: Callable[[], Authorizers]
     """Returns the authorizers for match conditions; available once the server is serving."""
     record: Record
+    """Receives the outcome of each call, for the Events about failing webhooks."""
     metrics: WebhookMetrics = field(default_factory=WebhookMetrics)
     manifests: Manifests = field(default_factory=Manifests)

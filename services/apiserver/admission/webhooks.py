@@ -77,7 +77,7 @@ class _Webhooks:
     def _read(self, configurations: Iterable[Json]) -> "Hooks | None":
         """Return the configurations' webhooks, if any, and drop the metrics of deleted ones."""
         current = list(configurations)
-        names = {hook["name"] for each in current for hook in trees.items(each, "webhooks")}
+        names = {hook["name"] for config in current for hook in trees.items(config, "webhooks")}
         self._settings.metrics.keep_only(self._stage, names)
         if not current:
             return None
@@ -103,9 +103,8 @@ class MutatingWebhooks(_Webhooks):
         rounds = attributes.rounds
         state = rounds.of(self.name)
         state.begin(attributes.new, is_second=rounds.is_second)
-        for invocation in self._invocations(
-            RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
-        ):
+        target = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
+        for invocation in self._invocations(target):
             hook = invocation.hook
             if rounds.is_second and not state.is_due(hook.id):
                 continue
@@ -113,9 +112,9 @@ class MutatingWebhooks(_Webhooks):
                 continue
             with request_notes.waiting(monotonic):
                 verdict = await self._calls.invoke(invocation, attributes, hook.index)
-            has_changed = verdict is not None and await self._apply_patch(
-                invocation, attributes, verdict
-            )
+            has_changed = False
+            if verdict is not None:
+                has_changed = await self._apply_patch(invocation, attributes, verdict)
             if has_changed:
                 rounds.needs_reinvocation = True
             state.record_invocation(
@@ -134,7 +133,7 @@ class MutatingWebhooks(_Webhooks):
         self, invocation: "Invocation[Hook]", attributes: Attributes, verdict: "Verdict"
     ) -> bool:
         """Apply a webhook's patch in place and return whether the object changed."""
-        from .webhook_calls import internal
+        from .webhook_calls import internal_error
 
         if not verdict.patch:
             return False
@@ -142,21 +141,20 @@ class MutatingWebhooks(_Webhooks):
         target = invocation.resource
         new = attributes.new
         if new is None:
-            raise internal(
+            raise internal_error(
                 f'admission webhook "{name}" attempted to modify the object, '
                 "which is not supported for this operation"
             )
         calls = self._calls
         before = await calls.convert_object(new, attributes, attributes.resource, target)
-        before = calls.views.shown(before, attributes.subresource, target)
+        before = calls.views.with_nulls(before, attributes.subresource, target)
         try:
             patched = apply_json_patch(before, verdict.patch)
             tree: Json = orjson.loads(orjson.dumps(patched))
-            tree = normalised(
-                tree, calls.views.type_of(target, attributes.subresource), FieldValidation.IGNORE
-            ).tree
+            type_ = calls.views.type_of(target, attributes.subresource)
+            tree = normalised(tree, type_, FieldValidation.IGNORE).tree
         except ApiError as error:
-            raise internal(error.message) from None
+            raise internal_error(error.message) from None
         after = await calls.convert_object(tree, attributes, target, attributes.resource)
         assert after is not None
         if equal(after, new):
@@ -188,7 +186,7 @@ class ValidatingWebhooks(_Webhooks):
             async with TaskGroup() as tasks:
                 calls = [
                     tasks.create_task(
-                        self._rejection(invocation, attributes, index), name="webhook"
+                        self._call_webhook(invocation, attributes, index), name="webhook"
                     )
                     for index, invocation in enumerate(matching)
                 ]
@@ -196,9 +194,10 @@ class ValidatingWebhooks(_Webhooks):
             if (denial := task.result()) is not None:
                 raise denial
 
-    async def _rejection(
+    async def _call_webhook(
         self, invocation: "Invocation[Hook]", attributes: Attributes, index: int
     ) -> ApiError | None:
+        """Call a webhook and return its error, if any. Raising it would cancel the other calls."""
         try:
             await self._calls.invoke(invocation, attributes, index)
         except ApiError as error:

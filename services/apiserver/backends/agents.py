@@ -22,7 +22,9 @@ IDLE_MAX = 100
 """Maximum idle connections, at most one per node."""
 
 LIMITS = Limits(connect_timeout_s=15.0, handshake_timeout_s=15.0)
-"""Parallel requests each open a connection, and a busy agent takes seconds for hundreds of TLS
+"""Generous timeouts for connecting to a node agent.
+
+Parallel requests each open a connection, and a busy agent takes seconds for hundreds of TLS
 handshakes. There is no other server to try instead; an agent that is down still refuses at once.
 """
 
@@ -57,8 +59,9 @@ class Nodes:
 
         Connections are not shared, because a slow reader would block the others.
         """
-        # Not the cluster's transport. If input is written after a command has exited, grpc.aio
-        # discards the output that is still unread, and the exit code.
+        # This always uses the default gRPC transport, even if the cluster uses grpc.aio. If input
+        # is written after a command has exited, grpc.aio discards the unread output and the exit
+        # code.
         channel = self._idle.pop(address, None) or dial(
             address, self._tls, pair=default_pair(), limits=LIMITS
         )
@@ -74,7 +77,8 @@ class Nodes:
     async def close(self) -> None:
         """Close the idle connections."""
         while self._idle:
-            await self._idle.popitem()[1].close()
+            _, channel = self._idle.popitem()
+            await channel.close()
 
     async def _release(self, address: str, channel: grpc.aio.Channel, *, is_healthy: bool) -> None:
         """Keep a healthy connection for reuse; evict the least recently used over the limit."""
@@ -86,11 +90,12 @@ class Nodes:
             else:
                 closing.push_async_callback(channel.close)
             if len(self._idle) > IDLE_MAX:
-                closing.push_async_callback(self._idle.popitem(last=False)[1].close)
+                _, oldest = self._idle.popitem(last=False)
+                closing.push_async_callback(oldest.close)
 
     async def address(self, node_name: str) -> str:
         """Return the address of a node's agent; nodes may share one. Raises NotFound."""
-        node = (await self._reader.entry(self._served, "", node_name, "0")).tree()
-        if address := agent_address(node):
+        entry = await self._reader.entry(self._served, "", node_name, resource_version="0")
+        if address := agent_address(entry.tree()):
             return address
         raise errors.Unavailable(f'node "{node_name}" has not reported its kubelet endpoint')

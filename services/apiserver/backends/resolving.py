@@ -18,7 +18,7 @@ from pybernetes.transport.pipes import Pipe
 
 from ..core import trees
 from .agents import Nodes
-from .direct import direct
+from .direct import connect_checked
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +53,10 @@ class Upstream:
 
 
 @asynccontextmanager
-async def connected(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Pipe, None]:
+async def connect_upstream(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[Pipe, None]:
     """Yield a connection to the backend. Raises Unavailable."""
     if not upstream.node:
-        async with direct(upstream.host, upstream.port) as pipe:
+        async with connect_checked(upstream.host, upstream.port) as pipe:
             yield pipe
         return
     async with nodes.agent(upstream.node) as agent:
@@ -72,17 +72,19 @@ def ready_endpoints(
     slices: Iterable[Json], namespace: str, port_name: str, scheme: str
 ) -> list[Upstream]:
     """Return the ready endpoints of a Service port, from its EndpointSlices."""
-    return [
-        _endpoint(each, int(port["port"]), namespace, scheme)
-        for endpoint_slice in slices
-        for port in trees.items(endpoint_slice, "ports")
-        if (port.get("name") or "") == port_name and port.get("port")
-        for each in trees.items(endpoint_slice, "endpoints")
-        if trees.at(each, "conditions.ready") is not False and each["addresses"]
-    ]
+    upstreams = []
+    for endpoint_slice in slices:
+        for port in trees.items(endpoint_slice, "ports"):
+            if (port.get("name") or "") != port_name or not port.get("port"):
+                continue
+            for endpoint in trees.items(endpoint_slice, "endpoints"):
+                is_ready = trees.at(endpoint, "conditions.ready") is not False  # unset means ready
+                if is_ready and endpoint["addresses"]:
+                    upstreams.append(_upstream_of(endpoint, int(port["port"]), namespace, scheme))
+    return upstreams
 
 
-def port_named(service: Json, number: int) -> str:
+def name_of_port(service: Json, number: int) -> str:
     """Return the name of a service's port. Raises Unavailable."""
     for port in trees.items(service, "spec.ports"):
         if port["port"] == number:
@@ -91,13 +93,13 @@ def port_named(service: Json, number: int) -> str:
     raise Unavailable(f'no service port {number} found for service "{name}"')
 
 
-def _endpoint(endpoint: Json, port: int, namespace: str, scheme: str) -> Upstream:
+def _upstream_of(endpoint: Json, port: int, namespace: str, scheme: str) -> Upstream:
     is_pod = trees.text(endpoint, "targetRef.kind") == "Pod"
     return Upstream(
         scheme=scheme,
         host=endpoint["addresses"][0],
         port=port,
-        node=endpoint.get("nodeName") or "" if is_pod else "",
+        node=(endpoint.get("nodeName") or "") if is_pod else "",
         namespace=namespace,
         pod=trees.text(endpoint, "targetRef.name"),
         pod_uid=trees.text(endpoint, "targetRef.uid"),

@@ -81,22 +81,22 @@ class ResourceMetrics:
         ]
 
     async def _query(self, pods_of: Mapping[str, Iterable[str]]) -> Sequence[_AgentReply]:
-        """Query node agents for node or pod usage, skipping those that do not respond."""
+        """Query node agents for usage, skipping those that do not respond.
+
+        `pods_of` has the pod UIDs of each node. Without any UIDs, an agent reports on its nodes.
+        Nodes that share an agent share one request.
+        """
         by_address: dict[str, list[str]] = {}
         for name in pods_of:
             try:
                 by_address.setdefault(await self._nodes.address(name), []).append(name)
             except ApiError as error:
                 log.warning("cannot get metrics from a node", node=name, why=str(error))
+        queries = []
         async with TaskGroup() as tasks:
-            queries = [
-                tasks.create_task(
-                    self._query_agent(
-                        address, names, chain.from_iterable(pods_of[name] for name in names)
-                    )
-                )
-                for address, names in by_address.items()
-            ]
+            for address, names in by_address.items():
+                uids = chain.from_iterable(pods_of[name] for name in names)
+                queries.append(tasks.create_task(self._query_agent(address, names, uids)))
         return [result for task in queries if (result := task.result()) is not None]
 
     async def _query_agent(

@@ -19,4 +19,4 @@ def scrape_targets(local: Sequence[Target], caches: Caches) -> bytes:
     """Return the Prometheus scrape targets, omitting simulated nodes, which have no kubelet API."""
     real = Selection(by_labels=labels.parse(f"!{node_labels.SIMULATED}"))
     nodes = caches.of(NODES).select(paths.prefix(NODES), real)
-    return orjson.dumps(list(groups(local, (each.tree() for each in nodes))))
+    return orjson.dumps(list(groups(local, (node.tree() for node in nodes))))

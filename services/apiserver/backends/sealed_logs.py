@@ -1,7 +1,8 @@
-"""Keeps the last log lines of the pod that caused a rollback, which deletes that pod.
+"""Keeps the last log lines of a pod that caused an automatic rollback, which deletes that pod.
 
-They are stored in the workload's state, where anybody who may read the workload sees them, so they
-are encrypted. Only a request for that pod's log decrypts them, and it needs `get` on pods/log.
+The lines are stored in an annotation of the workload, which more users may read than the pod's log.
+So they are *sealed*: encrypted for that one pod. A client reads them by passing the sealed text to
+the pod's log subresource, which needs `get` on pods/log.
 """
 
 import asyncio
@@ -30,21 +31,27 @@ if TYPE_CHECKING:
 LINES: Final = 10
 READ_BYTES_MAX: Final = 256 << 10
 KEPT_BYTES_MAX: Final = 2 << 10
-"""The sealed log must fit into a URL."""
+"""How much of a log's end is kept. The sealed log must fit into a URL."""
 TIMEOUT_S: Final = 5.0
 """A node that does not respond delays a rollback by this long."""
 NONCE_BYTES: Final = 12
 
 
 class SealedLogs:
-    """Its key is derived from the service account signing key, which all API servers share."""
+    """Seals and opens logs.
+
+    The key is derived from the service account signing key, which all API servers share.
+    """
 
     def __init__(self, nodes: Nodes, signer: Signer) -> None:
         self._nodes = nodes
         self._signer = signer
 
-    async def added_to(self, patch: bytes, get_pod: Callable[[str], Awaitable[bytes]]) -> bytes:
-        """Return the merge patch of a rollback with the log in its state, if that can be read."""
+    async def add_to_patch(self, patch: bytes, get_pod: Callable[[str], Awaitable[bytes]]) -> bytes:
+        """Add the failed container's sealed log to the merge patch of a rollback.
+
+        Returns the patch unchanged if it records no such failure, or if the log cannot be read.
+        """
         with suppress(orjson.JSONDecodeError, ApiError, TimeoutError):
             tree = orjson.loads(patch)
             annotations = trees.annotations_of(tree)
@@ -60,6 +67,7 @@ class SealedLogs:
         return patch
 
     def seal(self, namespace: str, pod: str, log: bytes) -> str:
+        """Encrypt a log so that it can be opened only under this pod's name."""
         nonce = os.urandom(NONCE_BYTES)
         sealed = self._cipher().encrypt(nonce, log, f"{namespace}/{pod}".encode())
         return base64.urlsafe_b64encode(nonce + sealed).decode()

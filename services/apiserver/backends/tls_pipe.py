@@ -1,5 +1,6 @@
-"""A TLS client over any byte stream. Most peers are self-signed and are not verified.
+"""A TLS client over any byte stream, such as a tunnel through a node agent.
 
+By default `wrap` does not verify the server, because most pods have self-signed certificates.
 Source: Kubernetes pkg/registry/core/pod/strategy.go, whose proxy transport does not check either.
 """
 
@@ -67,13 +68,14 @@ class TlsPipe:
             await self._inner.write(pending)
 
     async def _receive(self) -> bool:
+        """Pass the next bytes from the connection to TLS; return False at its end."""
         data = await self._inner.read()
         self._incoming.write(data)
         return bool(data)
 
 
 @asynccontextmanager
-async def secured(
+async def connect_tls(
     dial: Callable[[], AbstractAsyncContextManager[Pipe]], tls: PeerTls, host: str
 ) -> AsyncGenerator[Pipe, None]:
     """Connect to a verified server. Raises what `dial` and `TlsPipe.handshake` raise."""

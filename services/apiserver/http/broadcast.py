@@ -47,10 +47,14 @@ class FanOut:
 
 
 class Broadcast:
-    """Streams one watch to its client."""
+    """Streams one watch to its client.
+
+    `run` sends the initial events and the periodic bookmarks, and otherwise sleeps. Changes are
+    written by `send`, which the fan-out calls directly, so that an event wakes no task.
+    """
 
     __slots__ = (
-        "_event",
+        "_encode_event",
         "_fan_out",
         "_has_failed",
         "_headers",
@@ -64,7 +68,7 @@ class Broadcast:
     def __init__(self, reply: Reply, events: Events, fan_out: FanOut) -> None:
         self._reply = reply
         self._watch = events.watch
-        self._event = events.encoder.event
+        self._encode_event = events.encoder.event
         self._headers = [*events.headers, ("Content-Type", events.content_type)]
         self._fan_out = fan_out
         self._is_queued = False
@@ -82,7 +86,7 @@ class Broadcast:
         try:
             reply.start(200, self._headers)
             for batch in watch.initial_batches():
-                await reply.write(b"".join([self._event(item) for item in batch]))
+                await reply.write(b"".join([self._encode_event(item) for item in batch]))
             watch.listen(self._enqueue)
             while not watch.is_cut:
                 try:
@@ -90,7 +94,7 @@ class Broadcast:
                         await self._needs_attention.wait()
                 except TimeoutError:
                     bookmarks = watch.bookmark()
-                    await reply.write(b"".join([self._event(each) for each in bookmarks]))
+                    await reply.write(b"".join([self._encode_event(item) for item in bookmarks]))
                     if loop.time() >= watch.deadline:
                         break
                 else:
@@ -115,12 +119,13 @@ class Broadcast:
         items = self._watch.take()
         if not items:
             return
-        event = self._event
+        encode = self._encode_event
         is_sent = False
         try:
-            self._reply.write_now(
-                event(items[0]) if len(items) == 1 else b"".join([event(each) for each in items])
-            )
+            if len(items) == 1:
+                self._reply.write_now(encode(items[0]))
+            else:
+                self._reply.write_now(b"".join([encode(item) for item in items]))
             is_sent = True
         finally:
             if not is_sent:

@@ -75,9 +75,9 @@ class Documents:
         self._served = resources
         self._version = version_of(resources.release)
         self._discovery = Discovery(
-            each
-            for each in resources.all()
-            if config.resource_metrics_discovery or each.resource.group != RESOURCE_METRICS
+            served
+            for served in resources.all()
+            if config.resource_metrics_discovery or served.resource.group != RESOURCE_METRICS
         )
         self._clock = clock
         self._started = clock.now()
@@ -111,9 +111,9 @@ class Documents:
         parts = request.path.strip("/").split("/")
         match parts:
             case [""]:
-                return self._plain("/", self._roots, request)
+                return self._json_response("/", self._root_document, request)
             case ["version"]:
-                return self._plain("/version", lambda: self._version, request)
+                return self._json_response("/version", lambda: self._version, request)
             case ["metrics"]:
                 return Response(200, await self._metrics(), METRICS_TYPE, (NO_CACHE,))
             case ["metrics", "targets"]:
@@ -127,11 +127,11 @@ class Documents:
             case ["api" | "apis" as top]:
                 return self._discover(top, request)
             case ["api", version]:
-                return self._resources("", version, request)
+                return self._resource_list_response("", version, request)
             case ["apis", group]:
-                return self._group(group, request)
+                return self._group_response(group, request)
             case ["apis", group, version]:
-                return self._resources(group, version, request)
+                return self._resource_list_response(group, version, request)
             case ["openapi", *rest]:
                 swaggers = await self.swaggers() if rest == ["v2"] else {}
                 return await self._openapi.respond(rest, request, swaggers)
@@ -153,36 +153,41 @@ class Documents:
         )
 
     def _discover(self, top: str, request: Request) -> Response:
+        """Return `/api` or `/apis`: aggregated discovery if the client accepts it."""
         negotiated = form(request.header("accept"), AGGREGATED)
         if negotiated.convert:
             version = negotiated.version
             build = (
                 self._discovery.aggregated_legacy if top == "api" else self._discovery.aggregated
             )
-            kind = f"{negotiated.media_type};g=apidiscovery.k8s.io;v={version};as={AGGREGATED}"
+            content_type = (
+                f"{negotiated.media_type};g=apidiscovery.k8s.io;v={version};as={AGGREGATED}"
+            )
             document = self._cache.get(
-                f"{top} {kind}", lambda: _encode(build(version), negotiated), kind
+                f"{top} {content_type}", lambda: _encode(build(version), negotiated), content_type
             )
             return document.respond(request, Vary="Accept", Cache_Control="public")
         if top == "api":
-            return self._legacy(
+            return self._legacy_response(
                 "/api", lambda: self._discovery.legacy_versions(self._server_address), request
             )
-        return self._legacy("/apis", self._discovery.group_list, request)
+        return self._legacy_response("/apis", self._discovery.group_list, request)
 
-    def _group(self, group: str, request: Request) -> Response | None:
+    def _group_response(self, group: str, request: Request) -> Response | None:
         document = self._discovery.group(group)
         if document is None:
             return None
-        return self._legacy(f"/apis/{group}", lambda: document, request)
+        return self._legacy_response(f"/apis/{group}", lambda: document, request)
 
-    def _resources(self, group: str, version: str, request: Request) -> Response | None:
+    def _resource_list_response(
+        self, group: str, version: str, request: Request
+    ) -> Response | None:
         document = self._discovery.resource_list(group, version)
         if document is None:
             return None
-        return self._legacy(f"/apis/{group}/{version}", lambda: document, request)
+        return self._legacy_response(f"/apis/{group}/{version}", lambda: document, request)
 
-    def _legacy(self, path: str, build: Callable[[], Json], request: Request) -> Response:
+    def _legacy_response(self, path: str, build: Callable[[], Json], request: Request) -> Response:
         """Return a legacy (unaggregated) discovery document in the negotiated format."""
         negotiated = form(request.header("accept"), AGGREGATED)
         document = self._cache.get(
@@ -192,14 +197,15 @@ class Documents:
         )
         return document.respond(request, Vary="Accept")
 
-    def _plain(self, path: str, build: Callable[[], Json], request: Request) -> Response:
+    def _json_response(self, path: str, build: Callable[[], Json], request: Request) -> Response:
         """Return a JSON document, ignoring the Accept header."""
         return self._cache.get(path, lambda: orjson.dumps(build()), JSON_TYPE).respond(request)
 
-    def _roots(self) -> Json:
+    def _root_document(self) -> Json:
         return {"paths": sorted(set(self._paths()))}
 
     def _paths(self) -> Iterator[str]:
+        """Yield the non-resource paths that `/` lists, some of them repeatedly."""
         from pybernetes.schema.openapi_operations import root
 
         yield from ("/api", "/apis", "/metrics", "/openapi/v2", "/openapi/v3", "/version")

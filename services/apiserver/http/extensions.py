@@ -28,9 +28,9 @@ from pybernetes.transport.pipes import Pipe
 
 from ..auth.authn import User
 from ..backends.agents import Nodes
-from ..backends.resolving import Upstream, connected
-from ..backends.tls_pipe import secured
-from ..backends.webhooks.connections import external
+from ..backends.resolving import Upstream, connect_upstream
+from ..backends.tls_pipe import connect_tls
+from ..backends.webhooks.connections import connect_external
 from ..core import trees
 from ..core.aggregation import conditions
 from ..core.streams.proxying import Fields
@@ -64,10 +64,10 @@ class Extensions:
         Raises Unavailable if its APIService is registered but not available.
         """
         resources = self._operations.resources
-        registered = resources.find("apiregistration.k8s.io", "v1", "apiservices")
+        api_services = resources.find("apiregistration.k8s.io", "v1", "apiservices")
         try:
             apiservice_json = await self._operations.get(
-                Target(registered, name=f"{version}.{group}"), "0"
+                Target(api_services, name=f"{version}.{group}"), resource_version="0"
             )
         except errors.NotFound:
             return None
@@ -82,8 +82,9 @@ class Extensions:
         name = service["name"]
         port = service.get("port") or HTTPS_PORT
         services = resources.find("", "v1", "services")
-        backing = orjson.loads(await self._operations.get(Target(services, namespace, name), "0"))
-        if external_name := trees.text(backing, "spec.externalName"):
+        service_target = Target(services, namespace, name)
+        service_json = await self._operations.get(service_target, resource_version="0")
+        if external_name := trees.text(orjson.loads(service_json), "spec.externalName"):
             upstream = Upstream("https", external_name, port)
         else:
             upstream = await Upstreams(self._operations, self._rng).find(
@@ -91,8 +92,9 @@ class Extensions:
             )
         host = f"{name}.{namespace}.svc"
         pair = key_pair(self._tls.cert, self._tls.key).newest() if self._tls else None
-        tls = _tls(trees.text(spec, "caBundle"), pair, bool(spec.get("insecureSkipTLSVerify")))
-        return Extension(upstream, self._nodes, user, tls, host, bool(external_name))
+        is_insecure = bool(spec.get("insecureSkipTLSVerify"))
+        tls = _peer_tls(trees.text(spec, "caBundle"), pair, is_insecure)
+        return Extension(upstream, self._nodes, user, tls, host, is_external=bool(external_name))
 
 
 class Extension(Proxying):
@@ -112,7 +114,9 @@ class Extension(Proxying):
         self._tls = tls
         self._host = host
         self._dial = (
-            partial(external, upstream) if is_external else partial(connected, upstream, nodes)
+            partial(connect_external, upstream)
+            if is_external
+            else partial(connect_upstream, upstream, nodes)
         )
 
     def split(self, target: str) -> tuple[str, str, str]:
@@ -131,14 +135,16 @@ class Extension(Proxying):
 
     def identity(self) -> Fields:
         """Return the headers that identify the user."""
-        return identity_of(self._user)
+        return identity_headers(self._user)
 
     @asynccontextmanager
     async def connected(self) -> AsyncGenerator[Pipe, None]:
         """Connect with our client certificate. Raises Unavailable."""
         async with AsyncExitStack() as stack:
             try:
-                pipe = await stack.enter_async_context(secured(self._dial, self._tls, self._host))
+                pipe = await stack.enter_async_context(
+                    connect_tls(self._dial, self._tls, self._host)
+                )
             except (OSError, Disconnected) as error:
                 raise errors.Unavailable(f"error trying to reach service: {error}") from None
             yield pipe
@@ -164,22 +170,22 @@ class Extension(Proxying):
         raise errors.from_status(_status(head.status, body))
 
 
-def identity_of(user: User) -> Fields:
+def identity_headers(user: User) -> Fields:
     """Return the headers in which a front proxy names a user."""
-    return [
-        ("X-Remote-User", user.name),
-        *([("X-Remote-Uid", user.uid)] if user.uid else []),
-        *(("X-Remote-Group", group) for group in user.groups),
-        *(
-            (f"X-Remote-Extra-{quote(key, safe=HEADER_SAFE)}", value)
-            for key, values in user.extra
-            for value in values
-        ),
-    ]
+    headers = [("X-Remote-User", user.name)]
+    if user.uid:
+        headers.append(("X-Remote-Uid", user.uid))
+    for group in user.groups:
+        headers.append(("X-Remote-Group", group))
+    for key, values in user.extra:
+        for value in values:
+            headers.append((f"X-Remote-Extra-{quote(key, safe=HEADER_SAFE)}", value))
+    return headers
 
 
 @partial(memoized, hidden_bytes=lambda *_: CONTEXT_BYTES)
-def _tls(bundle: str, pair: tuple[bytes, bytes] | None, is_insecure: bool) -> PeerTls:
+def _peer_tls(bundle: str, pair: tuple[bytes, bytes] | None, is_insecure: bool) -> PeerTls:
+    """Return the TLS settings for a base64 CA bundle and our key pair. Raises Unavailable."""
     try:
         return PeerTls(base64.b64decode(bundle), pair, is_insecure=is_insecure)
     except ssl.SSLError as error:

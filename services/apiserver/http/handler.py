@@ -1,4 +1,13 @@
-"""Handles one REST request: authentication, authorization, the operation and the response."""
+"""Handles one REST request, from its path to its response.
+
+`Handler.handle` resolves the path, authenticates the client, and waits for a seat in API Priority
+and Fairness (APF). `_dispatch` then authorizes the request, and passes it to one of:
+
+- `Documents`, for a non-resource path such as discovery;
+- an extension API server, for an aggregated API group;
+- `Streams`, for logs, exec, attach, port-forward and proxy;
+- the method for its verb, which calls `Operations` and renders the result.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -58,6 +67,7 @@ _CONVERSION_ERRORS = {
     PARTIAL_LIST: f"you requested {PARTIAL_LIST}, but the requested object is not a list",
 }
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")
+"""The texts that Go parses as true."""
 _INTERACTIVE_AGENTS = ("curl", "Wget", "Mozilla/5.0")
 REPLACEABLE_GROUPS = frozenset({RESOURCE_METRICS})
 """Groups served built-in only while no available APIService is registered for them."""
@@ -122,16 +132,19 @@ class Handler:
         else:
             verb = verb_of(request.method, path, request.query)
             version = path.version
-            route = self._routes.get((verb, request.path)) or self._route(verb, request.path, path)
+            route = self._routes.get((verb, request.path)) or self._resolve_route(
+                verb, request.path, path
+            )
             access = route.access
-        user = await self._user_of(request, access, version)
+        user = await self._authenticate(request, access, version)
         control = self._flow_control
-        if control is None or access.subresource in STREAMED:
+        if control is None or access.subresource in STREAMED:  # streams are exempt from APF
             return await self._dispatch(request, path, verb, route, user)
         flow = control.flow_of(user, access)
         request.response_headers += flow.headers
-        lists = verb == "watch" and request_options.has_initial_events(request.query)
-        width = control.width(flow, _with_selectors(access, request), has_initial_events=lists)
+        starts_with_list = verb == "watch" and request_options.has_initial_events(request.query)
+        selected = _with_selectors(access, request)
+        width = control.width(flow, selected, has_initial_events=starts_with_list)
         await control.begin(flow, user, access, width)
         try:
             return await self._dispatch(request, path, verb, route, user)
@@ -141,8 +154,9 @@ class Handler:
     async def _dispatch(
         self, request: Request, path: ResourcePath | None, verb: str, route: "_Route", user: User
     ) -> Answer:
+        """Authorize a request and serve it. `path` is None for a non-resource path."""
         if path is None:
-            return await self._document(request, user, route.access)
+            return await self._serve_document(request, user, route.access)
         # a proxied request with this method has no API verb
         is_proxied = path.subresource == "proxy" and request.method == "OPTIONS"
         if not verb and not is_proxied:
@@ -152,15 +166,17 @@ class Handler:
         await self._filters.authorize(user, _with_selectors(route.access, request))
         if path.group in REPLACEABLE_GROUPS:
             with suppress(Unavailable):  # fall back to the built-in API
-                other = await self._streams.extension(path.group, path.version, user)
-                if other is not None:
-                    return Upgrade(other.run)
+                replacement = await self._streams.extension(path.group, path.version, user)
+                if replacement is not None:
+                    return Upgrade(replacement.run)
         if route.served is None:
-            extension = await self._extension(path.group, path.version, user)
+            extension = await self._proxy_to_extension(path.group, path.version, user)
             if extension is not None:
                 return extension
+            # Another API server may have just created the CRD. This waits for our caches to catch
+            # up.
             await self._operations.find(path.group, path.version, path.resource)
-            route = self._route(verb, request.path, path)
+            route = self._resolve_route(verb, request.path, path)
             if route.served is None:
                 raise NotFound(NOT_FOUND_TEXT)
         target = Target(route.served, path.namespace, path.name, path.subresource, user)
@@ -176,7 +192,7 @@ class Handler:
             return await self._create(target, request, user)
         return await self._verbs[verb](target, request)
 
-    async def _extension(self, group: str, version: str, user: User) -> Answer | None:
+    async def _proxy_to_extension(self, group: str, version: str, user: User) -> Answer | None:
         """Return a response proxied to the group's extension API server, or None without one."""
         try:
             extension = await self._streams.extension(group, version, user) if group else None
@@ -184,7 +200,7 @@ class Handler:
             return Response(503, b"service unavailable\n", TEXT_TYPE)
         return None if extension is None else Upgrade(extension.run)
 
-    async def _user_of(self, request: Request, access: Access, version: str) -> User:
+    async def _authenticate(self, request: Request, access: Access, version: str) -> User:
         """Return the authenticated or impersonated user. Raises Unauthorized or Forbidden."""
         headers = request.headers
         peer = request.peer
@@ -203,7 +219,7 @@ class Handler:
             return await self._filters.impersonate(user, headers, access)
         return user
 
-    def _route(self, verb: str, requested: str, path: ResourcePath) -> "_Route":
+    def _resolve_route(self, verb: str, raw_path: str, path: ResourcePath) -> "_Route":
         """Resolve and cache a request's route; clients repeat the same paths."""
         access = access_to(
             verb,
@@ -223,16 +239,15 @@ class Handler:
             is_too_long = path.rest and path.subresource != "proxy"
             if is_too_long or lacks_namespace or is_misplaced:
                 resource_type = None
-        route = _Route(
-            access,
-            resource_type,
-            "" if resource_type is None else deprecation_warning(resource_type, resources.release),
-        )
-        if resource_type is not None:
-            self._routes.put((verb, requested), route, size_of(requested, access))
+        if resource_type is None:
+            return _Route(access, served=None)
+        warning = deprecation_warning(resource_type, resources.release)
+        route = _Route(access, resource_type, warning)
+        self._routes.put((verb, raw_path), route, size_of(raw_path, access))
         return route
 
-    async def _document(self, request: Request, user: User, access: Access) -> Answer:
+    async def _serve_document(self, request: Request, user: User, access: Access) -> Answer:
+        """Authorize and serve a request for a non-resource path."""
         await self._filters.authorize(user, access)
         _check_timeout(request.query)
         if request.method not in ("GET", "HEAD"):
@@ -242,7 +257,7 @@ class Handler:
             return response
         match request.path.strip("/").split("/"):
             case ["apis", group, version] | ["openapi", "v3", "apis", group, version]:
-                extension = await self._extension(group, version, user)
+                extension = await self._proxy_to_extension(group, version, user)
                 if extension is None:
                     raise NotFound(NOT_FOUND_TEXT)
                 return extension
@@ -287,12 +302,11 @@ class Handler:
         try:
             watch = await self._operations.watch(target, request_options.selectors(query), options)
         except (Gone, Timeout) as error:
+            # These errors are sent as an ERROR event in a successful response.
             error_response = renderer.error(error)
-            return (
-                watch_socket.upgrade_with_error(request, error_response)
-                if is_websocket
-                else _no_cache(error_response)
-            )
+            if is_websocket:
+                return watch_socket.upgrade_with_error(request, error_response)
+            return _no_cache(error_response)
         if is_websocket:
             return watch_socket.upgrade(request, watch, renderer, renderer.stream_type)
         return Events(watch, renderer, renderer.stream_type, (_NO_CACHE,))
@@ -305,7 +319,7 @@ class Handler:
         written = await self._operations.create(
             target,
             await request.read(),
-            request_options.options(request),
+            request_options.write_options(request),
             user,
             request_options.media_type(request),
             needs_name=True,
@@ -318,7 +332,7 @@ class Handler:
         written = await self._operations.update(
             target,
             await request.read(),
-            request_options.options(request),
+            request_options.write_options(request),
             request_options.media_type(request),
             needs_name=True,
         )
@@ -330,7 +344,9 @@ class Handler:
         kind = patch_type(request_options.media_type(request), is_strategic=not is_custom)
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         patch = PatchRequest(kind, await request.read())
-        written = await self._operations.patch(target, patch, request_options.options(request))
+        written = await self._operations.patch(
+            target, patch, request_options.write_options(request)
+        )
         return _write_response(renderer, written)
 
     async def _delete(self, target: Target, request: Request) -> Response:
@@ -340,7 +356,7 @@ class Handler:
             target,
             await request.read(),
             request_options.is_dry_run(request),
-            request_options.deletion(query),
+            request_options.delete_options_of(query),
             request_options.media_type(request),
         )
         return _write_response(renderer, written)
@@ -354,7 +370,7 @@ class Handler:
             request_options.selectors(query),
             await request.read(),
             request_options.is_dry_run(request),
-            request_options.deletion(query),
+            request_options.delete_options_of(query),
             request_options.media_type(request),
         )
         return _no_cache(await renderer.many(list_result))
@@ -362,6 +378,11 @@ class Handler:
     def _renderer(
         self, target: Target, request: Request, *conversions: str, streams: bool = False
     ) -> Renderer:
+        """Negotiate the response's format. Raises NotAcceptable.
+
+        `conversions` are the kinds, such as Table, that this verb can return instead of objects. If
+        the target lacks the client's first choice, the negotiation is repeated without it.
+        """
         negotiated = form(request.header("accept"), TABLE, PARTIAL, PARTIAL_LIST, streams=streams)
         if negotiated.convert == TABLE and not _has_columns(target):
             negotiated = form(request.header("accept"), PARTIAL, PARTIAL_LIST, streams=streams)
@@ -385,6 +406,7 @@ def _path_access(verb: str, path: str) -> Access:
 
 
 def _with_selectors(access: Access, request: Request) -> Access:
+    """Add the selectors of a request for a collection, which authorizers and APF consider."""
     if access.verb in SELECTOR_VERBS:
         selectors = request_options.selectors(request.query)
         if selectors.labels or selectors.fields:
@@ -409,9 +431,13 @@ def _is_pretty(request: Request) -> bool:
 
 
 def _write_response(renderer: Renderer, written: Written) -> Response:
-    response = renderer.one(
-        written.raw, 201 if written.is_new else 202 if written.is_accepted else 200
-    )
+    if written.is_new:
+        status = 201
+    elif written.is_accepted:
+        status = 202
+    else:
+        status = 200
+    response = renderer.one(written.raw, status)
     response.headers = (_NO_CACHE, *warning_headers(written.warnings))
     return response
 

@@ -69,52 +69,54 @@ class Health:
 
     async def respond(self, path: str, request: Request) -> Response | None:
         """Serve `livez`, `readyz/etcd` and so on; None if there is no such check."""
-        name, _, check = path.strip("/").partition("/")
-        names = CHECKS[name]
+        endpoint, _, check = path.strip("/").partition("/")
+        names = CHECKS[endpoint]
         if check:
-            return await self._single(check) if check in names else None
-        excluded = [one for one in request.query.all("exclude") if one]
-        problems = await self._problems([one for one in names if one not in excluded])
+            return await self._respond_to_check(check) if check in names else None
+        excluded = [name for name in request.query.all("exclude") if name]
+        problems = await self._run_checks([name for name in names if name not in excluded])
         if problems:
-            log.warning("health check failed", endpoint=name, **problems)
-        checks = {one: problems.get(one, "") for one in names}
-        return _text(*format_checks(name, checks, excluded, verbose="verbose" in request.query))
+            log.warning("health check failed", endpoint=endpoint, **problems)
+        checks = {name: problems.get(name, "") for name in names}
+        return _text(*format_checks(endpoint, checks, excluded, verbose="verbose" in request.query))
 
     async def slis(self) -> bytes:
         """Return `/metrics/slis`. Differs: a scrape runs the checks, and only those are counted."""
-        problems = await self._problems(list(CHECKS["readyz"]))
+        problems = await self._run_checks(list(CHECKS["readyz"]))
         states = [
-            ((one, type_), int(one not in problems)) for type_ in CHECKS for one in CHECKS[type_]
+            ((name, endpoint), int(name not in problems))
+            for endpoint in CHECKS
+            for name in CHECKS[endpoint]
         ]
         self._results.update((*labels, "success" if is_up else "error") for labels, is_up in states)
-        labels = ("name", "type")
+        label_names = ("name", "type")
         results = self._results.items()
         return exposition(
             [
-                labelled("kubernetes_healthcheck", "1 if a check passes.", labels, states),
+                labelled("kubernetes_healthcheck", "1 if a check passes.", label_names, states),
                 labelled(
                     "kubernetes_healthchecks_total",
                     "Results of checks.",
-                    (*labels, "status"),
+                    (*label_names, "status"),
                     results,
                 ),
             ]
         )
 
-    async def _single(self, check: str) -> Response:
-        problems = await self._problems([check])
+    async def _respond_to_check(self, check: str) -> Response:
+        problems = await self._run_checks([check])
         return _text(*format_check(problems.get(check, "")))
 
-    async def _problems(self, checks: list[str]) -> dict[str, str]:
+    async def _run_checks(self, checks: list[str]) -> dict[str, str]:
         """Return the failure messages by check name."""
         problems: dict[str, str] = {}
-        if any(one in _STORE_CHECKS or one == "informer-sync" for one in checks):
-            problems = await self._storage_problems(includes_cache="informer-sync" in checks)
+        if any(name in _STORE_CHECKS or name == "informer-sync" for name in checks):
+            problems = await self._check_storage(includes_cache="informer-sync" in checks)
         if self._is_stopping:
             problems["shutdown"] = "process is shutting down"
-        return {one: problems[one] for one in checks if one in problems}
+        return {name: problems[name] for name in checks if name in problems}
 
-    async def _storage_problems(self, *, includes_cache: bool) -> dict[str, str]:
+    async def _check_storage(self, *, includes_cache: bool) -> dict[str, str]:
         try:
             async with asyncio.timeout(CHECK_S):
                 revision = await self._store_revision()

@@ -26,7 +26,7 @@ PROTOCOLS: Final = (BINARY, BASE64, *channels.WEBSOCKET_PROTOCOLS)
 
 def upgrade(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
     """Return an upgrade that streams a log until it ends or the client disconnects."""
-    offered = [each for each in sockets.protocols(request) if each in PROTOCOLS]
+    offered = [protocol for protocol in sockets.protocols(request) if protocol in PROTOCOLS]
 
     async def run(opening: Opening) -> None:
         async with aclosing(log):
@@ -39,7 +39,9 @@ def upgrade(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
 async def _send_log(socket: Socket, log: AsyncGenerator[bytes, None]) -> None:
     await socket.send(_message(socket.protocol, b""))  # tells the client that the stream is open
     async for chunk in log:
-        for fragment in channels.pieces(chunk) if chunk else ():
+        if not chunk:
+            continue
+        for fragment in channels.pieces(chunk):
             await socket.send(_message(socket.protocol, fragment))
     if socket.protocol in channels.WEBSOCKET_PROTOCOLS:
         framing = channels.framing(socket.protocol)

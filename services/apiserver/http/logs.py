@@ -35,11 +35,9 @@ async def respond(pod: Json, request: Request, nodes: Nodes) -> Answer:
     log = await open_log(pod, request.query, nodes)
     if log is None:
         return Response(204, b"", TEXT_TYPE)
-    return (
-        log_socket.upgrade(request, log)
-        if sockets.is_websocket_request(request)
-        else Stream(log, TEXT_TYPE)
-    )
+    if sockets.is_websocket_request(request):
+        return log_socket.upgrade(request, log)
+    return Stream(log, TEXT_TYPE)
 
 
 async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[bytes, None] | None:
@@ -79,8 +77,8 @@ def _validate_options(query: Query) -> list[Cause]:
     for name, minimum in minimums.items():
         value = query.number(name)
         if value is not None and value < minimum:
-            text = f"must be greater than or equal to {minimum}" if minimum == 0 else ""
-            causes.append(checks.invalid(name, value, text or "must be greater than 0"))
+            relation = "greater than or equal to" if minimum == 0 else "greater than"
+            causes.append(checks.invalid(name, value, f"must be {relation} 0"))
     if query.text("sinceSeconds") and query.text("sinceTime"):
         causes.append(
             checks.forbidden("", "at most one of `sinceTime` or `sinceSeconds` may be specified")
@@ -88,7 +86,7 @@ def _validate_options(query: Query) -> list[Cause]:
     stream = query.text("stream")
     if stream and stream not in _STREAMS:
         causes.append(checks.not_supported("stream", stream, _STREAMS))
-    if stream in _STREAMS[1:] and query.text("tailLines"):
+    if stream in ("Stderr", "Stdout") and query.text("tailLines"):
         text = "`tailLines` and specific `stream` are mutually exclusive for now"
         causes.append(checks.forbidden("", text))
     return causes

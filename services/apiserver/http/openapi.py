@@ -1,4 +1,8 @@
-"""Serves /openapi/v2 and /openapi/v3 from the schema library; built once and named by hash.
+"""Serves /openapi/v2 and /openapi/v3.
+
+v2 is one document. v3 is an index, and one document for each group version, which is known by its
+*root path*, such as `apis/apps/v1`. A document is built when its bytes are first read, which is
+slow and so happens in a thread. It is then cached until a CRD changes.
 
 Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/handler and pkg/handler3.
 """
@@ -30,7 +34,7 @@ from .static_documents import Document
 CACHE_LIFETIME = timedelta(days=365)
 """How long a client may cache a document requested by its hash."""
 
-_ANY = ("*/*", "application/*", JSON_TYPE)
+_JSON_RANGES = ("*/*", "application/*", JSON_TYPE)
 
 
 class OpenApi:
@@ -52,12 +56,12 @@ class OpenApi:
 
     def forget_index(self) -> None:
         """Invalidate the v3 index after an extension API server's schemas changed."""
-        vars(self).pop("_index", None)
+        vars(self).pop("_index", None)  # resets the cached property
 
     def _on_crd_change(self, before: Definition | None, after: Definition | None) -> None:
         """Invalidate a changed CRD's documents and the combined documents."""
-        for name in ("_whole", "_index", "_parts"):
-            vars(self).pop(name, None)
+        for cached_property_name in ("_v2_document", "_index", "_v3_documents"):
+            vars(self).pop(cached_property_name, None)
         for definition in (before, after):
             if definition is not None:
                 for version in definition.versions:
@@ -72,28 +76,32 @@ class OpenApi:
         """
         match parts:
             case ["v2"]:
-                document = self._merged(swaggers).negotiated(request)
+                document = self._merged_v2(swaggers).negotiated(request)
                 await asyncio.to_thread(lambda: (document.raw, document.compressed))
                 return document.respond(request, Vary="Accept")
             case ["v3"]:
                 await asyncio.to_thread(lambda: self._index.raw)
                 return self._index.respond(request)
             case ["v3", *rest]:
-                return await self._part("/".join(rest), request)
+                return await self._respond_v3("/".join(rest), request)
         return None
 
-    def _merged(self, swaggers: Mapping[str, Json]) -> "_Document":
+    def _merged_v2(self, swaggers: Mapping[str, Json]) -> "_Document":
         """Return the merged OpenAPI v2 document, rebuilt when any input changes."""
         if not swaggers:
-            return self._whole
-        if self._merge_cache is None or self._merge_cache[:2] != (self._whole, swaggers):
-            local = self._whole
-            combined = _Document(lambda: merged(orjson.loads(local.json.raw), swaggers), "v2")
-            self._merge_cache = local, dict(swaggers), combined
-        return self._merge_cache[2]
+            return self._v2_document
+        local = self._v2_document
+        if self._merge_cache is not None:
+            cached_local, cached_swaggers, combined = self._merge_cache
+            if cached_local is local and cached_swaggers == swaggers:
+                return combined
+        combined = _Document(lambda: merged(orjson.loads(local.json.raw), swaggers), "v2")
+        self._merge_cache = local, dict(swaggers), combined
+        return combined
 
-    async def _part(self, name: str, request: Request) -> Response | None:
-        part = self._parts.get(name)
+    async def _respond_v3(self, name: str, request: Request) -> Response | None:
+        """Serve one v3 document; None if there is none. An outdated hash is redirected."""
+        part = self._v3_documents.get(name)
         if part is None:
             return None
         document = part.negotiated(request)
@@ -112,26 +120,30 @@ class OpenApi:
         )
 
     @cached_property
-    def _whole(self) -> "_Document":
-        added = list(custom_documents.resources(self._served))
-        if not added:
+    def _v2_document(self) -> "_Document":
+        custom_resources = list(custom_documents.resources(self._served))
+        if not custom_resources:
             return self._document(partial(openapi_v2.document, self._scheme), "v2")
-        full_scheme = partial(custom_documents.scheme_with, self._scheme, added)
+        full_scheme = partial(custom_documents.scheme_with, self._scheme, custom_resources)
         return self._document(lambda: openapi_v2.document(full_scheme()), "v2")
 
     @cached_property
-    def _parts(self) -> Mapping[str, "_Document"]:
-        parts = dict(self._built_in)
-        for (group, version), added in custom_documents.by_version(self._served).items():
+    def _v3_documents(self) -> Mapping[str, "_Document"]:
+        parts = dict(self._built_in_v3)
+        for (group, version), custom_resources in custom_documents.by_version(self._served).items():
             name = root(group, version)
             if name not in self._custom:
-                make = partial(custom_documents.document, self._scheme, added, group, version)
-                self._custom[name] = self._document(make, "v3", custom_documents.digest(added))
+                make = partial(
+                    custom_documents.document, self._scheme, custom_resources, group, version
+                )
+                self._custom[name] = self._document(
+                    make, "v3", custom_documents.digest(custom_resources)
+                )
             parts[name] = self._custom[name]
         return parts
 
     @cached_property
-    def _built_in(self) -> Mapping[str, "_Document"]:
+    def _built_in_v3(self) -> Mapping[str, "_Document"]:
         makers = openapi.documents(self._scheme)
         return {name: self._document(make, "v3") for name, make in makers.items()}
 
@@ -142,10 +154,11 @@ class OpenApi:
         )
 
     def _document(self, make: Callable[[], Json], version: str, digest: str = "") -> "_Document":
+        """Return a lazily built document, adapted to the emulated release."""
         return _Document(lambda: revised(make(), self._served.release), version, digest)
 
     def _hashes(self) -> Mapping[str, str]:
-        return {name: part.json.digest for name, part in self._parts.items()}
+        return {name: part.json.digest for name, part in self._v3_documents.items()}
 
 
 class _Document:
@@ -159,7 +172,7 @@ class _Document:
     def negotiated(self, request: Request) -> Document:
         """Return the encoding that the client prefers. Raises NotAcceptable."""
         for media_type, _ in accepted(request.header("accept") or "*/*"):
-            if media_type in _ANY:
+            if media_type in _JSON_RANGES:
                 return self.json
             if media_type in self._wire_types:
                 return self.wire

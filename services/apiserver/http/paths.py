@@ -23,6 +23,7 @@ class ResourcePath:
     name: str = ""
     subresource: str = ""
     rest: str = ""
+    """The path after the subresource, which only a proxy request may have."""
     is_watch: bool = False
     """The legacy watch path: `/api/v1/watch/pods` for `/api/v1/pods?watch=1`."""
 
@@ -48,9 +49,14 @@ def parse(path: str) -> ResourcePath | None:
     if parts[0] == "namespaces" and len(parts) >= 3 and parts[2] not in _NAMESPACE_SUBRESOURCES:
         namespace = parts[1]
         parts = parts[2:]
-    resource, name, subresource, *rest = [*parts, "", ""][: max(len(parts), 3)]
+    resource = parts[0]
+    name = parts[1] if len(parts) > 1 else ""
     if is_watch:  # only collections and objects are watched
-        subresource, rest = "", [one for one in (subresource, *rest) if one]
+        subresource = ""
+        rest = [part for part in parts[2:] if part]
+    else:
+        subresource = parts[2] if len(parts) > 2 else ""
+        rest = parts[3:]
     return ResourcePath(
         group, version, resource, namespace, name, subresource, "/".join(rest), is_watch
     )

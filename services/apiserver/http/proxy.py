@@ -19,17 +19,18 @@ from pybernetes.transport.pipes import Pipe, relay
 
 from ..backends import tls_pipe
 from ..backends.agents import Nodes
-from ..backends.resolving import Upstream, connected
+from ..backends.resolving import Upstream, connect_upstream
 from ..core.streams import proxying
 from ..core.streams.pages import page_of
 
 PROXY_S = 4 * 3600.0
+"""The longest that a proxied request may last."""
 HEAD_S = 3600.0
 """Timeout for response headers; many backends watch or compute for a long time."""
 
 
 class Proxying:
-    """One proxied request."""
+    """One proxied request. Subclasses change how it connects, and whom it identifies."""
 
     def __init__(self, upstream: Upstream, nodes: Nodes) -> None:
         self._upstream = upstream
@@ -54,7 +55,7 @@ class Proxying:
         )
         fields += self.identity()
         body = request.body
-        if body.declared is None:
+        if body.declared is None:  # no Content-Length
             fields.append(("Transfer-Encoding", "chunked"))
         elif body.declared or request.method in ("POST", "PUT", "PATCH"):
             fields.append(("Content-Length", str(body.declared)))
@@ -84,19 +85,21 @@ class Proxying:
     async def relay_response(
         self, opening: Opening, prefix: str, head: Head, exchange: Exchange
     ) -> None:
-        """Send the upstream's response to the client."""
+        """Send the upstream's response, with its redirects and HTML links pointing to the proxy."""
         hosts = (*self._upstream.authorities, opening.request.header("host"))
-        page = page_of(
-            head.status, head.fields, partial(proxying.location, prefix=prefix, hosts=hosts)
-        )
+        rewrite_url = partial(proxying.location, prefix=prefix, hosts=hosts)
+        page = page_of(head.status, head.fields, rewrite_url)  # None if the body stays as it is
         reply = opening.reply
         fields = proxying.response_fields(head.fields, prefix, hosts)
         reply.start(head.status, fields, head.size if page is None else None)
         try:
             async with aclosing(exchange.body()) as chunks:
                 async for chunk in chunks:
-                    for data in (chunk,) if page is None else page.feed(chunk):
-                        await reply.write(data)
+                    if page is None:
+                        await reply.write(chunk)
+                    else:
+                        for rewritten in page.feed(chunk):
+                            await reply.write(rewritten)
             if page is not None:
                 await reply.write(page.finish())
         except (ApiError, Disconnected, ValueError) as error:
@@ -108,13 +111,13 @@ class Proxying:
         return proxying.split_target(target)
 
     def identity(self) -> proxying.Fields:
-        """Return the headers that identify the user."""
+        """Return the headers that identify the user. A pod or a node gets none."""
         return []
 
     @asynccontextmanager
     async def connected(self) -> AsyncGenerator[Pipe, None]:
         """Connect to the upstream. Raises Unavailable."""
-        async with connected(self._upstream, self._nodes) as pipe:
+        async with connect_upstream(self._upstream, self._nodes) as pipe:
             yield await tls_pipe.wrap(pipe) if self._upstream.scheme == proxying.HTTPS else pipe
 
 
@@ -146,7 +149,7 @@ def _unreachable(error: Disconnected) -> Unavailable:
 
 def _response_error(group: ExceptionGroup) -> Exception:
     """Return the first error in the group that maps to a response, or else the group."""
-    for each in group.exceptions:
-        if isinstance(each, ApiError | HttpError | Disconnected):
-            return each
+    for error in group.exceptions:
+        if isinstance(error, ApiError | HttpError | Disconnected):
+            return error
     return group

@@ -1,5 +1,6 @@
-"""Records request metrics on completion: labels are resolved once, then counters increment.
+"""Records the metrics of REST requests and gRPC calls.
 
+A `Recording` follows one request. When it ends, it updates the `Series` of the request's labels.
 Labels name only served resources; all other requests share one series, so that clients cannot
 increase the cardinality.
 
@@ -20,8 +21,8 @@ from ..storage.etcd_timings import DURATIONS_S
 from ..wire.messages import Answer, Response
 from .paths import ResourcePath, parse
 
-SIZES: Final = tuple(10.0**power for power in range(3, 10))
-SLI_S: Final = tuple(limit for limit in DURATIONS_S if limit >= 0.05)
+SIZE_BUCKETS: Final = tuple(10.0**power for power in range(3, 10))
+SLI_BUCKETS_S: Final = tuple(limit for limit in DURATIONS_S if limit >= 0.05)
 LABELS: Final = ("verb", "group", "version", "resource", "subresource", "scope")
 
 _VERBS: Final = {
@@ -37,9 +38,10 @@ _CALL_VERBS: Final = {"create": "POST", "update": "PUT"}
 """Verb labels of gRPC calls; any other verb is labelled with its name in upper case."""
 _CALL_READS: Final = frozenset(("get", "list", "watch"))
 _OTHER: Final = "other"
-_CONNECTS: Final = frozenset(("attach", "exec", "portforward", "proxy"))
+_APPLY_TYPE: Final = "application/apply-patch"
+_CONNECT_SUBRESOURCES: Final = frozenset(("attach", "exec", "portforward", "proxy"))
 _ENDPOINTS: Final = frozenset(("healthz", "livez", "metrics", "openapi", "readyz", "version"))
-_SIZED: Final = frozenset(("GET", "LIST"))
+_SIZED_VERBS: Final = frozenset(("GET", "LIST"))
 _READ_METHODS: Final = frozenset(("GET", "HEAD", "OPTIONS"))
 _UNKNOWN_RESOURCE: Final = ResourcePath("", "", "")
 
@@ -51,17 +53,33 @@ Key = tuple[str, str, str, str, str, str, str]
 class Series:
     """The metrics of one label combination."""
 
-    __slots__ = ("codes", "key", "running", "seconds", "sizes", "sli_seconds", "throttled")
+    __slots__ = (
+        "codes",
+        "dry_run",
+        "key",
+        "labels",
+        "running",
+        "seconds",
+        "sizes",
+        "sli_seconds",
+        "throttled",
+        "verb",
+    )
 
     def __init__(self, key: Key, sli_seconds: Histogram) -> None:
         self.key = key
+        self.verb = key[0]
+        self.labels = key[:-1]
+        """The values of LABELS."""
+        self.dry_run = key[-1]
         self.codes: dict[int, int] = {}
+        """The number of completed requests, by status code."""
         self.seconds = Histogram(DURATIONS_S)
         self.sli_seconds = sli_seconds
         """Shared with the series that differs only in dry_run."""
         self.throttled = 0
         """Requests that APF rejected."""
-        self.sizes = Histogram(SIZES)
+        self.sizes = Histogram(SIZE_BUCKETS)
         self.running = 0
         """Watches and other streams that are open now."""
 
@@ -78,6 +96,7 @@ class Recorder:
         """Latencies without the time in APF queues and admission webhooks, by LABELS."""
         self._series: dict[Key, Series] = {}
         self._reads: BoundedCache[str, Series] = BoundedCache()
+        """The series of plain GET requests, by path."""
         self._resources = resources
         resources.custom.listeners.append(lambda before, after: self._reads.clear())
 
@@ -91,9 +110,11 @@ class Recorder:
 
     def forget(self, deleted: Collection[tuple[str, str]]) -> None:
         """Drop the series of deleted resources, given by group and plural."""
-        for key in [key for key in self._series if (key[1], key[3]) in deleted]:
-            del self._series[key]
-            self.sli_seconds.pop(key[:-1], None)
+        for series in self.series():
+            _verb, group, _version, plural, _subresource, _scope = series.labels
+            if (group, plural) in deleted:
+                del self._series[series.key]
+                self.sli_seconds.pop(series.labels, None)
 
     def of(self, request: http.Request, *, is_stream: bool) -> Series:
         """Return the series for a REST request."""
@@ -104,6 +125,7 @@ class Recorder:
         return self._find(request, is_stream=is_stream)
 
     def _find(self, request: http.Request, *, is_stream: bool) -> Series:
+        """Compute a REST request's labels, and return their series."""
         method = request.method
         path = parse(request.path)
         verb = _VERBS.get(method, _OTHER)
@@ -116,24 +138,21 @@ class Recorder:
             scope = "resource" if path.name or method == "POST" else "cluster"
             if path.namespace and scope == "cluster":
                 scope = "namespace"
-            if is_stream or labelled.subresource in _CONNECTS:
+            if is_stream or labelled.subresource in _CONNECT_SUBRESOURCES:
                 verb = "CONNECT" if labelled.subresource else "WATCH"
             elif not path.name:
                 verb = {"GET": "LIST", "DELETE": "DELETECOLLECTION"}.get(verb, verb)
-            if method not in _READ_METHODS and any(
-                name == "dryRun" and value for name, value in request.query
-            ):
-                dry_run = "All"
-            if method == "PATCH" and request.header("content-type").startswith(
-                "application/apply-patch"
-            ):
+            if method not in _READ_METHODS:
+                is_dry_run = any(name == "dryRun" and value for name, value in request.query)
+                dry_run = "All" if is_dry_run else ""
+            if method == "PATCH" and request.header("content-type").startswith(_APPLY_TYPE):
                 verb = "APPLY"
         return self._series_for(verb, labelled, scope, dry_run)
 
     def of_call(self, access: Access, verb: str, dry_run: str) -> Series:
         """Return the series for a gRPC call, shared with the equivalent REST request."""
         if access.path:
-            return self._series_for(verb, _endpoint(access.path), "", "")
+            return self._series_for(verb, _endpoint(access.path), scope="", dry_run="")
         scope = "resource" if access.name or verb == "POST" else "cluster"
         if access.namespace and scope == "cluster":
             scope = "namespace"
@@ -160,7 +179,7 @@ class Recorder:
         )
         cached_series = self._series.get(key)
         if cached_series is None:
-            sli_seconds = self.sli_seconds.setdefault(key[:-1], Histogram(SLI_S))
+            sli_seconds = self.sli_seconds.setdefault(key[:-1], Histogram(SLI_BUCKETS_S))
             cached_series = self._series[key] = Series(key, sli_seconds)
         return cached_series
 
@@ -172,32 +191,33 @@ class Recorder:
 class Recording:
     """The metrics recording of one in-flight request."""
 
-    __slots__ = ("_code", "_kind", "_recorder", "_series", "_started_s")
+    __slots__ = ("_code", "_inflight_kind", "_recorder", "_series", "_started_s")
 
     def __init__(self, recorder: Recorder, is_read: bool) -> None:
         self._recorder = recorder
         self._started_s = recorder.now_s()
         self._series: Series | None = None
         self._code = 0
-        self._kind = "readOnly" if is_read else "mutating"
-        recorder.inflight[self._kind] += 1
+        self._inflight_kind = "readOnly" if is_read else "mutating"
+        """The in-flight count that includes this request; "" once it has become a stream."""
+        recorder.inflight[self._inflight_kind] += 1
 
-    def _stream(self, series: Series) -> None:
+    def _start_stream(self, series: Series) -> None:
         """Move the request from the in-flight count to the long-running count."""
-        self._recorder.inflight[self._kind] -= 1
+        self._recorder.inflight[self._inflight_kind] -= 1
         self._code = 200
-        self._kind = ""
+        self._inflight_kind = ""
         self._series = series
         series.running += 1
 
     def end(self) -> None:
         """Record the request, unless the client disconnected before the response."""
-        if self._kind:
-            self._recorder.inflight[self._kind] -= 1
+        if self._inflight_kind:
+            self._recorder.inflight[self._inflight_kind] -= 1
         series = self._series
         if series is None:
             return
-        if not self._kind:
+        if not self._inflight_kind:
             series.running -= 1
         codes = series.codes
         code = self._code
@@ -226,11 +246,11 @@ class RestRecording(Recording):
     def record_response(self, response: Answer) -> None:
         """Record the response's status code and size."""
         if not isinstance(response, Response):
-            self._stream(self._recorder.of(self._request, is_stream=True))
+            self._start_stream(self._recorder.of(self._request, is_stream=True))
             return
         self._code = response.status
         series = self._series = self._recorder.of(self._request, is_stream=False)
-        if series.key[0] in _SIZED:
+        if series.verb in _SIZED_VERBS:
             body = response.body
             series.sizes.observe(len(body) if isinstance(body, bytes) else body.size)
 
@@ -245,19 +265,19 @@ class CallRecording(Recording):
         self._access = access
         self._dry_run = "All" if is_dry_run else ""
         self.verb = _CALL_VERBS.get(access.verb) or access.verb.upper()
-        if access.subresource in _CONNECTS:
+        if access.subresource in _CONNECT_SUBRESOURCES:
             self.verb = "CONNECT"
 
     def record_response(self, code: int) -> None:
         """Record the equivalent HTTP status code; a stream's code is fixed when it starts."""
-        if self._kind:
+        if self._inflight_kind:
             self._code = code
             self._series = self._recorder.of_call(self._access, self.verb, self._dry_run)
 
-    def streaming(self) -> None:
+    def record_stream_start(self) -> None:
         """Record the start of a long-running response."""
         verb = "CONNECT" if self._access.subresource else "WATCH"
-        self._stream(self._recorder.of_call(self._access, verb, ""))
+        self._start_stream(self._recorder.of_call(self._access, verb, ""))
 
 
 def _endpoint(path: str) -> ResourcePath:

@@ -1,4 +1,8 @@
-"""Renders objects in the requested form: in full, as a Table, or as metadata only."""
+"""Renders objects, lists and watch events in the format that the client negotiated.
+
+That `Form` has a media type (JSON, YAML or protobuf), and may convert objects to a Table or to
+PartialObjectMetadata. Objects arrive as JSON bytes, and are parsed only if the form requires it.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
@@ -53,13 +57,15 @@ class Renderer:
         now: Callable[[], datetime],
         subresource: str = "",
     ) -> None:
+        """`include` is the `includeObject` parameter, which tells what a Table's rows carry."""
         self._served = served
         self._strategy = _SCALES if subresource == "scale" else strategies.of(served)
         self._subresource = subresource
         self._form = form
         self._include = include or "Metadata"
         self._now = now
-        self._has_columns = False
+        self._has_sent_columns = False
+        """Whether a Table was rendered. Of a watch's Tables, only the first defines the columns."""
 
     @property
     def sends_entries(self) -> bool:
@@ -72,21 +78,20 @@ class Renderer:
 
     def one(self, raw: bytes, status: int = 200) -> Response:
         """Render one object or a Status."""
-        match self._form.convert:
-            case _ if _is_status(raw):
-                return response(raw, self._form, status)
-            case "":
-                return response(self._with_nulls(raw), self._form, status)
-            case "Table":
-                obj: Json = orjson.loads(raw)
-                metadata = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
-                return self._tree(self._table([obj], metadata), status)
-            case _:
-                return self._tree(
-                    self._partial(trees.members(orjson.loads(raw), "metadata")), status
-                )
+        if _is_status(raw):
+            return response(raw, self._form, status)
+        if not self._form.convert:
+            return response(self._with_nulls(raw), self._form, status)
+        obj: Json = orjson.loads(raw)
+        if self._form.convert == TABLE:
+            metadata = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
+            return self._response_of(self._table([obj], metadata), status)
+        return self._response_of(self._partial_object(trees.members(obj, "metadata")), status)
 
     def _with_nulls(self, raw: bytes) -> bytes:
+        """Add the nulls that Kubernetes' JSON has for some unset fields, and that are not
+        stored.
+        """
         if self._form.media_type == PROTOBUF_TYPE:
             return raw
         type_ = scheme.load().type_of(self._served, self._subresource)
@@ -97,9 +102,9 @@ class Renderer:
         """Render a list, yielding to the event loop during a long one."""
         form = self._form
         if form.convert == TABLE:
-            return self._tree(await self._table_of(list_result), 200)
+            return self._response_of(await self._table_of(list_result), 200)
         if form.convert:
-            return self._tree(await self._partial_list(list_result), 200)
+            return self._response_of(await self._partial_list(list_result), 200)
         if form.media_type == PROTOBUF_TYPE:
             return Response(200, await protobuf_list(list_result, self._served), PROTOBUF_TYPE)
         if form.media_type == decode.YAML_TYPE:
@@ -114,7 +119,7 @@ class Renderer:
         is_custom = isinstance(self._served, CustomResource)
         read = orjson.loads if is_custom else _parse_except_managed_fields
         result = self._table([], list_result.metadata)
-        async for chunk in self._pieces(list_result):
+        async for chunk in self._json_by_segment(list_result):
             result["rows"] += self._table(map(read, chunk), list_result.metadata)["rows"]
         self._strategy.arrange(result["rows"])
         if not result["rows"] and self._strategy.columns is Strategy.columns:
@@ -123,8 +128,10 @@ class Renderer:
 
     async def _partial_list(self, list_result: Listed) -> Json:
         items: list[Json] = []
-        async for chunk in self._pieces(list_result):
-            items += [self._partial(_unparsed(_MEMBERS.decode(raw)["metadata"])) for raw in chunk]
+        async for chunk in self._json_by_segment(list_result):
+            items += [
+                self._partial_object(_unparsed(_MEMBERS.decode(raw)["metadata"])) for raw in chunk
+            ]
         return {
             "kind": "PartialObjectMetadataList",
             "apiVersion": f"{_META}/{self._form.version}",
@@ -132,7 +139,7 @@ class Renderer:
             "items": items,
         }
 
-    async def _pieces(self, list_result: Listed) -> AsyncIterator[Iterator[bytes]]:
+    async def _json_by_segment(self, list_result: Listed) -> AsyncIterator[Iterator[bytes]]:
         """Yield the JSON of a list's objects by segment, letting other tasks run in between."""
         for number, segment in enumerate(list_result.segments):
             if number:
@@ -150,15 +157,16 @@ class Renderer:
         if self._streams_stored_json and isinstance(item, Delivery):
             return item.frame
         if self._form.convert != TABLE and isinstance(item, Delivery):
-            return item.form(self._form_name, self._frame)
+            return item.form(self._form_name, self._encode_delivery)
         obj = self._event_object(item)
         if self._form.convert == TABLE:
             version = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
             obj = self._table([obj], version)
-        return self._event(watching.type_of(item), obj)
+        return self._encode_event(watching.type_of(item), obj)
 
     @cached_property
     def _streams_stored_json(self) -> bool:
+        """Whether watch events can carry the cached JSON as it is."""
         is_json = not self._form.convert and self._form.media_type != PROTOBUF_TYPE
         served = self._served
         return is_json and versions.is_as_stored(served) and not nulls.has_nulls(served.type)
@@ -172,7 +180,7 @@ class Renderer:
 
     def error(self, error: ApiError) -> Response:
         """Return a watch response that consists of one ERROR event."""
-        return Response(200, self._event("ERROR", error.to_status()), self.stream_type)
+        return Response(200, self._encode_event("ERROR", error.to_status()), self.stream_type)
 
     def _event_object(self, item: WatchItem) -> Json:
         if isinstance(item, Bookmark):
@@ -180,26 +188,26 @@ class Renderer:
         else:
             obj = self._tree_of(item.entry)
         if self._form.convert == PARTIAL:
-            return self._partial(trees.members(obj, "metadata"))
+            return self._partial_object(trees.members(obj, "metadata"))
         return obj
 
-    def _frame(self, delivery: Delivery) -> bytes:
+    def _encode_delivery(self, delivery: Delivery) -> bytes:
         if self._form.convert:
-            return self._event(delivery.type, self._event_object(delivery))
+            return self._encode_event(delivery.type, self._event_object(delivery))
         if self._form.media_type != PROTOBUF_TYPE:
             raw = self._with_nulls(versions.json_of(delivery.entry, self._served))
             return b'{"type":"%b","object":%b}\n' % (delivery.type.encode(), raw)
         body = protobuf_of(self._served).body(delivery.entry)
         return wire.watch_frame(delivery.type, body)
 
-    def _event(self, type: str, obj: Json) -> bytes:
+    def _encode_event(self, type: str, obj: Json) -> bytes:
         if self._form.media_type != PROTOBUF_TYPE:
             return orjson.dumps({"type": type, "object": obj}) + b"\n"
         body = protobuf.encode(obj)
         assert body is not None
         return wire.watch_frame(type, body)
 
-    def _partial(self, metadata: Json | orjson.Fragment) -> Json:
+    def _partial_object(self, metadata: Json | orjson.Fragment) -> Json:
         return {
             "kind": "PartialObjectMetadata",
             "apiVersion": f"{_META}/{self._form.version}",
@@ -207,8 +215,8 @@ class Renderer:
         }
 
     def _table(self, objects: Iterable[Json], metadata: Json) -> Json:
-        with_columns = not self._has_columns
-        self._has_columns = True
+        with_columns = not self._has_sent_columns
+        self._has_sent_columns = True
         rendered = table.of(
             objects,
             self._strategy,
@@ -217,12 +225,13 @@ class Renderer:
             list_metadata=metadata,
             with_columns=with_columns,
         )
-        for row in rendered["rows"] if self._include == "Object" else ():
-            row["object"] = orjson.Fragment(self._with_nulls(orjson.dumps(row["object"])))
+        if self._include == "Object":
+            for row in rendered["rows"]:
+                row["object"] = orjson.Fragment(self._with_nulls(orjson.dumps(row["object"])))
         rendered["apiVersion"] = f"{_META}/{self._form.version}"
         return rendered
 
-    def _tree(self, tree: Json, status: int) -> Response:
+    def _response_of(self, tree: Json, status: int) -> Response:
         return response(orjson.dumps(tree), self._form, status)
 
     def _tree_of(self, entry: Entry) -> Json:
@@ -244,6 +253,7 @@ def _parse_except_managed_fields(raw: bytes) -> Json:
 
 
 def _unparsed(part: msgspec.Raw) -> orjson.Fragment:
+    """Wrap raw JSON so that orjson writes it out as it is."""
     return orjson.Fragment(bytes(part))
 
 
@@ -258,11 +268,11 @@ async def json_list(list_result: Listed, served: ResourceType) -> ListBody:
         served.resource.api_version.encode(),
         orjson.dumps(metadata),
     )
-    await _size(list_result, encoding)
+    await _encode_items(list_result, encoding)
     return ListBody(head, list_result.segments, encoding, b"]}")
 
 
-async def _size(list_result: Listed, encoding: Encoding) -> int:
+async def _encode_items(list_result: Listed, encoding: Encoding) -> int:
     """Encode the objects, yielding to the event loop in a long list; return their size."""
     size = 0
     for segment in list_result.segments:
@@ -277,7 +287,7 @@ async def protobuf_list(list_result: Listed, served: ResourceType) -> ListBody:
     encoding: Encoding = protobuf_of(served)
     metadata = wire.encode(scheme.load().types["meta.v1.ListMeta"], list_result.metadata)
     head = wire.list_head(metadata)
-    size = len(head) + await _size(list_result, encoding)
+    size = len(head) + await _encode_items(list_result, encoding)
     start = wire.envelope_head(served.resource.api_version, served.list_kind, size)
     return ListBody(start + head, list_result.segments, encoding, wire.ENVELOPE_TAIL)
 
@@ -286,11 +296,12 @@ async def yaml_list(list_result: Listed, served: ResourceType) -> bytes:
     """Return a list as YAML, item by item, since each takes about a millisecond."""
     encoding = json_items_of(served)
     chunks = ["apiVersion: ", served.resource.api_version, "\nitems:"]
+    head_length = len(chunks)
     for entry in list_result.items:
         chunks.append("\n- " + _yaml(orjson.loads(encoding.of(entry))).replace("\n", "\n  "))
         if len(chunks) % YAML_BATCH_SIZE == 0:
             await asyncio.sleep(0)
-    if len(chunks) == 3:
+    if len(chunks) == head_length:
         chunks.append(" []")
     chunks.append("\n" + _yaml({"kind": served.list_kind, "metadata": list_result.metadata}) + "\n")
     return "".join(chunks).encode()

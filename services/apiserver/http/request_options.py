@@ -15,7 +15,9 @@ from ..writing.patches import PatchType
 from ..writing.registry import Options
 
 _OPTIONS = {
-    method: Resource("meta.k8s.io", "v1", f"{verb}Options", f"{verb.lower()}options", False)
+    method: Resource(
+        "meta.k8s.io", "v1", f"{verb}Options", f"{verb.lower()}options", namespaced=False
+    )
     for method, verb in (
         ("POST", "Create"),
         ("PUT", "Update"),
@@ -37,14 +39,14 @@ def has_initial_events(query: Query) -> bool:
     return query.text("resourceVersion") in ("", "0") or query.flag("sendInitialEvents")
 
 
-def options(request: Request) -> Options:
+def write_options(request: Request) -> Options:
     """Return the options of a write. Raises BadRequest, Invalid."""
     query = request.query
     manager = query.text("fieldManager")
     if manager:
         check_manager(manager, _OPTIONS[request.method])
     elif request.header("content-type").startswith(PatchType.APPLY.value):
-        manager = ""
+        manager = ""  # an apply gets no default, and is rejected later
     else:
         manager = request.header("user-agent").partition("/")[0][:NAME_CHARS_MAX] or UNKNOWN
     validation = query.text("fieldValidation")
@@ -68,7 +70,7 @@ def is_dry_run(request: Request) -> bool:
     return bool(values)
 
 
-def deletion(query: Query) -> Json:
+def delete_options_of(query: Query) -> Json:
     """Return the DeleteOptions in the query string."""
     delete_options: Json = {}
     if (grace_s := query.number("gracePeriodSeconds")) is not None:

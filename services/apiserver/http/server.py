@@ -1,4 +1,8 @@
-"""The HTTP server: adapts the transport's requests and responses to the types of `messages.py`."""
+"""The REST server: receives requests from the HTTP transport, and sends the handler's answers.
+
+It converts between the transport's types and those of `wire/messages.py`. It also does what every
+request needs: an audit ID, metrics, a Status for an error, and gzip.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -53,7 +57,8 @@ GZIP_BYTES_MIN = 128 << 10
 JOINED_BYTES_MAX = 256 << 10
 """A list up to this size is sent in a single write."""
 
-LIMITS = HttpLimits(body_bytes_max=BODY_BYTES_MAX, headers_max=2048)  # one for each group of a user
+LIMITS = HttpLimits(body_bytes_max=BODY_BYTES_MAX, headers_max=2048)
+"""Many headers are allowed, because each group of a user may have its own."""
 
 log = get_logger("http")
 
@@ -76,7 +81,8 @@ class HttpServer:
     ) -> None:
         self._auditor = auditor
         self._audit_prefix = (ids or SystemIds()).uid()[:24]
-        self._requests = 0
+        """A UUID without its last 12 digits, which the request count fills in."""
+        self._request_count = 0
         self._handler = handler
         self._recorder = recorder
         self._is_secure = tls is not None
@@ -130,25 +136,25 @@ class HttpServer:
         client_id = request.headers.fields.get(b"audit-id")
         if client_id:
             return client_id.decode("latin-1")
-        self._requests += 1
-        return f"{self._audit_prefix}{self._requests:012x}"
+        self._request_count += 1
+        return f"{self._audit_prefix}{self._request_count:012x}"
 
     async def _handle(self, request: http.Request, extra_headers: Headers) -> Answer:
         """Handle a request, converting every error into an error response."""
         try:
-            return await self._handler.handle(_request(request, extra_headers))
+            return await self._handler.handle(_handler_request(request, extra_headers))
         except ApiError as error:
-            return _error(error, request)
+            return _status_response(error, request)
         except HttpError as error:
             if error.status != 413:
                 raise
-            return _error(
+            return _status_response(
                 RequestEntityTooLarge(f"Request entity too large: limit is {BODY_BYTES_MAX}"),
                 request,
             )
         except Exception:
             log.exception("request failed", method=request.method, path=request.path)
-            return _error(
+            return _status_response(
                 Internal("an error on the server prevented the request from succeeding"), request
             )
 
@@ -169,22 +175,24 @@ class HttpServer:
                 await _run_upgrade(opening, response, extra_headers)
 
 
-def _request(request: http.Request, extra_headers: Headers) -> Request:
+def _handler_request(request: http.Request, extra_headers: Headers) -> Request:
+    _, audit_id = extra_headers[0]  # `_serve` puts it first
+    parameters = request.query
     return Request(
         method=request.method,
         path=request.path,
-        query=Query(parameters) if (parameters := request.query) else NO_QUERY,
+        query=Query(parameters) if parameters else NO_QUERY,
         headers=request.headers,
         read=request.read,
         peer=request.peer,
         target=request.target.decode("latin-1"),
-        audit_id=extra_headers[0][1],
+        audit_id=audit_id,
         response_headers=extra_headers,
         upgrade=request.upgrade,
     )
 
 
-def _error(error: ApiError, request: http.Request) -> Response:
+def _status_response(error: ApiError, request: http.Request) -> Response:
     headers = [("Cache-Control", "no-cache, private")]
     if wait_s := error.details.get("retryAfterSeconds"):
         headers.append(("Retry-After", str(wait_s)))
@@ -198,7 +206,7 @@ async def _send_response(
     request: http.Request, reply: Reply, response: Response, extra_headers: Headers
 ) -> None:
     body = response.body
-    # Not a tuple, which would be cached: each response has its own Audit-Id.
+    # A list, because the transport caches a tuple of headers, and each Audit-Id is different.
     headers = [*extra_headers, *response.headers, ("Content-Type", response.content_type)]
     size = len(body) if isinstance(body, bytes) else body.size
     if size >= GZIP_BYTES_MIN and _wants_gzip(request, response):
@@ -245,7 +253,7 @@ async def _run_upgrade(opening: HttpOpening, response: Upgrade, extra_headers: H
     except ApiError as error:
         if reply.is_started:
             raise
-        await _send_response(request, reply, _error(error, request), extra_headers)
+        await _send_response(request, reply, _status_response(error, request), extra_headers)
     except Disconnected:
         log.debug("client disconnected", path=request.path)
     await opening.close()

@@ -84,5 +84,5 @@ def _etag_matches(etag: str, if_none_match: str) -> bool:
     """Return whether If-None-Match matches an ETag. Source: RFC 9110, 13.1.2."""
     if not if_none_match:
         return False
-    etags = [one.strip().removeprefix("W/") for one in if_none_match.split(",")]
+    etags = [tag.strip().removeprefix("W/") for tag in if_none_match.split(",")]
     return etag in etags or "*" in etags

@@ -72,8 +72,9 @@ class Streams:
                 target, partial(_connect_options, request.query, request.path)
             )
             return await self._proxy(target, request)
+        # A sealed log travels encrypted in the request itself, so its pod need not exist any more.
         is_log = target.subresource == "log" and request.method == "GET"
-        if is_log and (sealed := request.query.text("sealed")):  # the pod need not exist any more
+        if is_log and (sealed := request.query.text("sealed")):
             log = self._operations.sealed_logs.open(target.namespace, target.name, sealed)
             return Response(200, log, TEXT_TYPE)
         pod = await self.pod(target, request.query)
@@ -107,6 +108,7 @@ class Streams:
         return Upgrade(Proxying(upstream, self._nodes).run)
 
     def _kubelet(self, node: Json, proxy_name: ProxyName) -> Answer:
+        """Return an upgrade that proxies the request to a node agent's kubelet API."""
         from .kubelet import KubeletProxying
         from .upstreams import of_node
 
@@ -116,6 +118,7 @@ class Streams:
         return Upgrade(KubeletProxying(of_node(node, proxy_name), self._nodes, context).run)
 
     def _console(self, pod: Json, target: Target, request: Request) -> Answer:
+        """Return an upgrade that runs an exec or attach session."""
         from pybernetes.streaming.exec import Session
 
         node, start = console_start(pod, request.query, is_exec=target.subresource == "exec")
@@ -149,7 +152,7 @@ class Streams:
 
 def console_start(pod: Json, query: Query, *, is_exec: bool) -> tuple[str, pb.ExecStart]:
     """Return the node and the first message of an exec or attach session. Raises BadRequest."""
-    start = _start(pod, query, is_exec=is_exec)
+    start = _exec_start(pod, query, is_exec=is_exec)
     node = _node_of(pod)
     phase = trees.text(pod, "status.phase")
     if phase in _TERMINAL_PHASES:
@@ -178,7 +181,8 @@ def _connect_options(query: Query, path: str, kind: Type) -> Json:
     """Convert a request's query parameters to an options kind, such as PodExecOptions."""
     options: Json = {}
     if "path" in kind.fields:
-        options["path"] = split_target(path)[1]
+        _prefix, proxied_path, _query = split_target(path)
+        options["path"] = proxied_path
     for name, field in kind.fields.items():
         if name not in query:
             continue
@@ -186,7 +190,7 @@ def _connect_options(query: Query, path: str, kind: Type) -> Json:
         if field.scalar is Scalar.BOOL:
             options[name] = query.flag(name)
         elif field.scalar is Scalar.INT32:
-            options[name] = [int(each) for each in ",".join(values).split(",") if each.isdecimal()]
+            options[name] = [int(port) for port in ",".join(values).split(",") if port.isdecimal()]
         else:
             options[name] = values if field.repeated else values[0]
     return options
@@ -197,7 +201,7 @@ def _protocols(request: Request) -> list[str]:
     if request.upgrade not in ("websocket", "spdy/3.1"):
         raise BadRequest("Upgrade request required")
     offered = request.header(PROTOCOL_HEADER)
-    return [each.strip() for each in offered.split(",") if each.strip()]
+    return [name.strip() for name in offered.split(",") if name.strip()]
 
 
 def _node_of(pod: Json) -> str:
@@ -208,7 +212,7 @@ def _node_of(pod: Json) -> str:
     return node
 
 
-def _start(pod: Json, query: Query, *, is_exec: bool) -> pb.ExecStart:
+def _exec_start(pod: Json, query: Query, *, is_exec: bool) -> pb.ExecStart:
     """Build the ExecStart message for exec or attach. Raises BadRequest."""
     container = choose(pod, query.text("container"))
     command = query.all("command") if is_exec else []

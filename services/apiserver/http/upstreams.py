@@ -13,7 +13,7 @@ from pybernetes.contracts import node_agents
 from pybernetes.machinery.errors import NotFound, Unavailable
 from pybernetes.machinery.resource import Json
 
-from ..backends.resolving import Upstream, port_named, ready_endpoints
+from ..backends.resolving import Upstream, name_of_port, ready_endpoints
 from ..core import trees
 from ..core.streams.proxying import DEFAULT_PORTS, HTTP, ProxyName, parse_name, parse_port
 from ..operations import Operations, Selectors, Target
@@ -43,7 +43,10 @@ class Upstreams:
         return await self._of_service(tree, proxy_name)
 
     async def _of_service(self, service: Json, proxy_name: ProxyName) -> Upstream:
-        """Only pods of its namespace count, so that endpoints cannot point at other hosts."""
+        """Choose a ready endpoint of a Service at random. Raises Unavailable if there is none.
+
+        Only pods of the Service's namespace count, so that endpoints cannot point at other hosts.
+        """
         port_name = _port_name(service, proxy_name)
         namespace = trees.namespace_of(service)
         slice_type = self._operations.resources.find("discovery.k8s.io", "v1", "endpointslices")
@@ -56,12 +59,14 @@ class Upstreams:
         endpoints = ready_endpoints(slices, namespace, port_name, proxy_name.scheme or HTTP)
         pods = self._operations.resources.find("", "v1", "pods")
         self._rng.shuffle(endpoints)
-        for endpoint in (each for each in endpoints if each.pod):
+        for endpoint in endpoints:
+            if not endpoint.pod:
+                continue
             with suppress(NotFound):
                 pod = orjson.loads(
                     await self._operations.get(Target(pods, namespace, endpoint.pod))
                 )
-                if endpoint.host in (each["ip"] for each in trees.items(pod, "status.podIPs")):
+                if endpoint.host in (pod_ip["ip"] for pod_ip in trees.items(pod, "status.podIPs")):
                     node = trees.text(pod, "spec.nodeName")
                     uid = trees.text(pod, "metadata.uid")
                     return replace(endpoint, node=node, pod_uid=uid)
@@ -79,12 +84,14 @@ def of_pod(pod: Json, proxy_name: ProxyName) -> Upstream:
         for container in trees.items(pod, "spec.containers")
         for port in trees.items(container, "ports")[:1]
     ]
+    if proxy_name.port:
+        port = parse_port(proxy_name.port)
+    else:
+        port = declared[0] if declared else DEFAULT_PORTS[scheme]
     return Upstream(
         scheme=scheme,
         host=host,
-        port=parse_port(proxy_name.port)
-        if proxy_name.port
-        else [*declared, DEFAULT_PORTS[scheme]][0],
+        port=port,
         node=trees.text(pod, "spec.nodeName"),
         namespace=trees.namespace_of(pod),
         pod=proxy_name.name,
@@ -94,7 +101,7 @@ def of_pod(pod: Json, proxy_name: ProxyName) -> Upstream:
 
 def of_node(node: Json, proxy_name: ProxyName) -> Upstream:
     """Return a node backend at the requested port."""
-    addresses = {each["type"]: each["address"] for each in trees.items(node, "status.addresses")}
+    addresses = {item["type"]: item["address"] for item in trees.items(node, "status.addresses")}
     host = next((addresses[kind] for kind in NODE_ADDRESSES if kind in addresses), "")
     host = trees.annotations_of(node).get(node_agents.NODE_IP, host)
     if not host:
@@ -109,4 +116,4 @@ def _port_name(service: Json, proxy_name: ProxyName) -> str:
     """Return the name of the requested Service port."""
     if not proxy_name.port.isdigit():
         return proxy_name.port
-    return port_named(service, int(proxy_name.port))
+    return name_of_port(service, int(proxy_name.port))

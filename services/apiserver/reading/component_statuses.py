@@ -29,13 +29,13 @@ class Components:
         """Return the status of every component."""
         problems = await self._etcd.problems()
         now = self._clock.now()
-        return [
-            *(
-                component_health.of_lease(name, self._lease(lease), now)
-                for name, lease in component_health.LEASES.items()
-            ),
-            *(component_health.of_member(*each) for each in enumerate(problems)),
+        statuses = [
+            component_health.of_lease(name, self._lease(lease), now)
+            for name, lease in component_health.LEASES.items()
         ]
+        for index, problem in enumerate(problems):
+            statuses.append(component_health.of_member(index, problem))
+        return statuses
 
     def _lease(self, name: str) -> Json | None:
         key = paths.key(_LEASES, component_health.NAMESPACE, name)

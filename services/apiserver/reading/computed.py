@@ -48,7 +48,8 @@ class Computed:
         self, served: ResourceType, selection: Selection, options: ListOptions
     ) -> Listed:
         """Return the selected objects."""
-        return Listed(tuple(cut([*await self._compute(served.resource, selection)])), 0)
+        entries = await self._compute(served.resource, selection)
+        return Listed(segments=tuple(cut([*entries])), revision=0)
 
     async def _compute(self, resource: Resource, selection: Selection) -> Sequence[Entry]:
         fields_of = strategies.for_resource(resource.group, resource.plural).selectable_fields
@@ -58,8 +59,8 @@ class Computed:
                 paths.key(resource, trees.namespace_of(obj), trees.name_of(obj)),
                 trees.namespace_of(obj),
                 orjson.dumps({**obj, "apiVersion": resource.api_version}),
-                0,
-                fields_of,
+                revision=0,
+                fields_of=fields_of,
             )
             for obj in objects
         ]

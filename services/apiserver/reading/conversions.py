@@ -1,7 +1,8 @@
 """Converts custom resources between versions through a CRD's conversion webhook.
 
-Decision code cannot await: it raises Unconverted and is retried once the webhook's response is
-cached. Objects in the watch cache are converted once per version, for all readers and watchers.
+The code that needs a converted object is synchronous. It raises `Unconverted`, which names the
+object and the wanted version, and is run again once the webhook's response is cached. Objects in
+the watch cache are converted once per version, for all readers and watchers.
 """
 
 import asyncio
@@ -63,8 +64,14 @@ class Conversions:
         """Convert objects of one CRD to one version with its webhook. Raises Unexplained."""
         crd = missing[0].versions.crd_name
         first = missing[0].obj
-        request = first["kind"], trees.text(first, "metadata.namespace")
-        outcome = Outcome("customresourcedefinitions", crd, "", *request)
+        namespace = trees.text(first, "metadata.namespace")
+        outcome = Outcome(
+            plural="customresourcedefinitions",
+            name=crd,
+            webhook="",
+            kind=first["kind"],
+            namespace=namespace,
+        )
         try:
             await self._call(missing, is_list=is_list)
         except ApiError as error:
@@ -73,15 +80,16 @@ class Conversions:
         self._record(outcome)
 
     async def _call(self, missing: Sequence[Unconverted], *, is_list: bool) -> None:
-        objects = missing[0].versions
+        """Send one ConversionReview, and cache the objects of its response."""
+        crd_versions = missing[0].versions
         target = missing[0].wanted
         first = missing[0].obj
-        webhook = trees.members(objects.conversion, "webhook")
+        webhook = trees.members(crd_versions.conversion, "webhook")
         subject = f"{first['apiVersion']}, Kind={first['kind']}"
         if is_list:
-            subject = f"{target}, Kind={objects.list_kind}"
+            subject = f"{target}, Kind={crd_versions.list_kind}"
         review = conversion.review(
-            [each.obj for each in missing],
+            [unconverted.obj for unconverted in missing],
             target,
             self._ids.uid(),
             trees.items(webhook, "conversionReviewVersions"),
@@ -91,8 +99,8 @@ class Conversions:
         except ApiError as error:
             raise conversion.failed(subject, error.message) from None
         converted_objects = conversion.converted(review, response, subject, is_list=is_list)
-        for each, converted in zip(missing, converted_objects, strict=True):
-            objects.cache_response(each.obj, target, converted)
+        for unconverted, converted in zip(missing, converted_objects, strict=True):
+            crd_versions.cache_response(unconverted.obj, target, converted)
 
 
 async def ensure_converted(
@@ -102,25 +110,34 @@ async def ensure_converted(
     if not isinstance(served, CustomResource) or not served.definition.uses_webhook:
         return
     waiting = list(entries)
-    while missing := _missing(waiting, served):
-        converter = missing[0][1].converter
-        idle = [each for each in missing if (each[0], served.form) not in converter.in_flight]
-        if not idle:
-            await converter.in_flight[missing[0][0], served.form].wait()
+    while missing := _find_unconverted(waiting, served):
+        first_entry, first_unconverted = missing[0]
+        converter = first_unconverted.converter
+        idle = [
+            (entry, unconverted)
+            for entry, unconverted in missing
+            if (entry, served.form) not in converter.in_flight
+        ]
+        if not idle:  # other requests are converting all of them
+            await converter.in_flight[first_entry, served.form].wait()
             continue
+        # One review takes as many objects as fit its limits, and at least one.
         sizes = accumulate(len(entry.raw) for entry, _ in idle[:RESPONSES_MAX])
         count = max(1, sum(size <= REVIEW_BYTES for size in sizes))
         await _convert(idle[:count], served, is_list=is_list)
         waiting = [entry for entry, _ in missing]
 
 
-def _missing(entries: Iterable[Entry], served: CustomResource) -> list[tuple[Entry, Unconverted]]:
+def _find_unconverted(
+    entries: Iterable[Entry], served: CustomResource
+) -> list[tuple[Entry, Unconverted]]:
+    """Return the entries that still need the webhook, each with the conversion that it needs."""
     missing = []
     for entry in entries:
         try:
             versions.json_of(entry, served)
-        except Unconverted as found:
-            missing.append((entry, found))
+        except Unconverted as unconverted:
+            missing.append((entry, unconverted))
     return missing
 
 
@@ -128,12 +145,13 @@ async def _convert(
     missing: list[tuple[Entry, Unconverted]], served: CustomResource, *, is_list: bool
 ) -> None:
     """Convert entries that have no conversion in flight yet."""
-    converter = missing[0][1].converter
+    _, first_unconverted = missing[0]
+    converter = first_unconverted.converter
     done = asyncio.Event()
     pending = [(entry, served.form) for entry, _ in missing]
     converter.in_flight.update(dict.fromkeys(pending, done))
     try:
-        await converter.convert([obj for _, obj in missing], is_list=is_list)
+        await converter.convert([unconverted for _, unconverted in missing], is_list=is_list)
         for entry, _ in missing:
             versions.json_of(entry, served)  # caches the result
     except ApiError as error:
@@ -145,6 +163,6 @@ async def _convert(
         ]
         raise
     finally:
-        for position in pending:
-            del converter.in_flight[position]
+        for in_flight_key in pending:
+            del converter.in_flight[in_flight_key]
         done.set()

@@ -40,14 +40,16 @@ class ConvertedFields:
         return self._deleted_event(event.previous, event.entry.revision) if was_selected else None
 
     def _deleted_event(self, previous: Entry, revision: int) -> Delivery:
+        """Return the DELETED event for an object that no longer matches the selector."""
         tree = orjson.loads(versions.json_of(previous, self._served))
         tree["metadata"]["resourceVersion"] = str(revision)
         entry = previous.at(revision)
+        # Cache the converted JSON, so that the new entry needs no webhook call.
         entry.form(self._served.form, lambda _: orjson.dumps(tree))
         return Delivery("DELETED", entry)
 
 
-def split(
+def split_selection(
     served: ResourceType, selection: Selection, fields_of: FieldsOf
 ) -> tuple[Selection, ConvertedFields | None]:
     """Split a selection into the part for stored objects and the part that needs conversion."""

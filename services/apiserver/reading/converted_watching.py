@@ -12,7 +12,7 @@ from ..core.watching.watch_cache import Delivery
 from ..core.writing import versions
 from ..storage.cache import Caches
 from .conversions import ensure_converted
-from .converted_fields import split
+from .converted_fields import split_selection
 from .watching import EventCounter, Watch, WatchItem, WatchOptions
 
 log = get_logger("watching")
@@ -40,7 +40,7 @@ class ConvertedWatch(Watch):
     ) -> None:
         """Raises Gone if the events after the revision are no longer available."""
         fields_of = caches.fields_of(versions.stored_as(served))
-        stored_selection, self._fields = split(served, selection, fields_of)
+        stored_selection, self._fields = split_selection(served, selection, fields_of)
         super().__init__(
             caches,
             served,
@@ -67,19 +67,20 @@ class ConvertedWatch(Watch):
     def take(self) -> Sequence[WatchItem]:
         """Return the pending events, up to the first that is not yet converted."""
         self._pending += super().take()
-        return self._converted()
+        return self._take_converted()
 
     def bookmark(self) -> Sequence[WatchItem]:
         """Queue a bookmark behind the pending events, and return those that are converted."""
-        self._pending += [*super().take(), *self._progress()]
-        return self._converted()
+        self._pending += [*super().take(), *self._next_bookmark()]
+        return self._take_converted()
 
     @property
     def is_cut(self) -> bool:
         """Whether the watch fell too far behind or conversion failed; the client must relist."""
         return self._is_broken or super().is_cut
 
-    def _converted(self) -> Sequence[WatchItem]:
+    def _take_converted(self) -> Sequence[WatchItem]:
+        """Take the pending events up to the first unconverted one, and start converting that."""
         ready: list[WatchItem] = []
         count = 0
         for item in self._pending:
@@ -103,6 +104,7 @@ class ConvertedWatch(Watch):
         return ready
 
     async def _convert_pending(self) -> None:
+        """Call the webhook for the pending events, and then wake the sender."""
         changes = [item for item in self._pending if isinstance(item, Delivery)]
         entries = [item.entry for item in changes]
         if self._fields is not None:

@@ -77,15 +77,15 @@ class Page:
     """The number of objects after this page; None if a selector makes it unknown."""
 
 
-async def page(
+async def read_page(
     objects: Ordered,
     prefix: str,
     selection: Selection,
     limit: int,
     start: str = "",
-    size: float = inf,
+    bytes_left: float = inf,
 ) -> Page:
-    """Return at most `limit` objects from `start` on, fewer once they reach `size` bytes.
+    """Return at most `limit` objects from `start` on, fewer once they use up `bytes_left`.
 
     With a limit of 0, return all of them. `objects` must not change meanwhile.
     """
@@ -96,12 +96,12 @@ async def page(
             await asyncio.sleep(0)
         if not selection.matches(entry):
             continue
-        if limit > 0 and (len(items) == limit or size <= 0):
+        if limit > 0 and (len(items) == limit or bytes_left <= 0):
             last = items[-1].key
             remaining = objects.count(prefix, last) if selection.selects_all else None
             return Page(items, last[len(prefix) :] + "\0", remaining)
         items.append(entry)
-        size -= len(entry.raw)
+        bytes_left -= len(entry.raw)
     return Page(items, "", None)
 
 
@@ -115,7 +115,7 @@ class Snapshots:
 
     def keep(self, resource: Resource, revision: int, objects: Ordered) -> None:
         """Store a resource's snapshot at a revision."""
-        self.forget(0)
+        self.forget(before=0)  # drops only those that retain too much memory
         self._snapshots[resource, revision] = objects, self._budget.added_bytes
         self._snapshots.move_to_end((resource, revision))
         if len(self._snapshots) > SNAPSHOTS_MAX:
@@ -127,7 +127,8 @@ class Snapshots:
         if snapshot is None:
             return None
         self._snapshots.move_to_end((resource, revision))
-        return snapshot[0]
+        objects, _ = snapshot
+        return objects
 
     def forget(self, before: int) -> None:
         """Drop snapshots older than a revision, so that lists expire with compaction.
@@ -136,11 +137,12 @@ class Snapshots:
         may be larger than the whole watch history.
         """
         for key, (_, added_bytes) in list(self._snapshots.items()):
-            if key[1] < before or self._budget.added_bytes - added_bytes > TOTAL_BYTES_MAX:
+            _, revision = key
+            if revision < before or self._budget.added_bytes - added_bytes > TOTAL_BYTES_MAX:
                 del self._snapshots[key]
 
 
-def expired(start: str) -> Gone:
+def expired_token_error(start: str) -> Gone:
     """Return the Gone error for a compacted page, with a token for an inconsistent list."""
     error = Gone(
         "The provided continue parameter is too old to display a consistent list result. You can "

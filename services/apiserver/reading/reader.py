@@ -1,6 +1,10 @@
-"""Serves get, list and watch from the caches, with the requested resourceVersion semantics.
+"""Serves get and list, with the requested resourceVersion semantics.
 
-A read without a resourceVersion goes to the store if the caches are late.
+- A read without a resourceVersion must be current. It asks the store for its revision, and waits
+  for the caches to reach it. If they are late, it reads from the store.
+- A read with a resourceVersion is served from the caches, once they are at least that new.
+- A list at an exact revision is read from the store.
+- A later page of a list is read from the first page's snapshot, or else from the store.
 
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions, and
 Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher/delegator.go.
@@ -26,8 +30,8 @@ from ..storage import paths
 from ..storage.cache import Caches
 from ..storage.etcd import CompactedError, Etcd, KeyValue, prefix_end
 from .conversions import ensure_converted
-from .converted_fields import split
-from .paging import NEWEST, Page, Snapshots, Token, expired, page
+from .converted_fields import split_selection
+from .paging import NEWEST, Page, Snapshots, Token, expired_token_error, read_page
 
 GET_CACHE_WAIT_S = 0.5
 LIST_CACHE_WAIT_S = 3.0
@@ -125,7 +129,7 @@ class Reader:
     ) -> Listed:
         """Return the selected objects. Raises Gone if the requested revision is compacted."""
         stored = versions.stored_as(served)
-        selection, fields = split(served, selection, self._caches.fields_of(stored))
+        selection, fields = split_selection(served, selection, self._caches.fields_of(stored))
         list_result = await self._list(served, selection, options)
         self._caches.unreadable.check(stored, selection.namespace, selection.name)
         if options.limit <= 0 and options.message_bytes < inf:
@@ -142,21 +146,22 @@ class Reader:
             return False
         stored = versions.stored_as(served)
         prefix = paths.collection(stored, namespace)
-        return any(self._caches.of(stored).segments(prefix)) or any(
-            key.startswith(prefix) for key in self._caches.unreadable.of(stored)
-        )
+        if any(self._caches.of(stored).segments(prefix)):
+            return True
+        return any(key.startswith(prefix) for key in self._caches.unreadable.of(stored))
 
     async def _list(
         self, served: ResourceType, selection: Selection, options: ListOptions
     ) -> Listed:
-        _check(options)
+        _check_options(options)
         stored = versions.stored_as(served)
         prefix = paths.collection(stored, selection.namespace)
         if options.continue_:
             return await self._list_continued(stored, prefix, selection, options)
-        wants_page = options.limit > 0 and not options.match
         version = options.resource_version
-        if options.match == EXACT or (wants_page and version not in ("", "0")):
+        # Without resourceVersionMatch, a limit makes a resourceVersion exact.
+        is_implicitly_exact = options.limit > 0 and not options.match and version not in ("", "0")
+        if options.match == EXACT or is_implicitly_exact:
             revision = parse_version(version)
             await self._caches.reached(revision)
             try:
@@ -193,16 +198,16 @@ class Reader:
             return await self._list_newest(stored, prefix, selection, options, "", token.start)
         snapshot = self._snapshots.find(stored, token.revision)
         if snapshot is not None:
-            result_page = await page(
+            result_page = await read_page(
                 snapshot, prefix, selection, options.limit, token.start, options.page_bytes
             )
-            return _listed(result_page, token.revision)
+            return _page_to_list(result_page, token.revision)
         try:
             return await self._list_store(
                 stored, prefix, token.start, token.revision, selection, options
             )
         except CompactedError:
-            raise expired(token.start) from None
+            raise expired_token_error(token.start) from None
 
     async def _wait_for_cache(self, resource_version: str, wait_s: float) -> int | None:
         """Return None once the caches can serve a read, or else the revision that they lack.
@@ -226,16 +231,17 @@ class Reader:
         cache = self._caches.of(stored)
         if options.limit <= 0 and selection.selects_all and not start:
             return Listed(tuple(cache.segments(prefix)), cache.revision)
-        # Also before the scan, during which an object that the snapshot lacks may be repaired.
+        # `list` checks this again afterwards. That is not enough: an unreadable object, which the
+        # snapshot lacks, may be repaired during the scan.
         self._caches.unreadable.check(stored, selection.namespace, selection.name)
         objects = cache.snapshot()
         revision = cache.revision
-        result_page = await page(
+        result_page = await read_page(
             objects, prefix, selection, options.limit, start, options.page_bytes
         )
         if result_page.following:
             self._snapshots.keep(stored, revision, objects)
-        return _listed(result_page, revision)
+        return _page_to_list(result_page, revision)
 
     async def _list_store(
         self,
@@ -246,6 +252,7 @@ class Reader:
         selection: Selection,
         options: ListOptions,
     ) -> Listed:
+        """Read a list or a page from the store, from the key `start` on. Raises CompactedError."""
         limit = options.limit
         size = 0
         items: list[Entry] = []
@@ -260,20 +267,18 @@ class Reader:
                     items.append(entry)
                     size += len(entry.raw)
                     items_left = result_page.count - index - 1
-                    if (
-                        limit > 0
-                        and items_left
-                        and (len(items) == limit or size >= options.page_bytes)
-                    ):
+                    is_full = limit > 0 and (len(items) == limit or size >= options.page_bytes)
+                    if is_full and items_left:
                         following = item.key[len(prefix) :] + "\0"
                         remaining = items_left if selection.selects_all else None
-                        return _listed(Page(items, following, remaining), revision)
-        return _listed(Page(items, "", None), revision)
+                        return _page_to_list(Page(items, following, remaining), revision)
+        return _page_to_list(Page(items, following="", remaining=None), revision)
 
     def _past_entry(self, item: KeyValue, stored: Resource, selection: Selection) -> Entry:
-        """Decode an object at an old revision.
+        """Decode an object as it was at an old revision.
 
-        If only that version is unreadable, it has expired.
+        If it is unreadable, raises StorageReadError while the selection still has unreadable
+        objects. Otherwise raises CompactedError, so that the client lists a newer revision.
         """
         try:
             return self._caches.entry_of(item, stored)
@@ -291,12 +296,12 @@ def _check_size(list_result: Listed, bytes_max: float) -> None:
         )
 
 
-def _listed(result_page: Page, revision: int) -> Listed:
+def _page_to_list(result_page: Page, revision: int) -> Listed:
     token = Token(revision, result_page.following).encode() if result_page.following else ""
     return Listed(tuple(cut(result_page.items)), revision, token, result_page.remaining)
 
 
-def _check(options: ListOptions) -> None:
+def _check_options(options: ListOptions) -> None:
     check_list(
         match=options.match,
         version=options.resource_version,

@@ -24,14 +24,15 @@ def selection(
     by_labels = labels.parse(label_selector) if label_selector.strip() else None
     by_fields: FieldSelector | None = None
     if field_selector:
-        parsed = _checked(fields.parse(field_selector), served)
+        parsed = _to_stored_selector(fields.parse(field_selector), served)
+        # A required name is looked up directly, so it is taken out of the field selector.
         name = name or parsed.required(_NAME) or ""
         terms = tuple(term for term in parsed.terms if term.field != _NAME or term.is_negated)
         by_fields = FieldSelector(terms) if terms else None
     return Selection(namespace, name, by_labels, by_fields)
 
 
-def _checked(parsed: FieldSelector, served: ResourceType) -> FieldSelector:
+def _to_stored_selector(parsed: FieldSelector, served: ResourceType) -> FieldSelector:
     """Validate a field selector and translate its fields to the storage version's paths."""
     strategy = strategies.of(served)
     resource = served.resource

@@ -31,12 +31,13 @@ class Watches:
     @property
     def event_counts(self) -> Mapping[Resource, int]:
         """The number of events sent to all watchers, by resource."""
-        return {resource: tally.count for resource, tally in self._counters.items()}
+        return {resource: counter.count for resource, counter in self._counters.items()}
 
     def forget(self, deleted: Collection[Owner]) -> None:
         """Drop the counters of deleted resources."""
-        for resource in [each for each in self._counters if (each.group, each.plural) in deleted]:
-            del self._counters[resource]
+        for resource in list(self._counters):
+            if (resource.group, resource.plural) in deleted:
+                del self._counters[resource]
 
     async def request_progress(self) -> int:
         """Request a bookmark on every watch; return a revision that all of them will reach."""

@@ -81,7 +81,10 @@ class Watch:
         length_s: float,
         tally: EventCounter,
     ) -> None:
-        """Raises Gone if the events after the revision are no longer available."""
+        """Start watching for events after the revision `after`. Raises Gone if it is too old.
+
+        With `wants_state`, the current objects are first sent as ADDED events.
+        """
         stored = versions.stored_as(served)
         self.resource = served.resource
         self.options = options
@@ -125,7 +128,7 @@ class Watch:
         if self._watcher.needs_progress:
             self._watcher.needs_progress = False
             if self._caches.revision > self._bookmarked:
-                return [*events, *self._progress()]
+                return [*events, *self._next_bookmark()]
         return events
 
     @property
@@ -135,9 +138,10 @@ class Watch:
 
     def bookmark(self) -> Sequence[WatchItem]:
         """Return the pending events, followed by a bookmark."""
-        return [*self.take(), *self._progress()]
+        return [*self.take(), *self._next_bookmark()]
 
-    def _progress(self) -> Sequence[WatchItem]:
+    def _next_bookmark(self) -> Sequence[WatchItem]:
+        """Return a bookmark at the caches' revision, or nothing if the client must not get one."""
         if not self.options.bookmarks or self.is_cut:
             return ()
         # the client's revision is ahead of this API server's cache

@@ -1,6 +1,8 @@
-"""Descriptors of the typed services, loaded by the first call that needs them.
+"""Protobuf descriptors of the typed gRPC services, loaded by the first call that needs them.
 
 They have their own pool, so that a test's generated stubs cannot conflict with them.
+`pybernetes.schema.scheme` also reads `kube.fds`, but derives only its own tables from it, so that
+startup does not pay for the message classes.
 """
 
 from functools import cache
@@ -13,7 +15,8 @@ from pybernetes.schema.scheme import PROTOS
 
 
 @cache
-def _loaded() -> tuple[descriptor_pool.DescriptorPool, list[str]]:
+def _load_pool() -> tuple[descriptor_pool.DescriptorPool, list[str]]:
+    """Return the pool, and the names of its files."""
     pool = descriptor_pool.DescriptorPool()
     names = []
     for name in ("kube.fds", "services.fds"):
@@ -25,17 +28,17 @@ def _loaded() -> tuple[descriptor_pool.DescriptorPool, list[str]]:
 
 def request_class(service: str, method: str) -> Any:
     """Return the class of a method's requests; None if there is no such method."""
-    method_descriptor = _loaded()[0].FindServiceByName(service).methods_by_name.get(method)
-    return (
-        None
-        if method_descriptor is None
-        else message_factory.GetMessageClass(method_descriptor.input_type)
-    )
+    pool, _ = _load_pool()
+    method_descriptor = pool.FindServiceByName(service).methods_by_name.get(method)
+    if method_descriptor is None:
+        return None
+    return message_factory.GetMessageClass(method_descriptor.input_type)
 
 
 def message_class(name: str) -> Any:
     """Return the class of a message by its full name."""
-    return message_factory.GetMessageClass(_loaded()[0].FindMessageTypeByName(name))
+    pool, _ = _load_pool()
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName(name))
 
 
 @cache
@@ -57,5 +60,5 @@ def files() -> list[FileDescriptor]:
     """Return the file descriptors that reflection needs for the typed services and their errors."""
     from google.rpc import error_details_pb2, status_pb2
 
-    pool, names = _loaded()
+    pool, names = _load_pool()
     return [*map(pool.FindFileByName, names), status_pb2.DESCRIPTOR, error_details_pb2.DESCRIPTOR]

@@ -33,7 +33,8 @@ def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metada
     code = grpc.StatusCode[error.grpc_code]
     message = _truncate(error.message, MESSAGE_BYTES_MAX)
     bytes_left = TRAILER_BYTES_MAX - _encoded_size(message)
-    status = b"" if method.startswith("/kube.") else _status(error, bytes_left)
+    is_typed_service = method.startswith("/kube.")
+    status = b"" if is_typed_service else _status(error, bytes_left)
     details = _details(error, code, message, bytes_left - len(status))
     trailers = ((STATUS_METADATA_KEY, status), (DETAILS_METADATA_KEY, details))
     return code, message, tuple((key, value) for key, value in trailers if value)
@@ -49,15 +50,19 @@ def _status(error: ApiError, bytes_max: int) -> bytes:
 
 
 def _shortened(tree: Any, bytes_max: int, items_max: int) -> Any:
+    """Return a copy of a JSON value with long strings and lists cut off."""
     if isinstance(tree, dict):
         return {key: _shortened(value, bytes_max, items_max) for key, value in tree.items()}
     if isinstance(tree, list):
-        return [_shortened(each, bytes_max, items_max) for each in tree[:items_max]]
+        return [_shortened(item, bytes_max, items_max) for item in tree[:items_max]]
     return _truncate(tree, bytes_max) if isinstance(tree, str) else tree
 
 
 def _details(error: ApiError, code: grpc.StatusCode, message: str, bytes_max: int) -> bytes:
-    """Return a google.rpc.Status with as many field violations as fit; empty if none does."""
+    """Return a google.rpc.Status with as many field violations as fit.
+
+    It is empty if not even the status without any fits.
+    """
     from google.rpc import error_details_pb2 as pb
     from google.rpc import status_pb2
 
@@ -70,12 +75,15 @@ def _details(error: ApiError, code: grpc.StatusCode, message: str, bytes_max: in
         for key in ("group", "kind", "name")
         if error_details.get(key)
     }
-    metadata |= {"causes": str(len(causes))} if causes else {}
-    metadata |= {"continue": token} if (token := error.metadata.get("continue")) else {}
+    if causes:
+        metadata["causes"] = str(len(causes))
+    if token := error.metadata.get("continue"):
+        metadata["continue"] = token
     status.details.add().Pack(pb.ErrorInfo(reason=error.reason, domain=DOMAIN, metadata=metadata))
     if wait_s := error_details.get("retryAfterSeconds"):
         status.details.add().Pack(pb.RetryInfo(retry_delay={"seconds": wait_s}))
-    bytes_left = bytes_max - status.ByteSize() - len(pb.BadRequest.DESCRIPTOR.full_name) * 2
+    type_url_bytes = len(pb.BadRequest.DESCRIPTOR.full_name) * 2  # an estimate of what `Pack` adds
+    bytes_left = bytes_max - status.ByteSize() - type_url_bytes
     violations = pb.BadRequest()
     for cause in causes:
         violations.field_violations.add(
@@ -93,11 +101,12 @@ def _details(error: ApiError, code: grpc.StatusCode, message: str, bytes_max: in
 
 def _truncate(text: str, bytes_max: int = FIELD_BYTES_MAX) -> str:
     raw = text.encode(errors="replace")
-    return (
-        raw.decode() if len(raw) <= bytes_max else raw[:bytes_max].decode(errors="ignore") + "..."
-    )
+    if len(raw) <= bytes_max:
+        return raw.decode()
+    return raw[:bytes_max].decode(errors="ignore") + "..."
 
 
 def _encoded_size(message: str) -> int:
+    """Return an upper bound on a message's size after percent-encoding."""
     is_plain = message.isascii() and message.isprintable() and "%" not in message
     return len(message) if is_plain else 3 * len(message.encode())

@@ -38,7 +38,7 @@ WARNING_OVERHEAD_BYTES = 39
 
 
 class Call:
-    """An authorized call."""
+    """The state of one gRPC call: its user, audit event, metrics and response headers."""
 
     def __init__(
         self, context: Context, auditor: "Auditor | None", recording: CallRecording
@@ -54,12 +54,12 @@ class Call:
         self._auditor = auditor
         self._has_responded = False
 
-    def received(self, body: bytes, *, is_patch: bool) -> None:
+    def record_request(self, body: bytes, *, is_patch: bool) -> None:
         """Record the request body in the audit event."""
         if self._auditor is not None:
             self._auditor.record_rpc_body(body, is_patch=is_patch)
 
-    def responded(self, code: int, body: bytes = b"") -> None:
+    def record_response(self, code: int, body: bytes = b"") -> None:
         """Record the response, with the status code that REST would have."""
         self.recording.record_response(code)
         if self._auditor is not None:
@@ -68,7 +68,7 @@ class Call:
     async def start_stream(self, code: int = 200) -> None:
         """Begin a long-running response: release the APF seats and send the response headers."""
         self.release()
-        self.recording.streaming()
+        self.recording.record_stream_start()
         if self._auditor is not None:
             self._auditor.record_rpc_response(code, b"")
             self._auditor.started()
@@ -114,8 +114,9 @@ class Gate:
     async def authenticate(
         self, peer: Peer, method: str, headers: Sequence[tuple[bytes, bytes]]
     ) -> Peer | None:
-        """Return the peer of a call without a client certificate, with its user; None if
-        unauthenticated.
+        """Authenticate a call that has no client certificate.
+
+        Returns the peer with its user, or None if the credentials are missing or invalid.
         """
         access = Access(verb="post", path=method)
         try:
@@ -141,15 +142,13 @@ class Gate:
         authentication only.
         """
         peer, headers = _credentials(context)
-        peer_user = peer.user
-        user = (
-            peer_user
-            if isinstance(peer_user, User)
-            else await self._identify(peer, headers, access, uri)
-        )
+        if isinstance(peer.user, User):  # `authenticate` has already run
+            user = peer.user
+        else:
+            user = await self._identify(peer, headers, access, uri)
         recording = CallRecording(self._recorder, access, is_dry_run=is_dry_run)
         auditor = self._auditor
-        call = Call(context, self._auditor, recording)
+        call = Call(context, auditor, recording)
         try:
             if auditor is not None:
                 info = self._request_info(peer, headers, uri())
@@ -184,6 +183,7 @@ class Gate:
     async def _identify(
         self, peer: Peer, headers: Headers, access: Access, uri: Callable[[], str]
     ) -> User:
+        """Return the authenticated user. A failure is audited, and raises Unauthorized."""
         try:
             return await self._callers.identify(peer, headers, None)
         except Unauthorized:
@@ -194,6 +194,7 @@ class Gate:
             raise
 
     async def _take_seats(self, user: User, access: Access) -> Callable[[], None]:
+        """Wait for the call's APF seats; return the function that releases them."""
         control = self._flow_control
         flow = control.flow_of(user, access)
         width = control.width(flow, access)

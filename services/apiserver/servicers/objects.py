@@ -1,4 +1,8 @@
-"""The Objects service: the same operations as REST, with objects as bytes."""
+"""The gRPC service Objects: the same operations as REST, with objects as bytes.
+
+The other components use it, and the typed services forward their calls to it. Every method passes
+its call through the `Gate`, which authenticates and authorizes it, and then calls `Operations`.
+"""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, closing
@@ -80,8 +84,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
     async def Get(self, request: pb.GetRequest, context: Context) -> pb.ObjectReply:
         """Return one object."""
         ref = request.ref
-        async with self._call(ref, "get", context, None) as call:
-            target = await self._target(call, ref, "get", b"")
+        async with self._gated_call(ref, "get", context, selection=None) as call:
+            target = await self._resolve_target(call, ref, "get", body=b"")
             payload = payload_of(request.payload, target)
             version = request.resource_version
             if target.subresource == "scale":
@@ -89,7 +93,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             else:
                 entry = await self._operations.entry(target, version)
                 body = payload.of_entry(entry, target.served)
-            call.responded(200, body)
+            call.record_response(200, body)
             return pb.ObjectReply(object=body)
 
     async def List(self, request: pb.ListRequest, context: Context) -> pb.ListReply:
@@ -111,7 +115,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                 remaining_item_count=list_result.remaining or 0,
             )
             setattr(reply, "continue", list_result.continue_)
-            call.responded(200)
+            call.record_response(200)
             return reply
 
     async def Watch(
@@ -142,7 +146,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
     async def Create(self, request: pb.CreateRequest, context: Context) -> pb.ObjectReply:
         """Create an object, or a subresource such as a binding."""
         body = request.object
-        async with self._write(request, "create", context, body) as (call, target):
+        async with self._authorized_write(request, "create", context, body) as (call, target):
             payload = payload_of(request.payload, target)
             options = _options(request.options)
             # admission needs the namespace
@@ -160,7 +164,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
     async def Update(self, request: pb.UpdateRequest, context: Context) -> pb.ObjectReply:
         """Replace an object."""
         body = request.object
-        async with self._write(request, "update", context, body) as (call, target):
+        async with self._authorized_write(request, "update", context, body) as (call, target):
             payload = payload_of(request.payload, target)
             options = _options(request.options)
             written = await self._operations.update(target, body, options, payload.media_type)
@@ -169,7 +173,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
     async def Patch(self, request: pb.PatchRequest, context: Context) -> pb.ObjectReply:
         """Patch an object."""
         body = request.patch
-        async with self._write(request, "patch", context, body) as (call, target):
+        async with self._authorized_write(request, "patch", context, body) as (call, target):
+            # `patch_type` raises the error for a type that is unknown, or that the target lacks.
             kind = _PATCH_TYPES.get(request.type) or patch_type(str(request.type))
             patch_type(kind.value, is_strategic=not isinstance(target.served, CustomResource))
             if kind is PatchType.APPLY:
@@ -196,11 +201,11 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         ref = request.ref
         verb = "deletecollection"
         body = request.options
-        async with self._call(ref, verb, context, request.selection) as call:
+        async with self._gated_call(ref, verb, context, request.selection) as call:
             payload = payload_of(request.payload)
             media_type = _media_type(body, payload)
             try:
-                target = await self._target(call, ref, verb, body)
+                target = await self._resolve_target(call, ref, verb, body)
             except NotFound:
                 extension = await self._extension(ref.group, ref.version, call.user)
                 if extension is None or ref.name or ref.subresource:
@@ -210,7 +215,11 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                 await extension.fetch(f"{path}?{query}" if query else path, "DELETE")
             else:
                 await self._operations.delete_collection(
-                    target, _selectors(request.selection), body, False, media_type=media_type
+                    target,
+                    _selectors(request.selection),
+                    body,
+                    dry_run=False,
+                    media_type=media_type,
                 )
             return _reply(call, Written(orjson.dumps(_SUCCESS)), payload)
 
@@ -218,7 +227,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         self, request: pb.RequestProgressRequest, context: Context
     ) -> pb.RequestProgressReply:
         """Send a bookmark to every watch."""
-        async with self._discovery(context):
+        async with self._discovery_call(context):
             revision = await self._operations.request_progress()
         return pb.RequestProgressReply(resource_version=str(revision))
 
@@ -231,19 +240,19 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             if extension is None:
                 raise NotFound(NOT_FOUND_TEXT)
             body = await extension.fetch(request.path)
-            call.responded(200, body)
+            call.record_response(200, body)
             return pb.ObjectReply(object=body)
 
     async def Discover(self, request: pb.DiscoverRequest, context: Context) -> pb.DiscoverReply:
         """Return every resource that is served, or those with objects in a namespace."""
         if namespace := request.non_empty_in:
             everything = pb.ResourceRef(group="*", version="*", resource="*", namespace=namespace)
-            async with self._call(everything, "list", context, None) as call:
+            async with self._gated_call(everything, "list", context, None) as call:
                 check_segments(everything)
                 resources = await self._operations.non_empty_in(namespace)
-                call.responded(200)
+                call.record_response(200)
         else:
-            async with self._discovery(context):
+            async with self._discovery_call(context):
                 resources = self._operations.resources.all()
         return pb.DiscoverReply(
             resources=[
@@ -271,20 +280,21 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         query: Query = NO_QUERY,
     ) -> AsyncIterator[tuple[Call, Target]]:
         """Pass a call through the gate and resolve its target. Raises ApiError."""
-        async with self._call(ref, verb, context, selection, query) as call:
-            yield call, await self._target(call, ref, verb, body)
+        async with self._gated_call(ref, verb, context, selection, query) as call:
+            yield call, await self._resolve_target(call, ref, verb, body)
 
-    def _write(
+    def _authorized_write(
         self,
         request: pb.CreateRequest | pb.UpdateRequest | pb.PatchRequest,
         verb: str,
         context: Context,
         body: bytes,
     ) -> AbstractAsyncContextManager[tuple[Call, Target]]:
+        """Like `authorized`, for a write that may be a dry run."""
         query = _DRY_RUN if request.options.dry_run else NO_QUERY
         return self.authorized(request.ref, verb, context, body=body, query=query)
 
-    def _call(
+    def _gated_call(
         self,
         ref: pb.ResourceRef,
         verb: str,
@@ -292,26 +302,31 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         selection: pb.Selection | None,
         query: Query = NO_QUERY,
     ) -> AbstractAsyncContextManager[Call]:
+        """Pass a call through the gate, without resolving its target."""
         check_size(ref, selection)
         uri = partial(rest_uri, ref, selection, query)
         access = access_of(ref, verb)
         return self._gate.call(context, access, uri, selection, is_dry_run=query is _DRY_RUN)
 
     @asynccontextmanager
-    async def _discovery(self, context: Context) -> AsyncIterator[None]:
+    async def _discovery_call(self, context: Context) -> AsyncIterator[None]:
+        """Pass a call that any authenticated user may make through the gate, as a GET of /apis."""
         gate = self._gate
         async with gate.call(context, _DISCOVERY, lambda: "/apis", is_open_to_all=True) as call:
             yield
-            call.responded(200)
+            call.record_response(200)
 
-    async def _target(self, call: Call, ref: pb.ResourceRef, verb: str, body: bytes) -> Target:
+    async def _resolve_target(
+        self, call: Call, ref: pb.ResourceRef, verb: str, body: bytes
+    ) -> Target:
+        """Check a ref and return its target. Also records the body and any deprecation warning."""
         check_segments(ref)
         resource_type = await self._operations.find(ref.group, ref.version, ref.resource)
         check_scope(ref, verb, resource_type)
         lacks_namespace = resource_type.resource.namespaced and not ref.namespace
         if lacks_namespace and self._requires_namespace and verb not in ("list", "watch"):
             raise BadRequest(f"{ref.resource} are namespaced: namespace is required")
-        call.received(body, is_patch=verb == "patch")
+        call.record_request(body, is_patch=verb == "patch")
         if warning := deprecation_warning(resource_type, self._operations.resources.release):
             call.notes.warnings.append(warning)
         return Target(resource_type, ref.namespace, ref.name, ref.subresource, call.user)
@@ -346,12 +361,15 @@ def _options(options: pb.WriteOptions) -> Options:
 
 
 def _media_type(delete_options: bytes, payload: Payload) -> str:
-    """CustomResources sends DeleteOptions as protobuf although its objects are JSON."""
+    """Return the media type of encoded DeleteOptions.
+
+    The typed service CustomResources sends them as protobuf, although its objects are JSON.
+    """
     return protobuf.MEDIA_TYPE if delete_options.startswith(protobuf.MAGIC) else payload.media_type
 
 
 def _reply(call: Call, written: Written, payload: Payload) -> pb.ObjectReply:
     call.notes.warnings[:0] = written.warnings
     body = payload.of_json(written.raw)
-    call.responded(201 if written.is_new else 200, body)
+    call.record_response(201 if written.is_new else 200, body)
     return pb.ObjectReply(object=body)

@@ -56,6 +56,8 @@ class _Head(msgspec.Struct, rename="camel", gc=False):
 
 
 class _Metadata(_Json):
+    """JSON with only kind, apiVersion and metadata."""
+
     _decoder = msgspec.json.Decoder(_Head)
 
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:

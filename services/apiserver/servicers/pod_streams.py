@@ -1,4 +1,8 @@
-"""Logs, Exec, Attach and PortForward of kube.core.v1.Pods, relayed to the pod's node agent."""
+"""The gRPC methods Logs, Exec, Attach and PortForward of kube.core.v1.Pods.
+
+Each turns its request into the query of the equivalent REST request, so that both share their
+validation, admission and auditing. It then relays the stream to the pod's node agent.
+"""
 
 import codecs
 from collections.abc import AsyncIterator, Coroutine
@@ -26,7 +30,7 @@ from ..http.streams import Streams, console_start, forward_start
 from . import descriptors
 from .gate import Call
 from .objects import ObjectsServicer
-from .typed import bounded, parser
+from .typed import check_options_size, parser
 
 SWITCHING_PROTOCOLS: Final = 101
 """The HTTP status code that the audit log records for the equivalent REST session."""
@@ -57,7 +61,7 @@ class PodStreams:
         return grpc.stream_stream_rpc_method_handler(self._forward if is_forward else self._console)
 
     @asynccontextmanager
-    async def _pod(
+    async def _admit_stream(
         self, request: Any, verb: str, query: Query, context: Context
     ) -> AsyncIterator[tuple[Call, Json]]:
         """Authorize and admit a stream; yield its pod."""
@@ -75,11 +79,12 @@ class PodStreams:
     async def _logs(self, raw: bytes, context: Context) -> None:
         request = self._parse(raw)
         fields = ((field.name, str(value)) for field, value in request.ListFields())
-        query = Query([pair for pair in fields if pair[0] not in ("namespace", "name", "binary")])
-        async with self._pod(request, "get", query, context) as (call, pod):
+        not_options = ("namespace", "name", "binary")
+        query = Query([(name, value) for name, value in fields if name not in not_options])
+        async with self._admit_stream(request, "get", query, context) as (call, pod):
             log = await logs.open_log(pod, query, self._nodes)
             if log is None:
-                return call.responded(204)
+                return call.record_response(204)
             decode = codecs.getincrementaldecoder("utf-8")("replace").decode
             async with aclosing(log):
                 await call.start_stream()
@@ -87,11 +92,12 @@ class PodStreams:
                     part = {"data": chunk} if request.binary else {"text": decode(chunk)}
                     if any(part.values()):
                         await _write(context, "LogsResponse", **part)
-            if rest := decode(b"", True):
+            if rest := decode(b"", final=True):
                 await _write(context, "LogsResponse", text=rest)
 
     async def _console(self, _: Any, context: Context) -> None:
-        options = await self._start(context)
+        """Serve Exec or Attach."""
+        options = await self._read_start(context)
         is_exec = self._subresource == "exec"
         if options.command and not is_exec:
             raise BadRequest("command must be empty for Attach")
@@ -101,14 +107,11 @@ class PodStreams:
             "stderr": not options.tty,
             "tty": options.tty,
         }
-        query = Query(
-            [
-                *([("container", options.container)] if options.container else ()),
-                *(("command", each) for each in options.command),
-                *((name, "true") for name, is_set in flags.items() if is_set),
-            ]
-        )
-        async with self._pod(options, "create", query, context) as (call, pod):
+        parameters = [("container", options.container)] if options.container else []
+        parameters += [("command", argument) for argument in options.command]
+        parameters += [(name, "true") for name, is_set in flags.items() if is_set]
+        query = Query(parameters)
+        async with self._admit_stream(options, "create", query, context) as (call, pod):
             node, start = console_start(pod, query, is_exec=is_exec)
             idle = Idle()
             async with self._nodes.agent(node) as agent, idle.limited():
@@ -116,13 +119,13 @@ class PodStreams:
                 try:
                     await call.start_stream(SWITCHING_PROTOCOLS)
                     await _relay(
-                        self._console_input(context, session, start, idle),
-                        _console_output(context, session, idle, is_exec=is_exec),
+                        self._relay_console_input(context, session, start, idle),
+                        _relay_console_output(context, session, idle, is_exec=is_exec),
                     )
                 finally:
                     session.cancel()
 
-    async def _console_input(
+    async def _relay_console_input(
         self, context: Context, session: Any, start: node_pb.ExecStart, idle: Idle
     ) -> None:
         async for request in self._requests(context, idle):
@@ -141,13 +144,14 @@ class PodStreams:
             await sessions.send_input(session, node_pb.ExecInput(stdin_closed=True))
 
     async def _forward(self, _: Any, context: Context) -> None:
-        options = await self._start(context)
+        options = await self._read_start(context)
         if not 0 < options.port <= PORT_MAX:
             raise BadRequest(f"port must be between 1 and {PORT_MAX}, not {options.port}")
         query = Query([("ports", str(options.port))])
-        async with self._pod(options, "create", query, context) as (call, pod):
+        async with self._admit_stream(options, "create", query, context) as (call, pod):
             node, start = forward_start(pod)
-            start.port, idle = options.port, Idle()
+            start.port = options.port
+            idle = Idle()
             async with self._nodes.agent(node) as agent, tunnel(agent, start) as connection:
                 await call.start_stream(SWITCHING_PROTOCOLS)
                 async with idle.limited():
@@ -161,10 +165,11 @@ class PodStreams:
             await connection.write(request.data)
         await connection.end()
 
-    async def _start(self, context: Context) -> Any:
+    async def _read_start(self, context: Context) -> Any:
         """Return the `start` of a stream's first message. Raises BadRequest."""
         raw = await context.read()
-        if raw is grpc.aio.EOF or not (first := self._parse(bounded(raw))).HasField("start"):
+        first = None if raw is grpc.aio.EOF else self._parse(check_options_size(raw))
+        if first is None or not first.HasField("start"):
             raise BadRequest("the first message must be `start`")
         return first.start
 
@@ -178,7 +183,9 @@ class PodStreams:
             yield request
 
 
-async def _console_output(context: Context, session: Any, idle: Idle, *, is_exec: bool) -> None:
+async def _relay_console_output(
+    context: Context, session: Any, idle: Idle, *, is_exec: bool
+) -> None:
     while (output := await session.read()) is not grpc.aio.EOF:
         idle.touch()
         match output.WhichOneof("output"):

@@ -1,7 +1,8 @@
-"""Checks on a ResourceRef: unlike a REST path, it can combine its fields freely.
+"""Checks the ResourceRef of a gRPC call, and maps it to authorization attributes and REST paths.
 
-A call is authorized for the fields as given, so a field that the operation would ignore must be
-refused. Otherwise a RoleBinding in any namespace would grant access to cluster-scoped resources.
+Unlike a REST path, a ResourceRef can combine its fields freely. A call is authorized for the fields
+as given, so a field that the operation would ignore must be refused. Otherwise a RoleBinding in any
+namespace would grant access to cluster-scoped resources.
 """
 
 from urllib.parse import parse_qsl, quote, unquote, urlencode
@@ -38,23 +39,18 @@ def access_of_path(target: str) -> tuple[Access, str, str]:
     if not (target.isascii() and target.isprintable()) or " " in target:
         raise BadRequest("path: must be percent-encoded")
     encoded, _, query = target.partition("?")
-    full = unquote(encoded)
-    path = parse(full)
+    decoded = unquote(encoded)
+    path = parse(decoded)
     if path is None:
-        match full.strip("/").split("/"):
+        match decoded.strip("/").split("/"):
             case ["apis", group, version]:
-                return Access(verb="get", path=full), group, version
-        return Access(verb="get", path=full), "", ""
+                return Access(verb="get", path=decoded), group, version
+        return Access(verb="get", path=decoded), "", ""
     verb = verb_of("GET", path, Query(parse_qsl(query, keep_blank_values=True)))
-    coordinates = (
-        path.group,
-        path.version,
-        path.resource,
-        path.namespace,
-        path.name,
-        path.subresource,
+    access = access_to(
+        verb, path.group, path.version, path.resource, path.namespace, path.name, path.subresource
     )
-    return access_to(verb, *coordinates), path.group, path.version
+    return access, path.group, path.version
 
 
 def check_segments(ref: pb.ResourceRef) -> None:
@@ -99,6 +95,7 @@ def rest_uri(ref: pb.ResourceRef, selection: pb.Selection | None, query: Query) 
 def rest_path(ref: pb.ResourceRef) -> str:
     """Return the REST path of the same collection, object or subresource."""
     parts = ["apis", ref.group, ref.version] if ref.group else ["api", ref.version]
-    parts += ["namespaces", ref.namespace] if ref.namespace else []
+    if ref.namespace:
+        parts += ["namespaces", ref.namespace]
     parts += [ref.resource, *filter(None, (ref.name, ref.subresource))]
     return "".join(f"/{quote(part, safe=':@')}" for part in parts)

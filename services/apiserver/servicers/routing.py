@@ -1,4 +1,7 @@
-"""Finds the handler of a typed method. Nothing is loaded before a typed service is called."""
+"""Finds the handlers of the typed gRPC services, such as kube.apps.v1.Deployments.
+
+A handler is built, and its code is imported, when its method is first called.
+"""
 
 from typing import Any
 
@@ -36,13 +39,13 @@ class TypedServices(grpc.GenericRpcHandler):
         path = str(handler_call_details.method)
         if path not in self._handlers:
             service, _, name = path[1:].partition("/")
-            handler = self._handler(service, name) if service in self.names else None
+            handler = self._build_handler(service, name) if service in self.names else None
             if handler is None:
                 return None
             self._handlers[path] = handler
         return self._handlers[path]
 
-    def _handler(self, service: str, name: str) -> "grpc.RpcMethodHandler[Any, Any] | None":
+    def _build_handler(self, service: str, name: str) -> "grpc.RpcMethodHandler[Any, Any] | None":
         from .typed import BuiltInCalls, CustomCalls
 
         request = request_class(service, name)
@@ -51,12 +54,12 @@ class TypedServices(grpc.GenericRpcHandler):
         if service == CUSTOM_RESOURCES:
             return CustomCalls(self._objects, request).handler(name)
         resource_type = self._resources[service]
-        method = next(each for each in methods_of(resource_type, self._scheme) if each.name == name)
+        methods = methods_of(resource_type, self._scheme)
+        method = next(method for method in methods if method.name == name)
         if method.subresource not in STREAMS:
-            return BuiltInCalls(self._objects, request, resource_type, method).handler(
-                method.action
-            )
+            calls = BuiltInCalls(self._objects, request, resource_type, method)
+            return calls.handler(method.action)
         from .pod_streams import PodStreams
 
-        parts = (self._objects, self._streams, self._nodes)
-        return PodStreams(*parts, request, method.subresource).handler()
+        streams = PodStreams(self._objects, self._streams, self._nodes, request, method.subresource)
+        return streams.handler()

@@ -26,12 +26,14 @@ from .objects import ObjectsServicer
 
 _FIELD_1: Final = b"\x0a"
 _FIELD_2: Final = b"\x12"
+"""The protobuf tags of length-delimited fields 1 and 2. Responses are joined from bytes."""
 DRY_RUN_ALL: Final = "All"
 OPTIONS_BYTES_MAX: Final = 256 * 1024
 """Size limit for requests with lists, such as a command, that are parsed before authorization."""
 _OPTIONS = ("dry-run", "field-manager", "field-validation", "force")
-_BY_LETTERS = {name.replace("-", ""): name for name in _OPTIONS}
-_VALUES = {"dry-run": ("All",), "force": ("true", "false")}
+"""The write options, which typed calls pass as gRPC metadata."""
+_OPTIONS_WITHOUT_HYPHENS = {name.replace("-", ""): name for name in _OPTIONS}
+_OPTION_VALUES = {"dry-run": ("All",), "force": ("true", "false")}
 
 
 def parser(message_class: Any, part_class: Any = None) -> Callable[[bytes], Any]:
@@ -48,7 +50,7 @@ def parser(message_class: Any, part_class: Any = None) -> Callable[[bytes], Any]
     return parse
 
 
-def bounded(raw: bytes) -> bytes:
+def check_options_size(raw: bytes) -> bytes:
     """Return a request that has only names and options. Raises BadRequest if it is too long."""
     if len(raw) > OPTIONS_BYTES_MAX:
         raise BadRequest(f"a request without an object may have {OPTIONS_BYTES_MAX} bytes")
@@ -56,7 +58,10 @@ def bounded(raw: bytes) -> bytes:
 
 
 class CustomCalls:
-    """One method of CustomResources. Its requests name the resource; objects are JSON."""
+    """One method of CustomResources. Its requests name the resource; objects are JSON.
+
+    `BuiltInCalls` inherits the RPC methods, and overrides how requests and responses are encoded.
+    """
 
     payload = pb.PAYLOAD_JSON
 
@@ -87,15 +92,15 @@ class CustomCalls:
         request = self._parse(raw)
         return self._ref(request, request.namespace, request.name), request.json.encode()
 
-    def _item(self, body: bytes) -> bytes:
+    def _encode_item(self, body: bytes) -> bytes:
         """Return an object's encoding as a list item or in a watch event."""
         return body
 
-    def _response(self, reply: pb.ObjectReply) -> bytes:
+    def _encode_response(self, reply: pb.ObjectReply) -> bytes:
         return _FIELD_1 + delimited(reply.object)
 
-    def _deleted(self, reply: pb.ObjectReply) -> bytes:
-        return self._response(reply)
+    def _encode_delete_response(self, reply: pb.ObjectReply) -> bytes:
+        return self._encode_response(reply)
 
     async def Get(self, raw: bytes, context: Context) -> bytes:
         """Return one object."""
@@ -104,7 +109,7 @@ class CustomCalls:
         forwarded = pb.GetRequest(
             ref=ref, resource_version=request.resourceVersion, payload=self.payload
         )
-        return self._response(await self._objects.Get(forwarded, context))
+        return self._encode_response(await self._objects.Get(forwarded, context))
 
     async def List(self, raw: bytes, context: Context) -> bytes:
         """Return a page of objects."""
@@ -124,7 +129,7 @@ class CustomCalls:
             remainingItemCount=reply.remaining_item_count or None,
             **{"continue": getattr(reply, "continue")},
         )
-        items = (wire.list_item(self._item(each)) for each in reply.items)
+        items = (wire.list_item(self._encode_item(item)) for item in reply.items)
         return b"".join((wire.list_head(metadata.SerializeToString()), *items))
 
     async def Watch(self, raw: bytes, context: Context) -> AsyncIterator[bytes]:
@@ -142,7 +147,7 @@ class CustomCalls:
         async with aclosing(self._objects.Watch(forwarded, context)) as events:
             async for event in events:
                 kind = delimited(event.type.encode())
-                item = delimited(self._item(event.object))
+                item = delimited(self._encode_item(event.object))
                 yield b"".join((_FIELD_1, kind, _FIELD_2, item))
 
     async def Create(self, raw: bytes, context: Context) -> bytes:
@@ -150,7 +155,7 @@ class CustomCalls:
         ref, body = self._parse_write(raw, is_create=True)
         options, _ = write_options(context)
         forwarded = pb.CreateRequest(ref=ref, object=body, options=options, payload=self.payload)
-        return self._response(await self._objects.Create(forwarded, context))
+        return self._encode_response(await self._objects.Create(forwarded, context))
 
     async def Update(self, raw: bytes, context: Context) -> bytes:
         """Replace an object or a subresource."""
@@ -158,7 +163,7 @@ class CustomCalls:
         _required_name(ref)
         options, _ = write_options(context)
         forwarded = pb.UpdateRequest(ref=ref, object=body, options=options, payload=self.payload)
-        return self._response(await self._objects.Update(forwarded, context))
+        return self._encode_response(await self._objects.Update(forwarded, context))
 
     async def Apply(self, raw: bytes, context: Context) -> bytes:
         """Server-side apply an object."""
@@ -177,26 +182,26 @@ class CustomCalls:
         forwarded = pb.PatchRequest(
             ref=ref, type=kind, patch=body, options=options, force=force, payload=self.payload
         )
-        return self._response(await self._objects.Patch(forwarded, context))
+        return self._encode_response(await self._objects.Patch(forwarded, context))
 
     async def Delete(self, raw: bytes, context: Context) -> bytes:
         """Delete an object."""
-        request = self._parse(bounded(raw))
+        request = self._parse(check_options_size(raw))
         ref = self._ref(request, request.namespace, _required_name(request))
         options = _delete_options(request, context)
         forwarded = pb.DeleteRequest(ref=ref, options=options, payload=self.payload)
-        return self._deleted(await self._objects.Delete(forwarded, context))
+        return self._encode_delete_response(await self._objects.Delete(forwarded, context))
 
     async def DeleteCollection(self, raw: bytes, context: Context) -> bytes:
         """Delete the selected objects."""
-        request = self._parse(bounded(raw))
+        request = self._parse(check_options_size(raw))
         forwarded = pb.DeleteCollectionRequest(
             ref=self._ref(request, request.namespace),
             selection=_selection(request),
             options=_delete_options(request, context),
             payload=self.payload,
         )
-        return self._response(await self._objects.DeleteCollection(forwarded, context))
+        return self._encode_response(await self._objects.DeleteCollection(forwarded, context))
 
 
 class BuiltInCalls(CustomCalls):
@@ -238,13 +243,14 @@ class BuiltInCalls(CustomCalls):
         body = wire.wrap(type_.api_version, type_.short_name, raw)
         return self._ref(None, metadata.namespace, name), body
 
-    def _item(self, body: bytes) -> bytes:
+    def _encode_item(self, body: bytes) -> bytes:
         return wire.message_of(body)
 
-    def _response(self, reply: pb.ObjectReply) -> bytes:
+    def _encode_response(self, reply: pb.ObjectReply) -> bytes:
         return wire.message_of(reply.object)
 
-    def _deleted(self, reply: pb.ObjectReply) -> bytes:
+    def _encode_delete_response(self, reply: pb.ObjectReply) -> bytes:
+        """Encode a Delete's response, which has either the object (field 1) or a Status (2)."""
         envelope = wire.unwrap(reply.object)
         return (_FIELD_2 if envelope.kind == "Status" else _FIELD_1) + delimited(envelope.raw)
 
@@ -260,7 +266,9 @@ def _selection(request: Any) -> pb.Selection:
 
 
 def _delete_options(request: Any, context: Context) -> bytes:
-    if write_options(context)[0].dry_run:
+    """Return a request's DeleteOptions as a protobuf body; empty if it has none."""
+    options, _ = write_options(context)
+    if options.dry_run:
         request.options.dryRun.append(DRY_RUN_ALL)
     raw = request.options.SerializeToString()
     return wire.wrap("v1", "DeleteOptions", raw) if raw else b""
@@ -270,11 +278,11 @@ def write_options(context: Context, *, is_apply: bool = False) -> tuple[pb.Write
     """Return the options, and whether to force an apply. Raises BadRequest, Invalid."""
     values: dict[str, str] = {}
     for key, value in context.invocation_metadata() or ():
-        canonical = _BY_LETTERS.get(key.replace("-", "").replace("_", ""), key)
+        canonical = _OPTIONS_WITHOUT_HYPHENS.get(key.replace("-", "").replace("_", ""), key)
         if canonical != key:  # ignoring REST's `dryRun` would turn a dry run into a real write
             raise BadRequest(f'unknown metadata "{key}": use "{canonical}"')
-        if key in _VALUES and value not in _VALUES[key]:
-            supported = ", ".join(f'"{each}"' for each in _VALUES[key])
+        if key in _OPTION_VALUES and value not in _OPTION_VALUES[key]:
+            supported = ", ".join(f'"{choice}"' for choice in _OPTION_VALUES[key])
             raise BadRequest(
                 f'{key}: Unsupported value: "{value!s}": supported values: {supported}'
             )

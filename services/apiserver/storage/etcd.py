@@ -259,7 +259,7 @@ class Etcd:
         assert transaction.guards
         puts = transaction.puts
         if self.vault is not None:
-            puts = await self.vault.sealed(puts)
+            puts = await self.vault.seal(puts)
         request = etcd_txn.encode(transaction.guards, puts, transaction.deletes, transaction.lease)
         tried_before = False
 

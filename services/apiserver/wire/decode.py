@@ -1,5 +1,9 @@
 """Decodes a request body into a normalised JSON tree of the expected kind.
 
+Decoding has two steps. `read` parses JSON, YAML or protobuf. `complete` checks the kind, and
+normalises the tree: it checks types, drops unknown fields, and fills in static defaults. The error
+messages are Kubernetes' own, which is why they name Go types.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/create.go and
 staging/src/k8s.io/apimachinery/pkg/runtime/serializer.
 """
@@ -103,7 +107,7 @@ def options_of(body: bytes, media_type: str, type_: Type) -> Json:
         return {}
     tree = read(body, media_type, type_, FieldValidation.IGNORE).tree
     if tree.get("kind") not in (None, "", type_.short_name):
-        _of_kind(tree, type_)
+        _check_kind(tree, type_)  # raises the error for a wrong kind
     return normalised(tree, type_, FieldValidation.IGNORE).tree
 
 
@@ -116,7 +120,7 @@ def parse(body: bytes, media_type: str = JSON_TYPE) -> Any:
             case "application/yaml":
                 value = yaml_values.load(body)
             case _:
-                raise unsupported(READABLE)
+                raise unsupported_media_type(READABLE)
         json_bodies.check(value, len(body))
     except (JsonError, YamlError) as error:
         raise BadRequest(str(error)) from None
@@ -132,7 +136,7 @@ def parse_response(body: bytes) -> Any:
     return value
 
 
-def unsupported(readable: Iterable[str]) -> UnsupportedMediaType:
+def unsupported_media_type(readable: Iterable[str]) -> UnsupportedMediaType:
     """Return the error for an unsupported media type."""
     return UnsupportedMediaType(
         "the body of the request was in an unknown format - accepted media types include: "
@@ -143,22 +147,21 @@ def unsupported(readable: Iterable[str]) -> UnsupportedMediaType:
 def tree_of(value: Any, type_: Type) -> Json:
     """Return a JSON value as an object of a kind. Raises BadRequest if it is another kind."""
     try:
-        return _of_kind(_object(value), type_)
+        return _check_kind(_as_object(value), type_)
     except JsonError as error:
         raise BadRequest(str(error)) from None
 
 
 def _protobuf_unsupported(type_: Type) -> BadRequest:
     """Return the error for a custom resource in protobuf."""
-    kind = type_.short_name
-    return BadRequest(
-        f'{kind} in version "{type_.version}" cannot be handled as a {kind}: object '
-        "*unstructured.Unstructured does not implement the protobuf marshalling interface and "
-        "cannot be encoded to a protobuf message"
+    return _cannot_handle_error(
+        type_,
+        "object *unstructured.Unstructured does not implement the protobuf marshalling interface "
+        "and cannot be encoded to a protobuf message",
     )
 
 
-def _of_custom_kind(value: Json, type_: Type) -> Json:
+def _check_custom_kind(value: Json, type_: Type) -> Json:
     """Check the apiVersion and kind of a custom resource; unlike built-ins it must set both."""
     version = value.get("apiVersion") or ""
     kind = value.get("kind") or ""
@@ -182,34 +185,36 @@ def _mismatch_message(actual: str, expected: str) -> str:
     return f'Invalid value: "{actual}": must be {expected}'
 
 
-def _of_kind(value: Json, type_: Type) -> Json:
-    if type_.handling is not None:
-        return _of_custom_kind(value, type_)
-    expected = type_.api_version
-    short = type_.short_name
-    version = value.get("apiVersion") or expected
-    kind = value.get("kind") or short
+def _check_kind(value: Json, type_: Type) -> Json:
+    """Fill in a missing apiVersion and kind, and return `value`. Raises BadRequest for others."""
+    if type_.handling is not None:  # a custom resource
+        return _check_custom_kind(value, type_)
+    expected_version = type_.api_version
+    expected_kind = type_.short_name
+    version = value.get("apiVersion") or expected_version
+    kind = value.get("kind") or expected_kind
     value["apiVersion"] = version
     value["kind"] = kind
-    if (version, kind) == _OLD_EVICTION and kind == short:  # clients have long sent it
-        value["apiVersion"] = version = expected
-    if version == expected and kind == short:
+    if (version, kind) == _OLD_EVICTION and kind == expected_kind:  # clients have long sent it
+        value["apiVersion"] = version = expected_version
+    if version == expected_version and kind == expected_kind:
         return value
-    group, _, bare = version.rpartition("/")
-    subject = f'{kind} in version "{bare}" cannot be handled as a {short}: '
-    if scheme.load().kind(group, bare, kind) is None:
+    group, _, bare_version = version.rpartition("/")
+    subject = f'{kind} in version "{bare_version}" cannot be handled as a {expected_kind}: '
+    if scheme.load().kind(group, bare_version, kind) is None:
         raise BadRequest(
             f'{subject}no kind "{kind}" is registered for version "{version}" '
             'in scheme "pkg/api/legacyscheme/scheme.go:30"'
         )
-    if kind != short:
-        internal = type_.group.partition(".")[0] or "core"
+    if kind != expected_kind:
+        internal_group = type_.group.partition(".")[0] or "core"
         raise BadRequest(
-            f"{subject}converting ({bare}.{kind}) to ({internal}.{short}): unknown conversion"
+            f"{subject}converting ({bare_version}.{kind}) to ({internal_group}.{expected_kind}): "
+            "unknown conversion"
         )
     raise BadRequest(
         f"the API version in the data ({version}) does not match "
-        f"the expected API version ({expected})"
+        f"the expected API version ({expected_version})"
     )
 
 
@@ -228,11 +233,12 @@ def normalised(
     """
     metadata = tree.get("metadata")
     if isinstance(metadata, dict) and metadata.get("managedFields") == [] and not type_.handling:
-        metadata["managedFields"] = [{}]  # equivalent, but not dropped as empty
+        # Both reset managedFields, but normalising would drop the empty list.
+        metadata["managedFields"] = [{}]
     problems = normalise(type_, tree, unchanged)
     if not problems and not repeated:
         return Decoded(tree)
-    new_error = make_error or partial(_unreadable, type_)
+    new_error = make_error or partial(_cannot_handle_error, type_)
     errors = [problem for problem in problems if problem.code != "unknown"]
     if errors:
         raise new_error(errors[0].message)
@@ -243,7 +249,7 @@ def normalised(
     return Decoded(tree)
 
 
-def _unreadable(type_: Type, reason: str) -> BadRequest:
+def _cannot_handle_error(type_: Type, reason: str) -> BadRequest:
     kind = type_.short_name
     return BadRequest(
         f'{kind} in version "{type_.version}" cannot be handled as a {kind}: {reason}'
@@ -256,9 +262,13 @@ def strict_message(problems: Iterable[Problem], repeated: Sequence[str] = ()) ->
 
 
 def _strict_errors(problems: Iterable[Problem], candidates: Sequence[str]) -> list[str]:
-    """Return the strict errors in source order; `candidates` lists every field as unknown."""
+    """Return the errors for unknown and duplicate fields, in the order of the source text.
+
+    To convey that order, `candidates` has an "unknown field" error for every field of the text.
+    Only those that `problems` confirms are kept.
+    """
     unknown = dict.fromkeys(problem.message for problem in problems)
-    errors = [each for each in candidates if each in unknown or not each.startswith("unknown")]
+    errors = [text for text in candidates if text in unknown or not text.startswith("unknown")]
     return list(dict.fromkeys((*errors, *unknown)))
 
 
@@ -271,14 +281,14 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
             case "application/yaml":
                 value, text, repeated = _read_yaml(body, validation)
             case protobuf.MEDIA_TYPE:
-                if type_.handling is not None:
+                if type_.handling is not None:  # a custom resource
                     raise _protobuf_unsupported(type_)
                 value = protobuf.decode(body, type_)
                 repeated = ()
                 text = json_bodies.check(value, len(body))
             case _:
-                raise unsupported(READABLE)
-        return RequestBody(_object(value), text, repeated)
+                raise unsupported_media_type(READABLE)
+        return RequestBody(_as_object(value), text, repeated)
     except (JsonError, YamlError, WireError) as error:
         raise BadRequest(
             f"the object provided is unrecognized (must be of type {type_.short_name}): "
@@ -287,6 +297,7 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
 
 
 def _read_json(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Sequence[str]]:
+    """Parse JSON; return the values for the three fields of a `RequestBody`."""
     try:
         value = json_bodies.load(body)
         text = json_bodies.check(value, len(body))
@@ -298,6 +309,7 @@ def _read_json(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Se
 
 
 def _read_yaml(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Sequence[str]]:
+    """Parse YAML; return the values for the three fields of a `RequestBody`."""
     value = yaml_values.load(body)
     text = json_bodies.check(value, len(body))
     if validation is FieldValidation.IGNORE:
@@ -306,7 +318,7 @@ def _read_yaml(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Se
     return value, text, [repeated] if repeated else ()
 
 
-def _object(value: Any) -> Json:
+def _as_object(value: Any) -> Json:
     """Check that a value is an object with a valid apiVersion and kind. Raises JsonError."""
     if value is None:
         return {}

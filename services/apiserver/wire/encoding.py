@@ -56,7 +56,7 @@ def rest_json_of(entry: Entry, served: ResourceType) -> bytes:
 
 
 def rest_json(raw: bytes, served: ResourceType) -> bytes:
-    """Add the nulls to an object's JSON."""
+    """Add the nulls that Kubernetes' JSON has for some unset fields, and that are not stored."""
     return nulls.in_json(served.type, raw, is_stored="watch" in served.verbs)
 
 
@@ -71,7 +71,10 @@ class JsonItems:
         self._head = f'{{"kind":"{resource.kind}","apiVersion":"{resource.api_version}",'.encode()
 
     def of(self, entry: Entry) -> bytes:
-        """Strip the two fields that `value_of` puts first. The result is not cached."""
+        """Return an object's JSON without kind and apiVersion, which are stored first.
+
+        Not cached.
+        """
         raw = rest_json_of(entry, self._served)
         return raw.replace(self._head, b"{", 1) if raw.startswith(self._head) else raw
 

@@ -28,7 +28,8 @@ ORDERED_FIELDS_MAX: Final = 10_000
 PATH_CHARS_MAX: Final = 512
 
 NODE_BYTES_MIN: Final = 2
-_ENDED: Final = "unexpected end of JSON input"
+"""The shortest encoding of a value with its separator; smaller bodies need no counting."""
+_UNEXPECTED_END: Final = "unexpected end of JSON input"
 
 
 class JsonError(ValueError):
@@ -47,8 +48,11 @@ def load(text: bytes) -> Any:
 
 
 def check(value: Any, size: int) -> bytes:
-    """Re-encode a value parsed from `size` bytes. Raises JsonError if it exceeds a limit."""
-    if size > NODES_MAX * NODE_BYTES_MIN and _nodes(value) > NODES_MAX:
+    """Re-encode a value parsed from `size` bytes. Raises JsonError if it exceeds a limit.
+
+    The result is wrapped in DEPTH_MARGIN pairs of brackets, which is how the depth is checked.
+    """
+    if size > NODES_MAX * NODE_BYTES_MIN and _count_nodes(value) > NODES_MAX:
         raise JsonError(f"more than {NODES_MAX} values")
     nested = value
     for _ in range(DEPTH_MARGIN):
@@ -59,16 +63,16 @@ def check(value: Any, size: int) -> bytes:
         raise JsonError("exceeded max depth") from None
 
 
-def _nodes(value: Any) -> int:
+def _count_nodes(value: Any) -> int:
     count = 0
     stack = [value]
     while stack and count <= NODES_MAX:
-        each = stack.pop()
+        node = stack.pop()
         count += 1
-        if each.__class__ is dict:
-            stack.extend(each.values())
-        elif each.__class__ is list:
-            stack.extend(each)
+        if node.__class__ is dict:
+            stack.extend(node.values())
+        elif node.__class__ is list:
+            stack.extend(node)
     return count
 
 
@@ -80,6 +84,7 @@ def strict_errors(text: bytes, written: bytes) -> list[str]:
     count, so most texts need no second parse. Raises JsonError if the dropped fields exceed a
     limit.
     """
+    # An escaped colon (\u003a) would upset the count.
     if text.count(b":") == written.count(b":") and b"\\u003" not in text:
         return []
     fields = _Fields()
@@ -103,6 +108,7 @@ class _Fields:
         self._values = 0
 
     def visit(self, value: Any, path: str) -> None:
+        """Collect the errors below a value. Objects are lists too, of the type `_Pairs`."""
         if not isinstance(value, list):
             return
         self._values += len(value)
@@ -128,9 +134,7 @@ class _Fields:
 
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
 _STRING: Final = re.compile(rb'(?:[^"\\\x00-\x1f]+|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})){1,256}')
-"""Matches a bounded part of a JSON string, since `re` keeps state for every repetition of a
-group.
-"""
+"""Matches a part of a JSON string. It is bounded, since `re` keeps state for each repetition."""
 _ESCAPED: Final = re.compile(rb"u[0-9a-fA-F]{0,4}")
 _DIGITS: Final = re.compile(rb"[0-9]*")
 _LITERALS: Final = {b"t": b"true", b"f": b"false", b"n": b"null"}
@@ -144,123 +148,127 @@ def syntax_error(text: bytes) -> str | None:
     """Return a text's syntax error; "" if it is valid, None if it is too long to scan."""
     try:
         return "" if _scan(text) else None
-    except _SyntaxError as match:
-        return str(match)
+    except _SyntaxError as error:
+        return str(error)
 
 
 def _scan(text: bytes) -> bool:
-    """Return whether the end was reached within SCAN_STEPS_MAX. Raises _Fault."""
-    at = 0
-    open_ = list[bytes]()
+    """Check a text's syntax; return False if SCAN_STEPS_MAX was not enough. Raises _SyntaxError.
+
+    Each step consumes one token. `state` tells what comes next: a "value", a "key" or a "colon", or
+    what comes "after" a value. A "first key" or "first item" may also be the closing bracket.
+    """
+    offset = 0
+    open_brackets = list[bytes]()
     state = "value"
     for _ in range(SCAN_STEPS_MAX):
-        at = _space(text, at)
-        char = text[at : at + 1]
+        offset = _skip_space(text, offset)
+        char = text[offset : offset + 1]
         if state == "after":
-            if not open_:
+            if not open_brackets:
                 if char:
-                    raise _unexpected(text, at, "after top-level value")
+                    raise _unexpected(text, offset, "after top-level value")
                 return True
-            in_object = open_[-1] == b"{"
+            in_object = open_brackets[-1] == b"{"
             if char == b",":
                 state = "key" if in_object else "value"
             elif char == (b"}" if in_object else b"]"):
-                open_.pop()
+                open_brackets.pop()
             else:
                 last = "object key:value pair" if in_object else "array element"
-                raise _unexpected(text, at, f"after {last}")
-            at += 1
+                raise _unexpected(text, offset, f"after {last}")
+            offset += 1
         elif state == "colon":
             if char != b":":
-                raise _unexpected(text, at, "after object key")
+                raise _unexpected(text, offset, "after object key")
             state = "value"
-            at = at + 1
+            offset += 1
         elif (state == "first key" and char == b"}") or (state == "first item" and char == b"]"):
-            open_.pop()
+            open_brackets.pop()
             state = "after"
-            at = at + 1
+            offset += 1
         elif state in ("key", "first key"):
             if char != b'"':
-                raise _unexpected(text, at, "looking for beginning of object key string")
+                raise _unexpected(text, offset, "looking for beginning of object key string")
             state = "colon"
-            at = _string(text, at)
+            offset = _skip_string(text, offset)
         elif char in (b"{", b"["):
-            open_.append(char)
+            open_brackets.append(char)
             state = "first key" if char == b"{" else "first item"
-            at = at + 1
+            offset += 1
         else:
             state = "after"
-            at = _scalar(text, at)
+            offset = _skip_scalar(text, offset)
     return False
 
 
-def _space(text: bytes, at: int) -> int:
-    match = _SPACE.match(text, at)
+def _skip_space(text: bytes, offset: int) -> int:
+    match = _SPACE.match(text, offset)
     assert match is not None
     return match.end()
 
 
-def _scalar(text: bytes, at: int) -> int:
+def _skip_scalar(text: bytes, offset: int) -> int:
     """Return the position after a string, a number or a literal."""
-    char = text[at : at + 1]
+    char = text[offset : offset + 1]
     if char == b'"':
-        return _string(text, at)
+        return _skip_string(text, offset)
     if char == b"-" or char.isdigit():
-        return _number(text, at)
+        return _skip_number(text, offset)
     literal = _LITERALS.get(char)
     if literal is None:
-        raise _unexpected(text, at, "looking for beginning of value")
+        raise _unexpected(text, offset, "looking for beginning of value")
     for index in range(1, len(literal)):
-        if text[at + index : at + index + 1] != literal[index : index + 1]:
+        if text[offset + index : offset + index + 1] != literal[index : index + 1]:
             where = f"in literal {literal.decode()} (expecting {_quoted(literal[index])})"
-            raise _unexpected(text, at + index, where)
-    return at + len(literal)
+            raise _unexpected(text, offset + index, where)
+    return offset + len(literal)
 
 
-def _string(text: bytes, at: int) -> int:
-    at += 1
-    while match := _STRING.match(text, at):
-        at = match.end()
-    char = text[at : at + 1]
+def _skip_string(text: bytes, offset: int) -> int:
+    offset += 1
+    while match := _STRING.match(text, offset):
+        offset = match.end()
+    char = text[offset : offset + 1]
     if char == b'"':
-        return at + 1
+        return offset + 1
     if char != b"\\":
-        raise _unexpected(text, at, "in string literal")
-    escaped = _ESCAPED.match(text, at + 1)
+        raise _unexpected(text, offset, "in string literal")
+    escaped = _ESCAPED.match(text, offset + 1)
     if escaped is not None:
         raise _unexpected(text, escaped.end(), "in \\u hexadecimal character escape")
-    raise _unexpected(text, at + 1, "in string escape code")
+    raise _unexpected(text, offset + 1, "in string escape code")
 
 
-def _number(text: bytes, at: int) -> int:
-    if text[at : at + 1] == b"-":
-        at += 1
-    if text[at : at + 1] == b"0":
-        at += 1
+def _skip_number(text: bytes, offset: int) -> int:
+    if text[offset : offset + 1] == b"-":
+        offset += 1
+    if text[offset : offset + 1] == b"0":
+        offset += 1
     else:
-        at = _digits(text, at, "in numeric literal")
-    if text[at : at + 1] == b".":
-        at = _digits(text, at + 1, "after decimal point in numeric literal")
-    if text[at : at + 1] in (b"e", b"E"):
-        at += 1
-        if text[at : at + 1] in (b"+", b"-"):
-            at += 1
-        at = _digits(text, at, "in exponent of numeric literal")
-    return at
+        offset = _skip_digits(text, offset, "in numeric literal")
+    if text[offset : offset + 1] == b".":
+        offset = _skip_digits(text, offset + 1, "after decimal point in numeric literal")
+    if text[offset : offset + 1] in (b"e", b"E"):
+        offset += 1
+        if text[offset : offset + 1] in (b"+", b"-"):
+            offset += 1
+        offset = _skip_digits(text, offset, "in exponent of numeric literal")
+    return offset
 
 
-def _digits(text: bytes, at: int, where: str) -> int:
-    match = _DIGITS.match(text, at)
+def _skip_digits(text: bytes, offset: int, where: str) -> int:
+    match = _DIGITS.match(text, offset)
     assert match is not None
-    if match.end() == at:
-        raise _unexpected(text, at, where)
+    if match.end() == offset:
+        raise _unexpected(text, offset, where)
     return match.end()
 
 
-def _unexpected(text: bytes, at: int, where: str) -> _SyntaxError:
-    if at >= len(text):
-        return _SyntaxError(_ENDED)
-    return _SyntaxError(f"invalid character {_quoted(text[at])} {where}")
+def _unexpected(text: bytes, offset: int, where: str) -> _SyntaxError:
+    if offset >= len(text):
+        return _SyntaxError(_UNEXPECTED_END)
+    return _SyntaxError(f"invalid character {_quoted(text[offset])} {where}")
 
 
 _ESCAPES: Final = {

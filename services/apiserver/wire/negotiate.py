@@ -61,12 +61,14 @@ def _negotiate(accept: str, conversions: tuple[str, ...], streams: bool, has_mes
         return Form()
     for media_range, parameters in accepted(accept):
         for media_type in offered:
-            if _matches(media_range, media_type):
-                form = _form(media_type, parameters, conversions)
-                if form is not None and (
-                    has_message or form.convert or media_type != PROTOBUF_TYPE
-                ):
-                    return form
+            if not _matches(media_range, media_type):
+                continue
+            form = _form(media_type, parameters, conversions)
+            if form is None:
+                continue
+            needs_message = media_type == PROTOBUF_TYPE and not form.convert
+            if has_message or not needs_message:
+                return form
     raise NotAcceptable(f"only the following media types are accepted: {', '.join(offered)}")
 
 
@@ -92,6 +94,7 @@ def _matches(media_range: str, media_type: str) -> bool:
 def _form(
     media_type: str, parameters: Mapping[str, str], conversions: tuple[str, ...]
 ) -> Form | None:
+    """Return the format that a media type's parameters request; None if it is not supported."""
     if parameters.get("stream", "watch") not in ("", "watch"):
         return None
     is_pretty = parameters.get("pretty") == "1"
@@ -109,7 +112,7 @@ def _form(
 
 def accepted(accept: str) -> Iterator[tuple[str, Mapping[str, str]]]:
     """Yield the accepted media ranges by descending quality, with wildcards last on ties."""
-    media_ranges: list[tuple[float, int, str, dict[str, str]]] = []
+    media_ranges: list[tuple[tuple[float, int], str, dict[str, str]]] = []
     for part in accept.split(","):
         media_range, *texts = [token.strip() for token in part.split(";")]
         parameters = {}
@@ -121,9 +124,10 @@ def accepted(accept: str) -> Iterator[tuple[str, Mapping[str, str]]]:
         except ValueError:
             quality = 0.0
         if quality > 0:
-            media_ranges.append((quality, media_range.count("*"), media_range.lower(), parameters))
-    media_ranges.sort(key=lambda entry: (-entry[0], entry[1]))
-    for _, _, media_range, parameters in media_ranges:
+            rank = (-quality, media_range.count("*"))
+            media_ranges.append((rank, media_range.lower(), parameters))
+    media_ranges.sort(key=lambda ranked: ranked[0])
+    for _, media_range, parameters in media_ranges:
         yield media_range, parameters
 
 

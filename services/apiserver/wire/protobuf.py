@@ -59,43 +59,48 @@ def decode_any(body: bytes, *, is_response: bool = False) -> Json:
 def _check_values(type_: Type, raw: bytes) -> None:
     """Raise WireError for a message with too many values, without building any of them.
 
-    Only objects and the items of lists and maps are counted, so never more than in its JSON.
+    Only objects and the items of lists and maps are counted, so never more than in its JSON. The
+    loop walks through nested messages without recursion: `end` and `fields` belong to the current
+    message, and `enclosing` is a stack of those of the messages around it.
     """
     if len(raw) <= NODES_MAX * NODE_BYTES_MIN:
         return
     count = 0
-    at = 0
+    offset = 0
     end = len(raw)
     fields = _fields(type_)
-    outer: list[tuple[int, _Fields]] = []
+    enclosing: list[tuple[int, _Fields]] = []
     try:
-        while at < end or outer:
-            if at >= end:
-                end, fields = outer.pop()
+        while offset < end or enclosing:
+            if offset >= end:
+                end, fields = enclosing.pop()
                 continue
-            tag, at = read_varint(raw, at)
-            is_counted, inner, is_map = fields.get(tag >> 3, (False, None, False))
+            tag, offset = read_varint(raw, offset)
+            field_number = tag >> 3
+            wire_type = tag & 7
+            is_counted, message_type, is_map = fields.get(field_number, _UNKNOWN_FIELD)
             count += is_counted
             if count > NODES_MAX:
                 raise WireError(f"more than {NODES_MAX} values")
-            if inner is None or tag & 7 != BYTES:
-                at = skip(raw, at, tag, end)
+            if message_type is None or wire_type != BYTES:
+                offset = skip(raw, offset, tag, end)
                 continue
-            outer.append((end, fields))
-            size, at = read_varint(raw, at)
-            end = at + size
-            fields = {_MAP_VALUE: (False, inner, False)} if is_map else _fields(inner)
+            enclosing.append((end, fields))
+            size, offset = read_varint(raw, offset)
+            end = offset + size
+            fields = {_MAP_VALUE: (False, message_type, False)} if is_map else _fields(message_type)
     except IndexError:
         raise WireError("unexpected EOF") from None
 
 
 _Fields = dict[int, tuple[bool, Type | None, bool]]
 """By field number: whether it counts as a value, its message type, and whether it is a map."""
+_UNKNOWN_FIELD = (False, None, False)
 
 
 @cache
 def _fields(type_: Type) -> _Fields:
-    return {each.number: (_is_value(each), each.type, each.map) for each in type_.own_fields}
+    return {field.number: (_is_value(field), field.type, field.map) for field in type_.own_fields}
 
 
 def _is_value(field: Field) -> bool:

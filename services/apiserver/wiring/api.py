@@ -6,11 +6,11 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import optional
-from ..admission.mutating import mutating
+from ..admission.mutating import mutating_plugins
 from ..admission.policies import POLICIES
 from ..admission.policy_settings import PolicySettings
 from ..admission.settings import Settings, read_configurations
-from ..admission.validating import validating
+from ..admission.validating import validating_plugins
 from ..admission.webhook_metrics import WebhookMetrics
 from ..admission.webhook_settings import WebhookSettings
 from ..admission.webhooks import MUTATING, VALIDATING
@@ -105,8 +105,8 @@ def _enabled_plugin_names(config: Config) -> frozenset[str]:
 
 
 def _build_admission_chain(base: Foundation, settings: Settings) -> Chain:
-    validators = validating(base.caches, base.clock, settings)
-    chain = Chain(mutating(base.caches, settings), validators, settings.enabled)
+    validators = validating_plugins(base.caches, base.clock, settings)
+    chain = Chain(mutating_plugins(base.caches, settings), validators, settings.enabled)
     # The chain caches which plugins handle which writes. That changes with the webhook
     # configurations, the admission policies, the CRDs and the static manifests.
     for resource in (MUTATING, VALIDATING, *POLICIES):

@@ -92,7 +92,8 @@ def schema_mismatch_error(config: Json, reason: str) -> Unexplained:
     """Return the error for an apply whose result does not match the kind's schema."""
     return Unexplained(
         f"failed to convert new object ({_describe(config)}) to proper version: "
-        f"unable to convert unstructured object to {trees.gvk_text(config)}: {reword_mismatch(reason)}"
+        f"unable to convert unstructured object to {trees.gvk_text(config)}: "
+        f"{reword_mismatch(reason)}"
     )
 
 

@@ -30,7 +30,7 @@ from ...core.watching.watch_cache import WatchCache
 from ...core.webhooks.client_config import HTTPS, WebhookEndpoint, endpoint_of
 from ...storage import paths
 from ..agents import Nodes
-from ..resolving import Upstream, port_named, ready_endpoints
+from ..resolving import Upstream, name_of_port, ready_endpoints
 from . import responses
 from .connections import Call, ConnectionKey, Connections, WebhookResponse
 from .identity import Identity
@@ -43,8 +43,8 @@ _CONTEXT_BYTES_PER_CHAR = 4
 """What OpenSSL needs for a TLS context, and for each character of its CA bundle."""
 JSON_TYPE = "application/json"
 AGENT = "kube-apiserver-admission"
-_PREFIX = "error trying to reach service: "
-_REFUSED = ("Connect call failed", "Connection refused", "has no address")
+_UNREACHABLE_PREFIX = "error trying to reach service: "
+_REFUSAL_PHRASES = ("Connect call failed", "Connection refused", "has no address")
 _EXPIRED = (9, 10)
 """OpenSSL verify codes: the certificate is not yet valid, or has expired."""
 _HOSTNAME_MISMATCH = (62, 64)
@@ -148,10 +148,10 @@ class Calls:
 
     def _ready_endpoint(self, service: Json, location: WebhookEndpoint) -> Upstream:
         """Return a ready endpoint of a service. Raises Unavailable."""
-        port_name = port_named(service, location.port)
+        port_name = name_of_port(service, location.port)
         selection = Selection(location.namespace, by_labels=_service_selector(location.service))
         prefix = paths.collection(SLICES, location.namespace)
-        slices = (each.tree() for each in self._cache_of(SLICES).select(prefix, selection))
+        slices = (entry.tree() for entry in self._cache_of(SLICES).select(prefix, selection))
         ready = ready_endpoints(slices, location.namespace, port_name, location.scheme)
         if not ready:
             raise Unavailable(f'no endpoints available for service "{location.service}"')
@@ -166,7 +166,11 @@ def _location(client_config: Json) -> WebhookEndpoint:
 
 
 _contexts: BoundedCache[tuple[Identity, str], PeerTls] = BoundedCache(CONTEXTS_BYTES_MAX)
-"""Not memoized: connections are pooled by context, so a new one means new handshakes."""
+"""The TLS contexts by identity and CA bundle.
+
+They have a cache of their own, because connections are pooled by context: evicting one means new
+handshakes.
+"""
 
 
 def _tls(identity: Identity, bundle: str) -> PeerTls:
@@ -203,8 +207,8 @@ def reason(error: Exception, address: str) -> str:
         case OSError() if error.errno:
             return f"dial tcp {address}: connect: {os.strerror(error.errno).lower()}"
         case ApiError() | Disconnected():
-            text = str(error).removeprefix(_PREFIX)
-            if any(each in text for each in _REFUSED):
+            text = str(error).removeprefix(_UNREACHABLE_PREFIX)
+            if any(phrase in text for phrase in _REFUSAL_PHRASES):
                 return f"dial tcp {address}: connect: connection refused"
             return text or "EOF"
     return str(error)
@@ -215,7 +219,8 @@ def _verify_message(error: ssl.SSLCertVerificationError) -> str:
         return "certificate has expired or is not yet valid"
     if error.verify_code in _HOSTNAME_MISMATCH:
         _, _, names = error.verify_message.partition("not valid for ")
-        return f"certificate is not valid for {names.strip(chr(39) + '.')}"
+        name = names.strip("'.")
+        return f"certificate is not valid for {name}"
     if error.verify_code == WRONG_USAGE:
         return "certificate specifies an incompatible key usage"
     return "certificate signed by unknown authority"

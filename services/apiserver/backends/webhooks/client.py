@@ -45,19 +45,19 @@ class Webhooks:
         Raises the ApiError in the webhook's response, or Unavailable with the reason if there is no
         response: `Post "https://...": context deadline exceeded`.
         """
-        return await self._loaded().call(client_config, body, timeout_s, identity)
+        return await self._load_calls().call(client_config, body, timeout_s, identity)
 
     async def get(
         self, client_config: Json, target: str, accept: str, timeout_s: float, identity: "Identity"
     ) -> "WebhookResponse":
         """GET a path and return the response, whatever its status. Raises Unavailable."""
-        return await self._loaded().get(client_config, target, accept, timeout_s, identity)
+        return await self._load_calls().get(client_config, target, accept, timeout_s, identity)
 
     async def close(self) -> None:
         if self._calls is not None:
             await self._calls.close()
 
-    def _loaded(self) -> "Calls":
+    def _load_calls(self) -> "Calls":
         if self._calls is None:
             from .calls import Calls
 

@@ -21,9 +21,9 @@ from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.pipes import Pipe
 
 from ..agents import Nodes
-from ..direct import dialled
-from ..resolving import Upstream, connected
-from ..tls_pipe import TlsPipe, secured
+from ..direct import connect_unchecked
+from ..resolving import Upstream, connect_upstream
+from ..tls_pipe import TlsPipe, connect_tls
 
 RESPONSE_BYTES_MAX = 64 << 20
 """Maximum response size, enough for a list of converted objects."""
@@ -70,10 +70,12 @@ class PooledConnection:
     def __init__(self, destination: ConnectionKey, pipe: Pipe, stack: AsyncExitStack) -> None:
         self.destination = destination
         self.is_used = False
+        """Whether the connection has been in the pool, where the server may have closed it."""
         self.idle_since_s = 0.0
         self.is_reusable = False
-        """The connection can be reused."""
+        """Whether the last exchange left the connection fit for another."""
         self.has_response = False
+        """Whether the server began to respond to the last request."""
         self._pipe = pipe
         self._stack = stack
 
@@ -95,7 +97,8 @@ class PooledConnection:
             self.has_response = exchange.has_response
         self.is_reusable = exchange.is_reusable
         content_types = [value for name, value in head.fields if name.lower() == "content-type"]
-        return WebhookResponse(head.status, "".join(content_types[:1]), b"".join(chunks))
+        content_type = content_types[0] if content_types else ""
+        return WebhookResponse(head.status, content_type, b"".join(chunks))
 
     async def close(self) -> None:
         await self._stack.aclose()
@@ -124,7 +127,8 @@ class Connections:
     async def close(self) -> None:
         """Close the idle connections."""
         while self._idle:
-            await self._idle.popitem()[1].close()
+            _, connection = self._idle.popitem()
+            await connection.close()
 
     def _take(self, destination: ConnectionKey) -> PooledConnection | None:
         """Return the most recently used idle connection to a destination."""
@@ -139,14 +143,15 @@ class Connections:
 
         def dial() -> AbstractAsyncContextManager[Pipe]:
             if destination.is_external:
-                return external(upstream)
-            return connected(upstream, self._nodes)
+                return connect_external(upstream)
+            return connect_upstream(upstream, self._nodes)
 
         stack = AsyncExitStack()
-        opening = dial() if tls is None else secured(dial, tls, destination.server_name)
+        opening = dial() if tls is None else connect_tls(dial, tls, destination.server_name)
         return PooledConnection(destination, await stack.enter_async_context(opening), stack)
 
     async def _release(self, connection: PooledConnection) -> None:
+        """Pool or close a connection, and close idle ones that are too old or too many."""
         now_s = self._clock.monotonic_s()
         if connection.is_reusable:
             connection.is_used = True
@@ -158,17 +163,21 @@ class Connections:
             oldest = next(iter(self._idle.values()))
             if len(self._idle) <= IDLE_MAX and now_s - oldest.idle_since_s < IDLE_S:
                 break
-            await self._idle.popitem(last=False)[1].close()
+            self._idle.popitem(last=False)
+            await oldest.close()
 
 
 @asynccontextmanager
-async def external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
-    """Connect to a host outside the cluster. Raises OSError, Disconnected, Unavailable."""
+async def connect_external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
+    """Connect to a host outside the cluster, through the environment's HTTP proxy if it has one.
+
+    Raises OSError, Disconnected, Unavailable.
+    """
     host = upstream.host
     port = upstream.port
     proxy = proxy_for(upstream.scheme, host, port)
     if proxy is None:
-        async with dialled(host, port) as pipe:
+        async with connect_unchecked(host, port) as pipe:
             yield pipe
         return
     authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
@@ -177,7 +186,7 @@ async def external(upstream: Upstream) -> AsyncGenerator[Pipe, None]:
     proxy_port = proxy.port or DEFAULT_PORTS[proxy.scheme]
     async with AsyncExitStack() as stack:
         try:
-            pipe = await stack.enter_async_context(dialled(proxy_host, proxy_port))
+            pipe = await stack.enter_async_context(connect_unchecked(proxy_host, proxy_port))
             if proxy.scheme == "https":
                 pipe = TlsPipe(pipe, client_context(), proxy_host)
                 await pipe.handshake()

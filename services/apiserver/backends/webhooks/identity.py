@@ -18,6 +18,6 @@ class Identity:
     skips_verification: bool = False
 
     def tls(self, bundle: bytes) -> PeerTls:
-        """`bundle` verifies the server. Raises OSError."""
+        """Return TLS settings that verify the server with a CA bundle. Raises OSError."""
         pair = (self.cert.read_bytes(), self.key.read_bytes()) if self.cert and self.key else None
         return PeerTls(bundle, pair, is_insecure=self.skips_verification)

@@ -247,7 +247,8 @@ def not_unreadable() -> Invalid:
 
 def _invalid_option(detail: str) -> Invalid:
     return Invalid(
-        f"DeleteOptions.meta.k8s.io is invalid: {UNSAFE_DELETE_OPTION}: Invalid value: true: {detail}"
+        f"DeleteOptions.meta.k8s.io is invalid: {UNSAFE_DELETE_OPTION}:"
+        f" Invalid value: true: {detail}"
     )
 
 

@@ -96,7 +96,16 @@ def written_as(served: ResourceType, subresource: str) -> ResourceType:
 @cache
 def _scale_resource_type() -> ResourceType:
     type_ = scheme.load().types["autoscaling.v1.Scale"]
-    return ResourceType(SCALE, "scale", (), (), (), {}, type_, "")
+    return ResourceType(
+        resource=SCALE,
+        singular="scale",
+        short_names=(),
+        categories=(),
+        verbs=(),
+        subresources={},
+        type=type_,
+        list_kind="",
+    )
 
 
 def with_managers(obj: Json, served: ResourceType) -> Json:

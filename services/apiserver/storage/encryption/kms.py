@@ -29,6 +29,7 @@ from .ciphers import AesGcm
 
 SEED_BYTES: Final = 32
 INFO_BYTES: Final = 32
+KEY_BYTES: Final = 32
 STATUS_INTERVAL_S: Final = 60.0
 """Interval at which the plugin's status is polled for key rotation."""
 
@@ -68,9 +69,10 @@ class Kms:
         self._seeds: dict[Source, bytes] = {}
         self._current: _Current | None = None
         self._healthy_s = float("-inf")
+        """When the plugin last reported that it is healthy."""
         self._failures: dict[Source | None, tuple[float, str]] = {}
-        """Time and reason of each seed's decryption failure; the key None holds the plugin's own
-        failure.
+        """The time and reason of the last failure, by seed; under None, of the plugin as a
+        whole.
         """
         self._lock = asyncio.Lock()
 
@@ -84,22 +86,25 @@ class Kms:
 
     async def prepare_writing(self) -> None:
         """Ensure a seed that is encrypted with the plugin's current key. Raises Internal."""
-        if self._age_s() < (SEED_VALID_S if self._lock.locked() else STATUS_INTERVAL_S):
+        # While another write asks the plugin, this one does not wait if the seed is still valid.
+        age_max_s = SEED_VALID_S if self._lock.locked() else STATUS_INTERVAL_S
+        if self._status_age_s() < age_max_s:
             return
         async with self._lock:
-            if self._age_s() >= STATUS_INTERVAL_S and not self._recent_failure(None):
+            if self._status_age_s() >= STATUS_INTERVAL_S and not self._recent_failure(None):
                 await self._refresh()
-        if self._age_s() >= SEED_VALID_S:
-            raise self._failed(self._failures[None][1])
+        if self._status_age_s() >= SEED_VALID_S:
+            _, reason = self._failures[None]
+            raise self._error(reason)
 
     async def prepare_reading(self, data: bytes) -> None:
         """Ensure that an object's seed is decrypted. Raises Internal, ValueError."""
-        encrypted = _parsed(data)
+        encrypted = _parse(data)
         source = _source(encrypted)
         if source in self._seeds:
             return
         if reason := self._recent_failure(source) or self._recent_failure(None):
-            raise self._failed(reason)
+            raise self._error(reason)
         request = pb.DecryptRequest(
             ciphertext=encrypted.encrypted_dek_source,
             uid=self._ids.uid(),
@@ -111,7 +116,7 @@ class Kms:
         except grpc.aio.AioRpcError as error:
             reason = f"failed to decrypt DEK, error: {error.details() or error.code().name}"
             self._record_failure(None if error.code() in _UNREACHABLE else source, reason)
-            raise self._failed(reason) from None
+            raise self._error(reason) from None
         self._seeds[source] = reply.plaintext
 
     async def _refresh(self) -> None:
@@ -128,7 +133,7 @@ class Kms:
         else:
             self._healthy_s = self._clock.monotonic_s()
 
-    def _age_s(self) -> float:
+    def _status_age_s(self) -> float:
         return self._clock.monotonic_s() - self._healthy_s
 
     def _record_failure(self, source: Source | None, why: str) -> None:
@@ -136,6 +141,7 @@ class Kms:
         log.warning("KMS plugin failed", provider=self._name, why=why)
 
     def _recent_failure(self, source: Source | None) -> str:
+        """Return why a seed, or the plugin (None), failed within RETRY_S; "" if it did not."""
         at_s, reason = self._failures.get(source, (float("-inf"), ""))
         return reason if self._clock.monotonic_s() - at_s < RETRY_S else ""
 
@@ -145,23 +151,25 @@ class Kms:
         info = os.urandom(INFO_BYTES)
         sealed = pb.EncryptedObject()
         sealed.CopyFrom(self._current.head)
-        sealed.encrypted_data = info + AesGcm(_key(self._current.seed, info)).seal(value, path)
+        sealed.encrypted_data = info + AesGcm(_derive_key(self._current.seed, info)).seal(
+            value, path
+        )
         return sealed.SerializeToString()
 
     def open(self, data: bytes, path: str) -> bytes:
         """Decrypt a value. Call `prepare_reading` first. Raises ValueError."""
-        encrypted = _parsed(data)
+        encrypted = _parse(data)
         seed = self._seeds[_source(encrypted)]
         text = encrypted.encrypted_data
         if encrypted.encrypted_dek_source_type == pb.AES_GCM_KEY:
             return AesGcm(seed).open(text, path)
         info = text[:INFO_BYTES]
         text = text[INFO_BYTES:]
-        return AesGcm(_key(seed, info)).open(text, path)
+        return AesGcm(_derive_key(seed, info)).open(text, path)
 
     def key_of(self, data: bytes) -> str:
         """Return the ID of the key that an object is encrypted with."""
-        return str(_parsed(data).key_id)
+        return str(_parse(data).key_id)
 
     async def _new_seed(self) -> _Current:
         seed = os.urandom(SEED_BYTES)
@@ -176,11 +184,11 @@ class Kms:
         self._seeds[_source(head)] = seed
         return _Current(seed, head)
 
-    def _failed(self, why: str) -> Internal:
+    def _error(self, why: str) -> Internal:
         return Internal(f"Internal error occurred: KMS provider {self._name}: {why}")
 
 
-def _parsed(data: bytes) -> pb.EncryptedObject:
+def _parse(data: bytes) -> pb.EncryptedObject:
     try:
         return pb.EncryptedObject.FromString(data)
     except DecodeError as error:
@@ -193,8 +201,8 @@ def _source(encrypted: pb.EncryptedObject) -> Source:
     return kind, encrypted.encrypted_dek_source, encrypted.key_id, annotations
 
 
-def _key(seed: bytes, info: bytes) -> bytes:
+def _derive_key(seed: bytes, info: bytes) -> bytes:
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 
-    return HKDFExpand(hashes.SHA256(), 32, info).derive(seed)
+    return HKDFExpand(hashes.SHA256(), KEY_BYTES, info).derive(seed)

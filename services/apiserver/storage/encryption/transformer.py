@@ -52,8 +52,8 @@ class Transformer:
     def use(self, settings: Sequence[Encrypted]) -> None:
         """Apply a new configuration."""
         self._settings = [
-            (each, tuple(self._prefixed_cipher(provider) for provider in each.providers))
-            for each in settings
+            (rule, tuple(self._prefixed_cipher(provider) for provider in rule.providers))
+            for rule in settings
         ]
         self._ciphers: dict[Owner, Sequence[_PrefixedCipher]] = {}
 
@@ -62,27 +62,26 @@ class Transformer:
         for plugin in self._plugins.values():
             await plugin.close()
 
-    async def sealed(self, puts: Mapping[str, bytes]) -> dict[str, bytes]:
+    async def seal(self, puts: Mapping[str, bytes]) -> dict[str, bytes]:
         """Encrypt the values of a transaction. Raises Internal."""
         sealed_values = {}
         for path, value in puts.items():
-            transformer = self._ciphers_of(path)[0]
-            if isinstance(transformer.cipher, Kms):
-                await transformer.cipher.prepare_writing()
-            sealed_values[path] = (
-                transformer.prefix + transformer.cipher.seal(value, path)
-                if transformer.prefix
-                else value
-            )
+            provider = self._ciphers_of(path)[0]
+            if isinstance(provider.cipher, Kms):
+                await provider.cipher.prepare_writing()
+            if provider.prefix:
+                sealed_values[path] = provider.prefix + provider.cipher.seal(value, path)
+            else:
+                sealed_values[path] = value
         return sealed_values
 
     async def is_stale(self, path: str) -> bool:
         """Return whether an object is stored with an outdated provider or key. Raises Internal."""
-        transformer = self._ciphers_of(path)[0]
-        expected = transformer.prefix
-        if isinstance(transformer.cipher, Kms):
-            await transformer.cipher.prepare_writing()
-            expected += transformer.cipher.key_id.encode()
+        provider = self._ciphers_of(path)[0]
+        expected = provider.prefix
+        if isinstance(provider.cipher, Kms):
+            await provider.cipher.prepare_writing()
+            expected += provider.cipher.key_id.encode()
         return self._stored_with.get(path, b"") != expected
 
     def forget(self, path: str) -> None:
@@ -92,21 +91,22 @@ class Transformer:
     async def open(self, path: str, data: bytes) -> tuple[bytes, str]:
         """Return the plaintext and "", or the stored data and why it cannot be decrypted."""
         reason = ""
-        for transformer in self._ciphers_of(path):
-            if not data.startswith(transformer.prefix):
+        for provider in self._ciphers_of(path):
+            if not data.startswith(provider.prefix):
                 continue
-            rest = data[len(transformer.prefix) :]
-            mark = transformer.prefix
+            rest = data[len(provider.prefix) :]
+            stored_with = provider.prefix
             try:
-                if isinstance(transformer.cipher, Kms):
-                    await transformer.cipher.prepare_reading(rest)
-                    mark += transformer.cipher.key_of(rest).encode()
-                value = transformer.cipher.open(rest, path)
+                if isinstance(provider.cipher, Kms):
+                    await provider.cipher.prepare_reading(rest)
+                    stored_with += provider.cipher.key_of(rest).encode()
+                value = provider.cipher.open(rest, path)
             except (ValueError, Internal) as error:
-                reason = reason or (str(error) if transformer.prefix else "")
+                if provider.prefix and not reason:  # the identity provider's error explains nothing
+                    reason = str(error)
                 continue
-            if mark:
-                self._stored_with[path] = mark
+            if stored_with:
+                self._stored_with[path] = stored_with
             else:
                 self.forget(path)
             return value, ""
@@ -119,7 +119,7 @@ class Transformer:
             return _PLAIN
         owner_ciphers = self._ciphers.get(owner)
         if owner_ciphers is None:
-            matching = (ciphers for each, ciphers in self._settings if each.cover(*owner))
+            matching = (ciphers for rule, ciphers in self._settings if rule.cover(*owner))
             owner_ciphers = self._ciphers[owner] = next(matching, _PLAIN)
         return owner_ciphers
 
@@ -136,7 +136,9 @@ class Transformer:
 
 
 def _no_provider(data: bytes) -> str:
+    """Return the message for a value whose prefix matches no configured provider."""
     if not data.startswith(ENCRYPTED_PREFIX):
         return "the value is not encrypted, and the identity provider is not configured"
+    # The prefix has five parts: k8s:enc:PROVIDER:VERSION:NAME.
     prefix = b":".join(data[:200].split(b":")[:5]).decode(errors="replace")
     return f"no configured provider has the key {prefix!r}"

@@ -6,13 +6,13 @@ import pytest
 
 from pybernetes.services.apiserver.auth.authn import User
 from pybernetes.services.apiserver.backends.resolving import Upstream
-from pybernetes.services.apiserver.http.extensions import Extension, identity_of
+from pybernetes.services.apiserver.http.extensions import Extension, identity_headers
 from pybernetes.transport.http.exchange import Exchange, Head
 
 
 def test_user_is_encoded_in_x_remote_headers_with_escaped_extra_keys() -> None:
     user = User("ann", ("a", "b"), "7", (("example.com/100% sure", ("yes", "no")),))
-    assert identity_of(user) == [
+    assert identity_headers(user) == [
         ("X-Remote-User", "ann"),
         ("X-Remote-Uid", "7"),
         ("X-Remote-Group", "a"),

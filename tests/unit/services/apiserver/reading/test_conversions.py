@@ -21,7 +21,7 @@ from pybernetes.services.apiserver.reading.conversions import (
     Conversions,
     ensure_converted,
 )
-from pybernetes.services.apiserver.reading.converted_fields import split
+from pybernetes.services.apiserver.reading.converted_fields import split_selection
 from pybernetes.services.apiserver.writing.decision_runner import run_decision
 
 NAMES = {"plural": "things", "singular": "thing", "kind": "Thing", "listKind": "ThingList"}
@@ -141,7 +141,7 @@ def test_field_selector_applies_to_the_requested_version() -> None:
     def length(obj: Json) -> dict[str, str]:
         return {"spec.length": str(obj["spec"].get("length"))}
 
-    wide, predicate = split(things, Selection(by_fields=selector), length)
+    wide, predicate = split_selection(things, Selection(by_fields=selector), length)
     assert wide == Selection()
     assert predicate is not None
     small = entry("a")

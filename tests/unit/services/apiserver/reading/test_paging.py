@@ -20,8 +20,8 @@ from pybernetes.services.apiserver.reading.paging import (
     TURN_OBJECTS,
     Snapshots,
     Token,
-    expired,
-    page,
+    expired_token_error,
+    read_page,
 )
 
 PREFIX = "/registry/pods/"
@@ -48,7 +48,7 @@ def test_pages_list_each_object_once_despite_concurrent_writes(
     start = ""
     remaining = len(numbers)
     for round_number in range(200):
-        result = asyncio.run(page(snapshot, PREFIX, Selection(), limit, start))
+        result = asyncio.run(read_page(snapshot, PREFIX, Selection(), limit, start))
         names += [each.name for each in result.items]
         remaining -= len(result.items)
         assert result.remaining in (None, remaining)
@@ -63,15 +63,15 @@ def test_pages_list_each_object_once_despite_concurrent_writes(
 
 async def test_remaining_item_count_is_omitted_with_a_selector() -> None:
     objects = Segments([entry(number) for number in range(9)])
-    filtered = await page(objects, PREFIX, Selection(namespace="default", name="003"), 1)
+    filtered = await read_page(objects, PREFIX, Selection(namespace="default", name="003"), 1)
     assert ([each.name for each in filtered.items], filtered.remaining) == (["003"], None)
-    assert (await page(objects, PREFIX, Selection(), 4)).remaining == 5
+    assert (await read_page(objects, PREFIX, Selection(), 4)).remaining == 5
 
 
 async def test_other_tasks_run_while_a_selector_examines_many_objects() -> None:
     objects = Segments([entry(number) for number in range(3 * TURN_OBJECTS)])
     selection = Selection(by_labels=labels.parse("!app"))
-    listing = asyncio.create_task(page(objects.snapshot(), PREFIX, selection, 0))
+    listing = asyncio.create_task(read_page(objects.snapshot(), PREFIX, selection, 0))
     removed = 0
     while not listing.done():
         await asyncio.sleep(0)
@@ -107,7 +107,7 @@ def test_invalid_continue_token_is_rejected(text: str) -> None:
 
 
 def test_expired_continue_error_has_a_token_to_resume_with() -> None:
-    status = expired("default/a\0").to_status()
+    status = expired_token_error("default/a\0").to_status()
     assert (status["code"], status["reason"]) == (410, "Expired")
     assert Token.decode(status["metadata"]["continue"]) == Token(NEWEST, "default/a\0")
 

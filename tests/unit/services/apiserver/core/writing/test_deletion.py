@@ -148,7 +148,7 @@ def test_deleting_a_job_without_a_policy_warns() -> None:
 
 
 def test_unsafe_deletion_excludes_other_options() -> None:
-    unsafe = {deletion.OPTION: True}
+    unsafe = {deletion.UNSAFE_DELETE_OPTION: True}
     assert deletion.is_unsafe(unsafe)
     with pytest.raises(Invalid, match=r"cannot be set together with \.dryRun"):
         deletion.is_unsafe(unsafe, refuse_dry_run=True)
