@@ -22,7 +22,7 @@ from pybernetes.tasks import TaskGroup
 
 from .auth.authn import User
 from .auth.reviews import Reviews
-from .auth.tokens import REQUEST, TokenRequests
+from .auth.tokens import TOKEN_REQUEST, TokenRequests
 from .backends.sealed_logs import SealedLogs
 from .core import meta, trees
 from .core.custom.kind import CustomResource
@@ -469,7 +469,9 @@ class Operations:
         self, target: Target, body: bytes, media_type: str, options: Options
     ) -> Written:
         decoded = self._decode_subresource(target, body, media_type, options)
-        set_unstored_managers(REQUEST, decoded.tree, options.manager, self._clock.now(), "token")
+        set_unstored_managers(
+            TOKEN_REQUEST, decoded.tree, options.manager, self._clock.now(), "token"
+        )
         with warn_on_error(decoded.warnings):
             await self._admit(target, decoded.tree, options)
             issued = await self._tokens.issue(target.namespace, target.name, decoded.tree)

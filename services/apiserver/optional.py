@@ -16,7 +16,7 @@ from pybernetes.logs import get_logger
 from .admission.settings import Settings
 from .config import Config
 from .controllers.flow_control import ConfigController
-from .controllers.housekeeping import restarted_on_error
+from .controllers.housekeeping import restart_on_error
 from .core.flow_control.defaults import plain
 from .core.served_resources import ServedResources
 from .filters.flow_control import FlowControl
@@ -66,7 +66,7 @@ def start_auditor(
         return None
     from .filters.audit import settings
 
-    return settings.auditor(config, clock, tasks, resources)
+    return settings.build_auditor(config, clock, tasks, resources)
 
 
 def start_flow_control(
@@ -89,5 +89,5 @@ def start_flow_control(
         control.use(*plain(reads, writes))
         return control
     controller = ConfigController(control, served, registry, caches, watches, clock)
-    tasks.create_task(restarted_on_error("flow-control", controller.run), name="flow-control")
+    tasks.create_task(restart_on_error("flow-control", controller.run), name="flow-control")
     return control

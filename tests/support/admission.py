@@ -30,7 +30,7 @@ class Objects:
         """Return the cache of a resource."""
         return self._caches.setdefault((resource.group, resource.plural), WatchCache())
 
-    async def fresh(self) -> int:
+    async def catch_up(self) -> int:
         """Return immediately: these caches are never stale."""
         return 0
 

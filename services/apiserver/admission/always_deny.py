@@ -15,5 +15,5 @@ class AlwaysDeny:
         reason = "admission control is denying all modifications"
         raise attributes.forbidden(reason)
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable; every write is rejected."""

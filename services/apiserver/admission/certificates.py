@@ -41,7 +41,7 @@ class _Signer:
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         return (verb, resource.group, subresource) == ("update", GROUP, self.subresource)
 
-    def basis(self, attributes: Attributes) -> None:
+    def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: every write is authorized."""
 
     async def validate(self, attributes: Attributes) -> None:
@@ -100,5 +100,5 @@ class CertificateSubjectRestriction:
             reason = f"use of {well_known.CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
             raise errors.forbidden(attributes.resource, attributes.name, reason)
 
-    def basis(self, attributes: Attributes) -> None:
+    def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: every CSR is checked."""

@@ -9,7 +9,7 @@ from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rules.service_accounts import account_of
 
-from ..auth.authz import Authorizers, denied
+from ..auth.authz import Authorizers, denial_error
 from ..core import trees
 from ..core.auth.grants import Access
 from ..core.auth.impersonation import NODE_NAME
@@ -64,7 +64,7 @@ class ResourceClaimStatus:
         if causes:
             raise errors.invalid(attributes.resource, attributes.shown_name, causes)
 
-    def basis(self, attributes: Attributes) -> None:
+    def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: RBAC permissions can change at any time."""
 
     async def _refusal(self, user: Requester, *accesses: Access) -> str:
@@ -74,7 +74,7 @@ class ResourceClaimStatus:
             verdict = await self._authorizers.authorize(user, access)
             if verdict.allowed:
                 return ""
-            first = first or denied(user, access, verdict.reason).message
+            first = first or denial_error(user, access, verdict.reason).message
         return first
 
 

@@ -36,7 +36,7 @@ class DeviceAdmins:
         path = next(_admin_access_paths(attributes), None)
         if path is None:
             return
-        await self._caches.fresh()  # the label may have been set or removed just now
+        await self._caches.catch_up()  # the label may have been set or removed just now
         namespace = await namespace_of(self._caches, attributes.namespace)
         if trees.labels_of(namespace or {}).get(LABEL) != "true":
             suffix = "label on the containing namespace"
@@ -44,7 +44,7 @@ class DeviceAdmins:
             cause = checks.forbidden(f"{path}.adminAccess", detail)
             raise errors.invalid(attributes.resource, attributes.shown_name, [cause])
 
-    def basis(self, attributes: Attributes) -> str | None:
+    def cache_key(self, attributes: Attributes) -> str | None:
         """Cacheable only without admin access, because the namespace label may change."""
         return None if any(_admin_access_paths(attributes)) else ""
 

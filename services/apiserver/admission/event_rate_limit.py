@@ -40,5 +40,5 @@ class EventRateLimit:
             text = messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]"
             raise TooManyRequests(text, retry_after_s=1)
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: every Event counts against the limits."""

@@ -14,7 +14,7 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.memo import BoundedCache
 
-from ..auth.kubeconfig import webhook
+from ..auth.kubeconfig import load_webhook
 from ..auth.webhook_reviews import send_review
 from ..core import request_notes, trees
 from ..writing.admission_chain import Attributes
@@ -49,7 +49,7 @@ class ImagePolicyWebhook:
         config = trees.members(configuration, "imagePolicy")
         if not config.get("kubeConfigFile"):
             raise ValueError("ImagePolicyWebhook: imagePolicy.kubeConfigFile: Required value")
-        self._remote, self._url = webhook(Path(config["kubeConfigFile"]), TIMEOUT_S)
+        self._remote, self._url = load_webhook(Path(config["kubeConfigFile"]), TIMEOUT_S)
         self._allow_s = _seconds(config, "allowTTL")
         self._deny_s = _seconds(config, "denyTTL")
         self._backoff_s = _seconds(config, "retryBackoff")
@@ -82,7 +82,7 @@ class ImagePolicyWebhook:
             default = "one or more images rejected by webhook backend"
             raise attributes.forbidden(detail if reason else default)
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: the webhook's decision may change."""
 
     async def close(self) -> None:

@@ -37,7 +37,7 @@ class AlwaysPullImages:
                 reason = f"{cause.field}: {cause.message}"
                 raise attributes.forbidden(reason)
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""
         return ""
 

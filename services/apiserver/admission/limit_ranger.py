@@ -53,7 +53,7 @@ class LimitRanger:
             text = problems[0] if len(problems) == 1 else f"[{', '.join(problems)}]"
             raise errors.forbidden(attributes.resource, name, text)
 
-    def basis(self, attributes: Attributes) -> tuple[tuple[str, int], ...]:
+    def cache_key(self, attributes: Attributes) -> tuple[tuple[str, int], ...]:
         """Return the key and revision of each LimitRange in the namespace."""
         return tuple((entry.key, entry.revision) for entry in self._entries(attributes.namespace))
 

@@ -63,7 +63,7 @@ class LoopbackEndpoints:
         if causes:
             raise errors.invalid(attributes.resource, attributes.shown_name, causes)
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """The result depends on the user as well as on the object."""
         return attributes.user.name if attributes.user else ""
 

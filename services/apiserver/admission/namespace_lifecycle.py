@@ -20,7 +20,7 @@ async def namespace_entry(objects: Objects, name: str) -> Entry | None:
     key = paths.key(NAMESPACES, "", name)
     entry = cache.get(key)
     if entry is None:
-        await objects.fresh()
+        await objects.catch_up()
         entry = cache.get(key)
     return entry
 
@@ -50,7 +50,7 @@ class OpenNamespaces:
         tree = await namespace_of(self._caches, attributes.namespace)
         check_open(attributes.resource, attributes.shown_name, attributes.namespace, tree)
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """Always cacheable: nothing is mutated, and the transaction checks the namespace."""
         return ""
 
@@ -68,6 +68,6 @@ class ImmortalNamespaces:
         """Raise Forbidden for the deletion of a system namespace."""
         check_deletable(attributes.resource, attributes.name)
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """The result depends only on the name, which every delete request has."""
         return ""

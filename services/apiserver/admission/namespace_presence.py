@@ -27,7 +27,7 @@ class NamespaceExists:
         if await namespace_of(self._objects, attributes.namespace) is None:
             raise errors.not_found(NAMESPACES, attributes.namespace)
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """Always cacheable: the storage transaction checks the namespace."""
         return ""
 
@@ -52,5 +52,5 @@ class NamespaceAutoProvision:
         if await namespace_of(self._objects, attributes.namespace) is None:
             await self._create_namespace(attributes.namespace)
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: the namespace may be missing."""

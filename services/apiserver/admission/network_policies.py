@@ -46,5 +46,5 @@ class NetworkPolicyEnforcement:
             cause = state or "the node agent does not support them"
             warn(f"NetworkPolicies are not enforced{scope}: {cause}")
 
-    def basis(self, attributes: Attributes) -> None:
+    def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: the nodes' enforcement status may change."""

@@ -58,7 +58,7 @@ class DefaultIngressClass:
         elif controller is None and spec.get("ingressClassName") == "nginx":
             request_notes.warn(ingress_annotations.class_advice(name))
 
-    def basis(self, attributes: Attributes) -> int:
+    def cache_key(self, attributes: Attributes) -> int:
         """Return the IngressClass change counter."""
         return self._default.changes
 
@@ -105,6 +105,6 @@ class DenyServiceExternalIPs:
             reason = "Use of external IPs is denied by admission control"
             raise attributes.forbidden(reason)
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """The result depends only on the Service."""
         return ""

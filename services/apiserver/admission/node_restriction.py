@@ -6,7 +6,7 @@ The rules are in `core/auth/node_restriction.py`. This module looks up the objec
 from pybernetes.machinery.resource import Json, Resource
 
 from ..auth.authz import Authorizers
-from ..auth.nodes import POD_CERTIFICATES, name_of
+from ..auth.nodes import POD_CERTIFICATES, node_name_of
 from ..core import trees
 from ..core.auth import node_restriction, pod_references
 from ..core.auth.grants import Access
@@ -37,7 +37,7 @@ class NodeRestriction:
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if a node writes an object that does not belong to it."""
         user = attributes.user
-        node = name_of(user) if user is not None else None
+        node = node_name_of(user) if user is not None else None
         if user is None or node is None:
             return
         resource = attributes.resource
@@ -45,7 +45,7 @@ class NodeRestriction:
         if not node:
             raise attributes.forbidden(f'could not determine node from user "{user.name}"')
         if resource == POD_CERTIFICATES:
-            await self._caches.fresh()  # a cached pod may be an earlier one with the same name
+            await self._caches.catch_up()  # a cached pod may be an earlier one with the same name
         write = NodeWrite(
             node,
             attributes.verb,
@@ -64,10 +64,10 @@ class NodeRestriction:
         if violation is not None:
             raise attributes.forbidden(violation)
 
-    def basis(self, attributes: Attributes) -> str | None:
+    def cache_key(self, attributes: Attributes) -> str | None:
         """Cacheable unless the user is a node."""
         user = attributes.user
-        return "" if user is None or name_of(user) is None else None
+        return "" if user is None or node_name_of(user) is None else None
 
     async def _pod_of(self, attributes: Attributes) -> Json | None:
         """Return the pod that an eviction, or a token or certificate request, refers to."""
@@ -88,7 +88,7 @@ class NodeRestriction:
         key = paths.key(resource, namespace, name)
         entry = cache.get(key)
         if entry is None:
-            await self._caches.fresh()
+            await self._caches.catch_up()
             entry = cache.get(key)
         return entry.tree() if entry is not None else None
 

@@ -77,7 +77,7 @@ class OwnerReferencesPermissionEnforcement:
                     f"{_BLOCK_DELETION_DENIED} finalizers on: {verdict.reason}, <nil>"
                 )
 
-    def basis(self, attributes: Attributes) -> str | None:
+    def cache_key(self, attributes: Attributes) -> str | None:
         """Cacheable only for objects without ownerReferences."""
         return None if trees.items(attributes.new, _OWNERS) else ""
 

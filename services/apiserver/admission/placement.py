@@ -36,7 +36,7 @@ class TaintNodesByCondition:
         if not any(_NOT_READY.items() <= taint.items() for taint in taints):
             spec["taints"] = [*taints, dict(_NOT_READY)]
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """The result depends only on the node."""
         return ""
 
@@ -66,7 +66,7 @@ class PodTopologyLabels:
         if copied := {key: node_entry.labels[key] for key in _TOPOLOGY if key in node_entry.labels}:
             trees.ensure(trees.ensure(new, "metadata"), "labels").update(copied)
 
-    def basis(self, attributes: Attributes) -> str | None:
+    def cache_key(self, attributes: Attributes) -> str | None:
         """Cacheable only for pods without a node (most pods), because node labels may change."""
         return None if trees.text(attributes.new, "spec.nodeName") else ""
 
@@ -101,7 +101,7 @@ class PodNodeSelector:
             reason = "pod node label selector labels conflict with its namespace whitelist"
             raise errors.forbidden(attributes.resource, attributes.name, reason)
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: the namespace's selector may change."""
 
     async def _namespace_selector(self, attributes: Attributes) -> Mapping[str, str]:
@@ -158,6 +158,6 @@ class LimitPodHardAntiAffinityTopology:
                 )
                 raise errors.forbidden(attributes.resource, attributes.name, reason)
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""
         return ""

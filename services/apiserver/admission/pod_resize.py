@@ -27,7 +27,7 @@ class ResizePlugin:
         target = (verb, resource.group, resource.plural, subresource)
         return target == ("update", "", "pods", "resize")
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: the node may change."""
 
 

@@ -93,7 +93,7 @@ class PodSecurity:
         if verdict.warning:
             request_notes.warn(verdict.warning)
 
-    def basis(self, attributes: Attributes) -> str | None:
+    def cache_key(self, attributes: Attributes) -> str | None:
         """Cacheable only in privileged namespaces; other levels may warn on every request.
 
         The audit annotation is added here because a cache hit skips `validate`.

@@ -61,7 +61,7 @@ class ValidatingAdmissionPolicy:
         """Raise the ApiError of the first policy that denies the request."""
         await self._evaluator.validate(attributes)
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: a policy's result may differ each time."""
 
     @cached_property
@@ -91,7 +91,7 @@ class MutatingAdmissionPolicy:
         """Mutate the object. Raises Forbidden if a policy fails."""
         await self._mutator.mutate(attributes)
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: a policy's result may differ each time."""
 
     @cached_property

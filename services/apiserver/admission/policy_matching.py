@@ -81,7 +81,7 @@ class Cases(Generic[P]):
         """Return the policies whose rules match; they are compiled again after any change."""
         generation = (self._policies.changes, self._bindings.changes)
         if self._hooks is None or generation != self._generation:
-            self._hooks = Hooks(self._policies.get(), self._bindings.get(), self._make)
+            self._hooks = Hooks(self._policies.get(), self._bindings.get(), self._compile_policy)
             self._generation = generation
         return self._hooks.invocations(target, self.views.equivalents)
 

@@ -52,7 +52,7 @@ class PolicyParamAccess:
             return
         params = trees.members(new, field)
         if policy_resource:
-            await self._caches.fresh()
+            await self._caches.catch_up()
             key = paths.key(policy_resource, "", trees.text(new, "spec.policyName"))
             entry = self._caches.of(policy_resource).get(key)
             kind = trees.members(entry.tree() if entry else None, "spec.paramKind")
@@ -70,7 +70,7 @@ class PolicyParamAccess:
             cause = checks.forbidden(field, f"user {user.name} {detail}")
             raise errors.invalid(attributes.resource, attributes.shown_name, [cause])
 
-    def basis(self, attributes: Attributes) -> None:
+    def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: every write is authorized."""
 
     def _access(self, kind: Json, namespace: str, name: str) -> Access:

@@ -45,7 +45,7 @@ class PolicyTypes:
         warnings = type_checking.warnings(policy, kinds, self._params_type(policy))
         policy["status"] = type_checking.status(policy, warnings)
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: the served kinds may change."""
 
     def _find_resource(self, group: str, version: str, plural: str) -> Resource | None:

@@ -37,7 +37,7 @@ class Priority:
         name = spec.get("priorityClassName") or ""
         classes = self._classes.get()
         if name and name not in classes.by_name:
-            await self._objects.fresh()
+            await self._objects.catch_up()
             classes = self._classes.get()
         if name:
             priority_class = classes.by_name.get(name)
@@ -63,6 +63,6 @@ class Priority:
             reason = f"PriorityClass {default.name} is already marked as default. "
             raise attributes.forbidden(f"{reason}Only one default can exist")
 
-    def basis(self, attributes: Attributes) -> int:
+    def cache_key(self, attributes: Attributes) -> int:
         """Return the PriorityClass change counter."""
         return self._classes.changes

@@ -60,7 +60,7 @@ class PublishedPorts:
             cause = checks.invalid(f"metadata.annotations[{ANNOTATION}]", text, str(error))
             raise errors.invalid(resource, name, [cause]) from error
 
-    def basis(self, attributes: Attributes) -> str | None:
+    def cache_key(self, attributes: Attributes) -> str | None:
         """Not cacheable if the Service has a port publishing annotation."""
         annotations = trees.annotations_of(attributes.new)
         return None if any(key in annotations for key in _ANNOTATIONS) else ""

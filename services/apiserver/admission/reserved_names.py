@@ -37,5 +37,5 @@ class ReservedNames:
             raise errors.invalid(attributes.resource, name, [cause])
         request_notes.warn(f"metadata.name: {_RESERVED}")
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: it depends on the name."""

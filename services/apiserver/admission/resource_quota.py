@@ -63,7 +63,7 @@ class ResourceQuota:
         try:
             self._charge(namespace, attributes)
         except charging.RefusedError:
-            await self._caches.fresh()  # the cached usage may include deleted objects
+            await self._caches.catch_up()  # the cached usage may include deleted objects
             try:
                 self._charge(namespace, attributes)
             except charging.RefusedError as error:
@@ -127,7 +127,7 @@ class ResourceQuota:
         others = self._caches.of(claims).select(prefix, Selection(namespace))
         return None if any(_pod_of(other.tree()) == owner for other in others) else pod
 
-    def basis(self, attributes: Attributes) -> str | None:
+    def cache_key(self, attributes: Attributes) -> str | None:
         """Cacheable only in namespaces without quotas."""
         return None if self._has_quotas(attributes.namespace) else ""
 

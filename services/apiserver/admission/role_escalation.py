@@ -52,7 +52,7 @@ class RoleEscalation:
         if denial is not None:
             raise denial
 
-    def basis(self, attributes: Attributes) -> None:
+    def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: every write is checked."""
 
     def _refusal(

@@ -39,7 +39,7 @@ class RuntimeClass:
         if reason := runtime_classes.fault(spec, await self._class_of(attributes, spec)):
             raise attributes.forbidden(reason)
 
-    def basis(self, attributes: Attributes) -> int | None:
+    def cache_key(self, attributes: Attributes) -> int | None:
         """Return the revision of the pod's class; 0 without one."""
         name = trees.text(attributes.new, "spec.runtimeClassName")
         if not name:
@@ -59,7 +59,7 @@ class RuntimeClass:
         key = paths.key(CLASSES, "", name)
         entry = cache.get(key)
         if entry is None:
-            await self._objects.fresh()
+            await self._objects.catch_up()
             entry = cache.get(key)
         if entry is None:
             raise attributes.forbidden(f'pod rejected: RuntimeClass "{name}" not found')

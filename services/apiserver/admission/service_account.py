@@ -56,7 +56,7 @@ class ServiceAccount:
         if violation := next(violations, ""):
             raise attributes.forbidden(violation)
 
-    def basis(self, attributes: Attributes) -> int | None:
+    def cache_key(self, attributes: Attributes) -> int | None:
         """Return the ServiceAccount's revision. The pod has not been validated yet."""
         key = paths.key(
             ACCOUNTS, attributes.namespace, _account_name(trees.members(attributes.new, "spec"))
@@ -80,7 +80,7 @@ class ServiceAccount:
         key = paths.key(ACCOUNTS, namespace, name)
         entry = cache.get(key)
         if entry is None:
-            await self._caches.fresh()
+            await self._caches.catch_up()
             entry = cache.get(key)
         if entry is None and name == DEFAULT:
             changed = asyncio.Event()

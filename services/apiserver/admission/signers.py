@@ -50,7 +50,7 @@ class ClusterTrustBundleAttest:
         if not await may_use_signer(self._authorizers, user, "attest", signer):
             raise attributes.forbidden(f'user not permitted to attest for signerName "{signer}"')
 
-    def basis(self, attributes: Attributes) -> None:
+    def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: every write is authorized."""
 
 
@@ -87,5 +87,5 @@ class PodCertificateSigning:
             cause = checks.forbidden(_SIGNER, detail)
         raise errors.invalid(attributes.resource, attributes.name, [cause])
 
-    def basis(self, attributes: Attributes) -> None:
+    def cache_key(self, attributes: Attributes) -> None:
         """Not cacheable: every write is authorized."""

@@ -50,7 +50,7 @@ class DefaultStorageClass:
         if default_class := volumes.default_class(self._classes()):
             spec["storageClassName"] = default_class
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """Return the default class."""
         return volumes.default_class(self._classes())
 
@@ -80,7 +80,7 @@ class StorageObjectInUseProtection:
         if finalizer not in finalizers:
             meta["finalizers"] = [*finalizers, finalizer]
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """Always cacheable: the finalizer is constant."""
         return ""
 
@@ -114,7 +114,7 @@ class PersistentVolumeClaimResize:
             )
             raise self._forbidden(attributes, reason)
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: the result depends on the old PVC."""
 
     def _forbidden(self, attributes: Attributes, reason: str) -> errors.Forbidden:

@@ -24,7 +24,7 @@ class Objects(Protocol):
         """Return the cache of a resource."""
         ...
 
-    async def fresh(self) -> int:
+    async def catch_up(self) -> int:
         """Wait until the caches contain all previously acknowledged writes."""
         ...
 

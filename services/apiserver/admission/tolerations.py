@@ -47,7 +47,7 @@ class DefaultTolerationSeconds:
         if added := tolerations.missing(existing_tolerations, seconds):
             spec["tolerations"] = [*existing_tolerations, *added]
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""
         return ""
 
@@ -65,7 +65,7 @@ class ExtendedResourceToleration:
         if extra_tolerations := tolerations.for_extended_resources(spec):
             spec["tolerations"] = extra_tolerations
 
-    def basis(self, attributes: Attributes) -> str:
+    def cache_key(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""
         return ""
 
@@ -113,7 +113,7 @@ class PodTolerationRestriction:
                 f"with its {scope} whitelist"
             )
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: the namespace's annotations may change."""
 
     async def _namespace_tolerations(self, attributes: Attributes, key: str) -> list[Json] | None:

@@ -55,7 +55,7 @@ class VerticalScaling:
                 _scale(pod, vpa, ranges)
                 return
 
-    def basis(self, attributes: Attributes) -> Hashable:
+    def cache_key(self, attributes: Attributes) -> Hashable:
         """Cacheable only in namespaces without VPAs, where nothing is mutated."""
         return None if self._entries_in(AUTOSCALERS, attributes.namespace) else True
 

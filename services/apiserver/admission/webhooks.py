@@ -63,7 +63,7 @@ class _Webhooks:
         """Match requests against the webhooks' rules."""
         return bool(self._invocations(RequestTarget(verb, resource, subresource)))
 
-    def basis(self, _: Attributes) -> None:
+    def cache_key(self, _: Attributes) -> None:
         """Not cacheable: a webhook's response may differ each time."""
 
     @cached_property

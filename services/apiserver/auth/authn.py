@@ -70,7 +70,7 @@ class StaticTokens:
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         user = self._users.get(token)
-        matching = tuple(each for each in audiences if each in self._audiences)
+        matching = tuple(audience for audience in audiences if audience in self._audiences)
         return Identified(user, matching) if user is not None and matching else None
 
 
@@ -83,7 +83,7 @@ class Authenticators:
         """The audiences that this server accepts in tokens."""
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified:
-        """Authenticate a token. Raises Unauthorized."""
+        """Authenticate a token for these audiences, or else the server's. Raises Unauthorized."""
         accepted = audiences or self.audiences
         for authenticator in self._tokens:
             identity = await authenticator.identify(token, accepted)

@@ -22,7 +22,7 @@ from .webhook_reviews import send_review
 CHARACTERS_MAX: Final = 10_000
 """Size limit on the client-controlled parts of a cache key; larger ones are not cached."""
 
-_LABELS: Final = {
+_LABEL_OPERATORS: Final = {
     "=": "In",
     "in": "In",
     "!=": "NotIn",
@@ -30,7 +30,8 @@ _LABELS: Final = {
     "exists": "Exists",
     "!": "DoesNotExist",
 }
-_NO_OPINION: Final = Verdict(False)
+"""The operators of label selectors, and their names in a SubjectAccessReview."""
+_NO_OPINION: Final = Verdict(allowed=False)
 
 log = get_logger("authorization")
 
@@ -51,23 +52,25 @@ class AuthorizationWebhook:
                 return _NO_OPINION
         except ValueError as error:
             log.warning("cannot evaluate a match condition", why=str(error))
-            return self._failed()
-        key = (_user_key(user), access)
-        cached = self._cache.get(key)
-        if cached is not None and self._clock.monotonic_s() < cached[1]:
-            return cached[0]
+            return self._failure_verdict()
+        user_key = _user_key(user)
+        key = (user_key, access)
+        if (cached := self._cache.get(key)) is not None:
+            verdict, expires_s = cached
+            if self._clock.monotonic_s() < expires_s:
+                return verdict
         try:
             status = await self._review(spec)
         except RemoteError as error:
             log.warning("authorization webhook call failed", why=str(error))
-            return self._failed()
+            return self._failure_verdict()
         verdict = Verdict(
             status.get("allowed") is True and status.get("denied") is not True,
             trees.text(status, "reason"),
             denied=status.get("denied") is True,
         )
         ttl_s = self._settings.allowed_s if verdict.allowed else self._settings.refused_s
-        if ttl_s and len(key[0]) + len(access.path) + len(access.name) <= CHARACTERS_MAX:
+        if ttl_s and len(user_key) + len(access.path) + len(access.name) <= CHARACTERS_MAX:
             self._cache.put(key, (verdict, self._clock.monotonic_s() + ttl_s))
         return verdict
 
@@ -75,20 +78,20 @@ class AuthorizationWebhook:
         """Return an incomplete result: a webhook cannot list its rules."""
         return Permissions(gap="webhook authorizer does not support user rule resolution")
 
-    def _failed(self) -> Verdict:
-        return Verdict(False, denied=self._settings.denies_on_failure)
+    def _failure_verdict(self) -> Verdict:
+        return Verdict(allowed=False, denied=self._settings.denies_on_failure)
 
     def _matches(self, spec: Json) -> bool:
         """Return whether all matchConditions are true. A false one takes precedence over errors."""
-        error: ValueError | None = None
+        first_error: ValueError | None = None
         for condition in self._settings.conditions:
             try:
                 if condition.value(spec) is not True:
                     return False
-            except ValueError as selector:
-                error = error or selector
-        if error is not None:
-            raise error
+            except ValueError as error:
+                first_error = first_error or error
+        if first_error is not None:
+            raise first_error
         return True
 
     async def _review(self, spec: Json) -> Json:
@@ -117,22 +120,25 @@ def spec_of(user: Requester, access: Access) -> Json:
         "subresource": access.subresource,
         "name": access.name,
     }
-    for key, selector in (("fieldSelector", _fields(access)), ("labelSelector", _labels(access))):
+    for key, selector in (
+        ("fieldSelector", _field_requirements(access)),
+        ("labelSelector", _label_requirements(access)),
+    ):
         if requirements := list(selector):
             attributes[key] = {"requirements": requirements}
     return {**subject, "resourceAttributes": attributes}
 
 
-def _fields(access: Access) -> Iterator[Json]:
+def _field_requirements(access: Access) -> Iterator[Json]:
     for term in access.fields.terms:
         operator = "NotIn" if term.is_negated else "In"
         yield {"key": term.field, "operator": operator, "values": [term.value]}
 
 
-def _labels(access: Access) -> Iterator[Json]:
-    for each in access.labels.requirements:
-        if operator := _LABELS.get(each.operator):
-            yield {"key": each.key, "operator": operator, "values": list(each.values)}
+def _label_requirements(access: Access) -> Iterator[Json]:
+    for requirement in access.labels.requirements:
+        if operator := _LABEL_OPERATORS.get(requirement.operator):
+            yield {"key": requirement.key, "operator": operator, "values": list(requirement.values)}
 
 
 def _in_version(version: str, spec: Json) -> Json:

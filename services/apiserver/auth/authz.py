@@ -16,7 +16,7 @@ from .authn import MASTERS
 PUBLIC_PATHS = ("/livez", "/readyz", "/healthz", "/version")
 """Paths that can be read without authentication."""
 
-_MASTER = Verdict(True)
+_ALLOWED = Verdict(allowed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class Authorizers:
     async def authorize(self, user: Requester, access: Access) -> Verdict:
         """Return the first allow or deny; if there is none, the access is not allowed."""
         if MASTERS in user.groups:
-            return _MASTER
+            return _ALLOWED
         reasons = []
         for authorizer in self._chain:
             verdict = await authorizer.authorize(user, access)
@@ -57,7 +57,7 @@ class Authorizers:
                 return verdict
             if verdict.reason:
                 reasons.append(verdict.reason)
-        return Verdict(False, "\n".join(reasons))
+        return Verdict(allowed=False, reason="\n".join(reasons))
 
     async def check(self, user: Requester, access: Access) -> None:
         """Raise Forbidden unless the access is allowed."""
@@ -65,30 +65,30 @@ class Authorizers:
             return
         verdict = await self.authorize(user, access)
         if not verdict.allowed:
-            raise denied(user, access, verdict.reason)
+            raise denial_error(user, access, verdict.reason)
 
     def rules_for(self, user: Requester, namespace: str) -> Permissions:
         """Return a user's rules in a namespace, without duplicates."""
         rule_sets = [authorizer.rules_for(user, namespace) for authorizer in self._chain]
-        gaps = [each.gap for each in rule_sets if each.gap]
+        gaps = [rule_set.gap for rule_set in rule_sets if rule_set.gap]
         return Permissions(
-            tuple(dict.fromkeys(grant for each in rule_sets for grant in each.grants)),
+            tuple(dict.fromkeys(grant for rule_set in rule_sets for grant in rule_set.grants)),
             f"[{', '.join(gaps)}]" if len(gaps) > 1 else "".join(gaps),
         )
 
 
-async def refreshed(caches: Caches) -> bool:
+async def refresh_caches(caches: Caches) -> bool:
     """Wait for the caches to catch up with the store; return whether they advanced."""
     revision = caches.revision
     try:
-        return await caches.fresh() != revision
+        return await caches.catch_up() != revision
     except ApiError as error:
         if error.message == errors.NO_QUORUM:  # another API server may have stored a new permission
             raise
         return False  # the store is unavailable: fall back to the cache
 
 
-def denied(user: Requester, access: Access, detail: str = "") -> Forbidden:
+def denial_error(user: Requester, access: Access, detail: str = "") -> Forbidden:
     """Return a Forbidden error with Kubernetes' wording."""
     reason = f": {detail}" if detail else ""
     if access.path:
@@ -99,7 +99,9 @@ def denied(user: Requester, access: Access, detail: str = "") -> Forbidden:
         f"{access.resource}/{access.subresource}" if access.subresource else access.resource
     )
     where = f'in the namespace "{access.namespace}"' if access.namespace else "at the cluster scope"
-    resource = Resource(access.group, "", "", access.resource, bool(access.namespace))
+    resource = Resource(
+        access.group, version="", kind="", plural=access.resource, namespaced=bool(access.namespace)
+    )
     return errors.forbidden(
         resource,
         access.name,

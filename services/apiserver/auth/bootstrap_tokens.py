@@ -22,8 +22,9 @@ class BootstrapTokens:
         self._audiences = audiences
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
+        """Return the token's user; None unless it is a valid bootstrap token."""
         name = bootstrap_tokens.secret_of(token)
-        matching = tuple(each for each in audiences if each in self._audiences)
+        matching = tuple(audience for audience in audiences if audience in self._audiences)
         if not name or not matching:
             return None
         try:
@@ -31,7 +32,7 @@ class BootstrapTokens:
         except NotFound:
             return None
         result = bootstrap_tokens.verify(token, secret_entry.tree(), self._clock.now())
-        if isinstance(result, str):
+        if isinstance(result, str):  # why the token is refused
             log.info("bootstrap token refused", secret=name, why=result)
             return None
         return Identified(User(result.name, (*result.groups, AUTHENTICATED)), matching)

@@ -82,6 +82,7 @@ class Callers:
             peer.authenticated()
             return UNSECURED
         if self._proxy is not None:
+            # A proxy has its own CA, so the handshake may have refused its certificate.
             certificate = peer.certificate or peer.refused
             if (user := self._proxy.user_of(certificate, headers)) is not None:
                 peer.authenticated()
@@ -92,7 +93,8 @@ class Callers:
         token = bearer(headers.get("authorization", "")) or token
         if token:
             try:
-                user = (await self._authenticators.identify(token, ())).user
+                identity = await self._authenticators.identify(token, audiences=())
+                user = identity.user
                 peer.authenticated()
                 return user
             except Unauthorized as error:

@@ -82,12 +82,13 @@ class _Compiled:
     def value(self, variable: Json) -> Any:
         """Evaluate the expression. Raises ValueError."""
         try:
-            return self._program.evaluate({self._variable: variable}, COST_MAX)[0]
+            result, _cost = self._program.evaluate({self._variable: variable}, COST_MAX)
         except (EvaluationError, CostExceeded) as error:
             raise ValueError(str(error)) from None
+        return result
 
 
-def compiled(text: str, variable: str, is_condition: bool) -> Expression:
+def compile_expression(text: str, variable: str, is_condition: bool) -> Expression:
     """Compile an expression, which must be boolean if `is_condition`. Raises ValueError."""
     try:
         program = _environment(variable).compile(text)
@@ -120,5 +121,5 @@ def _nodes(value: Any) -> Iterator[Node]:
         yield from _nodes(value.key)
         yield from _nodes(value.value)
     elif isinstance(value, list | tuple):
-        for each in value:
-            yield from _nodes(each)
+        for item in value:
+            yield from _nodes(item)

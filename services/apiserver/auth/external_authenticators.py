@@ -20,8 +20,8 @@ from ..core.auth.jwt_settings import Issuer
 from ..settings.options import AuthenticationOptions
 from ..settings.settings_file import ReloadedSettings, load, raise_if_invalid
 from .authn import Identified, TokenAuthenticator
-from .expressions import compiled
-from .kubeconfig import webhook
+from .expressions import compile_expression
+from .kubeconfig import load_webhook
 from .openid_tokens import ALGORITHMS, OpenIdTokens
 from .token_webhook import TIMEOUT_S, VERSIONS, TokenWebhook
 
@@ -46,13 +46,14 @@ class TokenCache:
         """Authenticate a token. Raises Unauthorized; failures are not cached."""
         key = (token, tuple(audiences))
         now_s = self._clock.monotonic_s()
-        cached = self._cache.get(key)
-        if cached is None or now_s >= cached[1]:
-            identity = await self._inner.identify(token, audiences)
-            if identity is None:
-                return None
-            cached = self._cache.put(key, (identity, now_s + TOKEN_TTL_S))
-        return cached[0]
+        if (cached := self._cache.get(key)) is not None:
+            cached_identity, expires_s = cached
+            if now_s < expires_s:
+                return cached_identity
+        identity = await self._inner.identify(token, audiences)
+        if identity is not None:
+            self._cache.put(key, (identity, now_s + TOKEN_TTL_S))
+        return identity
 
 
 class ReloadedTokens:
@@ -112,7 +113,7 @@ def external_authenticators(
                 '"v1", "v1beta1"'
             )
         cache_s = durations.parse(options.authentication_token_webhook_cache_ttl) / 1e9
-        remote, url = webhook(hook, TIMEOUT_S)
+        remote, url = load_webhook(hook, TIMEOUT_S)
         closing.push_async_callback(remote.close)
         token_webhook = TokenWebhook(remote, url, version, cache_s, clock, (own_issuer,))
         authenticators.append(TokenCache(token_webhook, clock) if cache_s else token_webhook)
@@ -122,10 +123,11 @@ def external_authenticators(
 def _from_file(
     file: Path, options: AuthenticationOptions, own_issuers: Sequence[str]
 ) -> tuple[list[Issuer], Json | None]:
+    """Return an AuthenticationConfiguration's issuers and `anonymous`. Raises ValueError."""
     tree = load(
         file, jwt_settings.GROUP, jwt_settings.KIND, jwt_settings.VERSIONS, jwt_settings.FIELDS
     )
-    issuers, causes = jwt_settings.read(tree, compiled, own_issuers)
+    issuers, causes = jwt_settings.read(tree, compile_expression, own_issuers)
     raise_if_invalid(f"{file}: invalid authentication configuration", causes)
     anonymous = trees.at(tree, "anonymous")
     if anonymous is not None and options.anonymous_auth is not None:
@@ -137,6 +139,7 @@ def _from_file(
 
 
 def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> list[Issuer]:
+    """Return the issuer that the --oidc-* flags describe, if any. Raises ValueError."""
     url = options.oidc_issuer_url
     audience = options.oidc_client_id
     if options.has_oidc_flags and not (url and audience):
@@ -150,7 +153,7 @@ def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> l
     prefix = options.oidc_username_prefix
     if not prefix and claim != "email":
         prefix = f"{url}#"
-    required = [each.partition("=") for each in options.oidc_required_claim]
+    required = [pair.partition("=") for pair in options.oidc_required_claim]
     groups = {"claim": options.oidc_groups_claim, "prefix": options.oidc_groups_prefix}
     ca_pem = options.oidc_ca_file.read_text() if options.oidc_ca_file else ""
     authenticator = {
@@ -163,7 +166,7 @@ def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> l
             "groups": groups if options.oidc_groups_claim else {},
         },
     }
-    issuers, causes = jwt_settings.read({"jwt": [authenticator]}, compiled, own_issuers)
+    issuers, causes = jwt_settings.read({"jwt": [authenticator]}, compile_expression, own_issuers)
     raise_if_invalid("invalid authentication configuration", causes)
     for algorithm in options.oidc_signing_algs:
         if algorithm not in ALGORITHMS:

@@ -27,34 +27,31 @@ class FrontProxy:
         self._pair = key_pair(tls.cert, tls.key)
         self._ca = self._bundle.newest()
         self._verifier = ClientCertVerifier(self._ca, self._pair)
-        self._allowed = frozenset(options.requestheader_allowed_names)
-        if not self._allowed and distinct(self._ca) & distinct(tls.ca.read_bytes()):
+        self._allowed_names = frozenset(options.requestheader_allowed_names)
+        if not self._allowed_names and distinct(self._ca) & distinct(tls.ca.read_bytes()):
             raise ValueError(
                 "--requestheader-client-ca-file and --tls-ca share a certificate, so any client "
                 "could name any user; set --requestheader-allowed-names"
             )
-        self._names = _lower(options.requestheader_username_headers)
-        self._uids = _lower(options.requestheader_uid_headers)
-        self._groups = _lower(options.requestheader_group_headers)
-        self._prefixes = _lower(options.requestheader_extra_headers_prefix)
+        self._username_headers = _lower(options.requestheader_username_headers)
+        self._uid_headers = _lower(options.requestheader_uid_headers)
+        self._group_headers = _lower(options.requestheader_group_headers)
+        self._extra_prefixes = _lower(options.requestheader_extra_headers_prefix)
 
     def user_of(self, certificate: bytes | None, headers: Headers) -> User | None:
         """Return the user in the headers; None if there is none or the proxy is not trusted."""
-        name = next(
-            (header_value for each in self._names if (header_value := headers.get(each, ""))), ""
-        )
+        name = _first_value(headers, self._username_headers)
         if not name or certificate is None:
             return None
         if (ca := self._bundle.newest()) != self._ca:
-            self._ca, self._verifier = ca, ClientCertVerifier(ca, self._pair)
+            self._verifier = ClientCertVerifier(ca, self._pair)
+            self._ca = ca
         if self._verifier.refusal([certificate]):
             return None
-        if self._allowed and names_of(certificate).common_name not in self._allowed:
+        if self._allowed_names and names_of(certificate).common_name not in self._allowed_names:
             return None
-        uid = next(
-            (header_value for each in self._uids if (header_value := headers.get(each, ""))), ""
-        )
-        groups = [group for each in self._groups for group in headers.all(each) if group]
+        uid = _first_value(headers, self._uid_headers)
+        groups = [group for header in self._group_headers for group in headers.all(header) if group]
         extra: dict[str, list[str]] = {}
         for key, values in self._extra(headers):
             extra.setdefault(key, []).extend(values)
@@ -62,10 +59,18 @@ class FrontProxy:
         return with_implied_group(User(name, tuple(groups), uid, extra_pairs))
 
     def _extra(self, headers: Headers) -> Iterator[tuple[str, list[str]]]:
-        for prefix in self._prefixes:
+        for prefix in self._extra_prefixes:
             for name in headers:
                 if name.startswith(prefix):
                     yield unquote(name.removeprefix(prefix)).lower(), headers.all(name)
+
+
+def _first_value(headers: Headers, names: Sequence[str]) -> str:
+    """Return the first non-empty value among some headers, or ""."""
+    for name in names:
+        if value := headers.get(name, ""):
+            return value
+    return ""
 
 
 def _lower(names: Sequence[str]) -> tuple[str, ...]:

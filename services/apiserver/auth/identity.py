@@ -61,9 +61,7 @@ def identity_of(
         chain.append(BootstrapTokens(Objects(resources, reader), clock, (issuer,)))
     anonymous = None
     if config.has_external_authenticators:
-        from .external_authenticators import (
-            external_authenticators,  # lazy import: rarely configured
-        )
+        from .external_authenticators import external_authenticators  # rarely configured
 
         external, anonymous = external_authenticators(config, clock, issuer, closing)
         chain += external
@@ -92,15 +90,21 @@ def _callers(
     authenticators: Authenticators,
     clock: Clock,
     tls: TlsFiles | None,
-    conditions: Json | None,
+    anonymous_section: Json | None,
 ) -> Callers:
+    """Build the authenticator of requests.
+
+    `anonymous_section` is the `anonymous` field of the AuthenticationConfiguration, if it has one.
+    """
     anonymous = PUBLIC
     proxy = None
     if config.anonymous_auth is not None:
         anonymous = Anonymous(everywhere=config.anonymous_auth)
-    if conditions is not None:
-        paths = frozenset(each["path"] for each in trees.items(conditions, "conditions"))
-        everywhere = conditions.get("enabled") is True and not paths
+    if anonymous_section is not None:
+        paths = frozenset(
+            condition["path"] for condition in trees.items(anonymous_section, "conditions")
+        )
+        everywhere = anonymous_section.get("enabled") is True and not paths
         anonymous = Anonymous(everywhere=everywhere, paths=paths)
     if config.requestheader_client_ca_file is not None and tls is not None:
         proxy = FrontProxy(config, tls)

@@ -1,5 +1,8 @@
 """User impersonation, and the authorization that it requires.
 
+A user may be allowed to impersonate in several *modes*: the constrained ones, which limit whom it
+may impersonate for which requests, and the legacy mode with the verb `impersonate`. One suffices.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation.
 """
 
@@ -15,7 +18,7 @@ from pybernetes.transport.http.request import Headers
 from ..core.auth.grants import Access
 from ..core.auth.impersonation import ImpersonatedUser, Mode, Requirement, modes
 from .authn import ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User, service_account_groups
-from .authz import Authorizers, denied
+from .authz import Authorizers, denial_error
 
 _PREFIX = b"impersonate-"
 _EXTRA = "impersonate-extra-"
@@ -44,18 +47,18 @@ async def impersonated(
     authorized, BadRequest without a user name.
     """
     requested = _parse_headers(pairs)
-    first: Forbidden | None = None
-    last = _last_mode.get(user.name)
+    first_error: Forbidden | None = None
+    last_constraint = _last_mode.get(user.name)
     candidates = list(modes(user.name, user.extra, requested, access))
-    for mode in sorted(candidates, key=lambda mode: mode.constraint != last):
+    for mode in sorted(candidates, key=lambda mode: mode.constraint != last_constraint):
         error = await _check_mode(user, mode, authorizers)
         if error is None:
-            if mode.constraint != last:
+            if mode.constraint != last_constraint:
                 _last_mode.put(user.name, mode.constraint)
             return _with_implied_groups(requested, mode), mode.constraint
-        first = first or error
-    assert first is not None  # the legacy mode always applies
-    raise first
+        first_error = first_error or error
+    assert first_error is not None  # the legacy mode always applies
+    raise first_error
 
 
 async def as_service_account(
@@ -63,10 +66,13 @@ async def as_service_account(
 ) -> User | None:
     """Return the impersonated ServiceAccount, if unconstrained impersonation is allowed.
 
-    A fast path for controllers' requests. If it returns None, call `impersonated`.
+    A fast path for controllers' requests. If it returns None, call `impersonate`.
     """
     header, name = pairs[0]
-    if len(pairs) > 1 or header != "impersonate-user" or (account := account_of(name)) is None:
+    if len(pairs) > 1 or header != "impersonate-user":
+        return None
+    account = account_of(name)
+    if account is None:
         return None
     access, account_user = _account(name, *account)
     verdict = await authorizers.authorize(user, access)
@@ -93,14 +99,15 @@ async def _check_mode(user: User, mode: Mode, authorizers: Authorizers) -> Forbi
 async def _check_requirement(
     user: User, need: Requirement, authorizers: Authorizers
 ) -> Forbidden | None:
+    """Return the error unless the user has all of a requirement's accesses, or its alternative."""
     if need.refusal:
-        return denied(user, need.accesses[0], need.refusal)
+        return denial_error(user, need.accesses[0], need.refusal)
     if need.instead is not None and (await authorizers.authorize(user, need.instead)).allowed:
         return None
     for access in need.accesses:
         verdict = await authorizers.authorize(user, access)
         if not verdict.allowed:
-            return denied(user, access, verdict.reason)
+            return denial_error(user, access, verdict.reason)
     return None
 
 
@@ -119,7 +126,7 @@ def _parse_headers(pairs: Sequence[tuple[str, str]]) -> ImpersonatedUser:
         elif header.startswith(_EXTRA):
             extra.setdefault(unquote(header.removeprefix(_EXTRA)).lower(), []).append(value)
     if not name:
-        details = f"UID:{json.dumps(uid)}, Groups:{_go(groups)}, Extra:{_go_map(extra)}"
+        details = f"UID:{json.dumps(uid)}, Groups:{_go_slice(groups)}, Extra:{_go_map(extra)}"
         raise BadRequest(
             f'requested &user.DefaultInfo{{Name:"", {details}}} without impersonating a user name'
         )
@@ -138,7 +145,7 @@ def _with_implied_groups(requested: ImpersonatedUser, mode: Mode) -> User:
     return User(requested.name, groups, requested.uid, extra)
 
 
-def _go(texts: Sequence[str]) -> str:
+def _go_slice(texts: Sequence[str]) -> str:
     """Format a list like Go's `%#v`."""
     return f"[]string{{{', '.join(map(json.dumps, texts))}}}" if texts else "[]string(nil)"
 
@@ -146,5 +153,5 @@ def _go(texts: Sequence[str]) -> str:
 def _go_map(extra: Mapping[str, Sequence[str]]) -> str:
     if not extra:
         return "map[string][]string(nil)"
-    pairs = (f"{json.dumps(key)}:{_go(values)}" for key, values in sorted(extra.items()))
+    pairs = (f"{json.dumps(key)}:{_go_slice(values)}" for key, values in sorted(extra.items()))
     return f"map[string][]string{{{', '.join(pairs)}}}"

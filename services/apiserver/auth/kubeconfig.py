@@ -14,7 +14,7 @@ from pybernetes.machinery.resource import Json
 from ..core import trees
 
 
-def webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
+def load_webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
     """Return the webhook's client and URL. Raises ValueError for an invalid file."""
     cluster, user = map(dict, cluster_and_user(file))
     url = trees.text(cluster, "server")

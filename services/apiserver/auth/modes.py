@@ -70,15 +70,14 @@ def authorizers_of(
     }
 
     def build(mode: Mode) -> Authorizer:
-        return (
-            built_in[mode.type]
-            if mode.webhook is None
-            else _webhook_authorizer(mode.webhook, clock, closing)
-        )
+        if mode.webhook is None:
+            return built_in[mode.type]
+        return _webhook_authorizer(mode.webhook, clock, closing)
 
     file = options.authorization_config
     if file is None:
         return Authorizers([build(mode) for mode in _from_flags(options)])
+    # A reload may change the webhooks, but must keep the other authorizers.
     needed = {mode.type for mode in _from_file(options)} - {WEBHOOK}
 
     def read() -> Authorizers:
@@ -92,9 +91,9 @@ def authorizers_of(
 
 def _webhook_authorizer(settings: Webhook, clock: Clock, closing: AsyncExitStack) -> Authorizer:
     from .authorization_webhook import AuthorizationWebhook
-    from .kubeconfig import webhook
+    from .kubeconfig import load_webhook
 
-    remote, url = webhook(settings.file, settings.timeout_s)
+    remote, url = load_webhook(settings.file, settings.timeout_s)
     closing.push_async_callback(remote.close)
     return AuthorizationWebhook(remote, url, settings, clock)
 
@@ -121,19 +120,14 @@ def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
     for mode in modes:
         webhook = None
         if mode == WEBHOOK and file is not None:
-            allowed_s, denied_s = (
-                durations.parse(each) / 1e9
-                for each in (
-                    options.authorization_webhook_cache_authorized_ttl,
-                    options.authorization_webhook_cache_unauthorized_ttl,
-                )
-            )
+            allowed_s = durations.parse(options.authorization_webhook_cache_authorized_ttl) / 1e9
+            denied_s = durations.parse(options.authorization_webhook_cache_unauthorized_ttl) / 1e9
             webhook = Webhook(file=file, version=version, allowed_s=allowed_s, refused_s=denied_s)
         yield Mode(mode, mode.lower(), webhook)
 
 
 def _from_file(options: AuthorizationOptions) -> list[Mode]:
-    from .expressions import compiled
+    from .expressions import compile_expression
 
     file = options.authorization_config
     assert file is not None
@@ -144,7 +138,9 @@ def _from_file(options: AuthorizationOptions) -> list[Mode]:
         )
     settings = authorization_settings
     tree = load(file, settings.GROUP, settings.KIND, settings.VERSIONS, settings.FIELDS)
-    modes, causes = settings.read(tree, lambda text: compiled(text, "request", True))
+    modes, causes = settings.read(
+        tree, lambda text: compile_expression(text, "request", is_condition=True)
+    )
     raise_if_invalid(f"{file}: invalid authorization configuration", causes)
     for mode in modes:
         if mode.type != WEBHOOK and mode.name != mode.type.lower():

@@ -1,4 +1,8 @@
-"""The Node authorizer: grants node agents access based on the pods bound to their node."""
+"""The Node authorizer: grants node agents access based on the pods bound to their node.
+
+This module keeps a graph of what each node's pods refer to in step with the watch caches. The
+decisions are in `core/auth/node_authorizer.py`.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -15,7 +19,7 @@ from ..core.auth.node_graph import NodeGraph
 from ..core.resource import Requester
 from ..storage.cache import Caches
 from ..storage.feed import Feed, ObjectChange
-from .authz import Permissions, refreshed
+from .authz import Permissions, refresh_caches
 
 GROUP = "system:nodes"
 PREFIX = "system:node:"
@@ -36,10 +40,10 @@ _MUTABLE_REFERENCES = (
 """Pod fields that can add references after the pod is bound to a node."""
 BATCH_DELAY_S = 0.1
 """Delay for batching graph updates, which is cheaper than applying each alone."""
-_NO_OPINION = Verdict(False)
+_NO_OPINION = Verdict(allowed=False)
 
 
-def name_of(user: Requester) -> str | None:
+def node_name_of(user: Requester) -> str | None:
     """Return a user's node name; "" if it cannot be determined, None for non-nodes."""
     if GROUP not in user.groups:
         return None
@@ -68,26 +72,28 @@ class Nodes:
         ]
 
     async def authorize(self, user: Requester, access: Access) -> Verdict:
-        node = name_of(user)
+        """Authorize a node. Before refusing, it waits for the caches to catch up with the store."""
+        node = node_name_of(user)
         if node is None:
             return _NO_OPINION
         if not node:
-            return Verdict(False, f'unknown node for user "{user.name}"')
+            return Verdict(allowed=False, reason=f'unknown node for user "{user.name}"')
         verdict = node_authorizer.authorize(
-            node, access, self._current(), self._rules, self._release
+            node, access, self._update_graph(), self._rules, self._release
         )
-        if not verdict.allowed and await refreshed(self._caches):
+        if not verdict.allowed and await refresh_caches(self._caches):
             verdict = node_authorizer.authorize(
-                node, access, self._current(), self._rules, self._release
+                node, access, self._update_graph(), self._rules, self._release
             )
         return verdict
 
     def rules_for(self, user: Requester, namespace: str) -> Permissions:
         """Return no rules: a node's permissions depend on its pods and cannot be listed."""
         gap = "node authorizer does not support user rule resolution"
-        return Permissions(gap="" if name_of(user) is None else gap)
+        return Permissions(gap="" if node_name_of(user) is None else gap)
 
-    def _current(self) -> NodeGraph:
+    def _update_graph(self) -> NodeGraph:
+        """Apply the pending changes to the graph, and return it."""
         if self._has_changes:
             self._has_changes = False
             if any(feed.needs_resync for feed, _ in self._feeds):
@@ -107,9 +113,10 @@ class Nodes:
     def _apply_pending(self) -> None:
         """Apply pending changes even without requests from nodes, so that they do not pile up."""
         if not any(feed.needs_resync for feed, _ in self._feeds):
-            self._current()
+            self._update_graph()
 
     def _on_pod(self, change: ObjectChange) -> None:
+        """Update a pod's references. Its JSON is searched first, to skip most changes unparsed."""
         entry = change.entry
         if not change.is_gone:
             is_known = bool(self._graph.node_of(entry.namespace, entry.name))
@@ -123,6 +130,7 @@ class Nodes:
         self._graph.set_volume(change.entry.name, _tree(change))
 
     def _on_owned(self, plural: str, change: ObjectChange) -> None:
+        """Record the node that an object belongs to through its `spec.nodeName`."""
         node = trees.text(_tree(change), "spec.nodeName")
         self._graph.set_owned(plural, change.entry.name, node, change.entry.namespace)
 

@@ -32,6 +32,7 @@ TIMEOUT_S: Final = 30.0
 REFETCH_INTERVAL_S: Final = 1.0
 """Minimum interval between key fetches from an issuer that is down or lacks a key."""
 CLAIM_ISSUERS_MAX: Final = 100
+# The fields that are read from an issuer's documents, with their types.
 _PROVIDER: Final = {"issuer": str, "jwks_uri": str, "id_token_signing_alg_values_supported": [str]}
 _KEY_SET: Final = {"keys": [object]}
 _KEY: Final = dict.fromkeys(("kty", "kid", "alg", "use", "crv", "n", "e", "x", "y"), str)
@@ -52,27 +53,27 @@ class _Keys:
         self._fetched_s = float("-inf")
         self._lock = asyncio.Lock()
 
-    async def candidates(self, name: str) -> AsyncGenerator[Any, None]:
+    async def candidates(self, key_id: str) -> AsyncGenerator[Any, None]:
         """Yield the keys that may have signed a token: cached ones, then refetched ones.
 
         An issuer may replace a key and keep its ID, or use no IDs. Raises RemoteError.
         """
         cached = self._keys
-        for key in self._matching(name):
+        for key in self._matching(key_id):
             yield key
         async with self._lock:
-            if self._keys is cached:
+            if self._keys is cached:  # otherwise another request has fetched them meanwhile
                 await self._fetch()
         if self._keys is not cached:
-            for key in self._matching(name):
+            for key in self._matching(key_id):
                 yield key
 
     async def close(self) -> None:
         await self.remote.close()
 
-    def _matching(self, name: str) -> list[Any]:
+    def _matching(self, key_id: str) -> list[Any]:
         """Return the keys with an ID, or all keys for a token without a key ID."""
-        return [key for key in self._keys if not name or key.key_id == name]
+        return [key for key in self._keys if not key_id or key.key_id == key_id]
 
     async def _fetch(self) -> None:
         import jwt
@@ -92,9 +93,9 @@ class _Keys:
             raise RemoteError("provider did not return JWKS URL")
         jwks = (await self.remote.get(discovery["jwks_uri"], _KEY_SET)).get("keys", ())
         parsed_keys = []
-        for each in jwks:
+        for jwk in jwks:
             try:
-                fields = unmarshal(each, _KEY)
+                fields = unmarshal(jwk, _KEY)
                 fields.pop("alg", None)  # Kubernetes takes the algorithm from the token
                 parsed_keys.append(jwt.PyJWK(fields))
             except (jwt.PyJWTError, KeyError, ValueError) as error:
@@ -115,12 +116,14 @@ class OpenIdTokens:
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         issuer, keys = self._issuers.get(issuer_of(token), (None, None))
-        matching = tuple(each for each in audiences if each in self._audiences)
+        matching = tuple(audience for audience in audiences if audience in self._audiences)
         if issuer is None or keys is None or not matching:
             return None
         try:
-            claims = await self._verified(token, issuer, keys)
-            mapped_user = user_of(issuer, claims | await self._distributed(claims, issuer, keys))
+            claims = await self._verify(token, issuer, keys)
+            mapped_user = user_of(
+                issuer, claims | await self._fetch_distributed_groups(claims, issuer, keys)
+            )
         except (ValueError, RemoteError) as error:
             raise Unauthorized(str(error)) from error
         user = User(
@@ -130,10 +133,11 @@ class OpenIdTokens:
 
     async def close(self) -> None:
         """Close the connections to issuers."""
-        for keys in (*(keys for _, keys in self._issuers.values()), *self._claim_keys.values()):
+        issuer_keys = [keys for _, keys in self._issuers.values()]
+        for keys in (*issuer_keys, *self._claim_keys.values()):
             await keys.close()
 
-    async def _distributed(self, claims: Json, issuer: Issuer, keys: _Keys) -> Json:
+    async def _fetch_distributed_groups(self, claims: Json, issuer: Issuer, keys: _Keys) -> Json:
         """Resolve a distributed groups claim (OpenID Connect Core, 5.6.2).
 
         Raises ValueError, RemoteError.
@@ -147,9 +151,8 @@ class OpenIdTokens:
             headers["Authorization"] = f"Bearer {access_token}"
         try:
             token = (await keys.remote.download(endpoint, headers)).decode().strip()
-            source_claims = await self._verified(
-                token, *self._signer(issuer_of(token), issuer, keys)
-            )
+            signer, signer_keys = self._signer(issuer_of(token), issuer, keys)
+            source_claims = await self._verify(token, signer, signer_keys)
         except (ValueError, RemoteError) as error:
             raise ValueError(
                 f'oidc: could not expand distributed claim "{name}": {error}'
@@ -172,7 +175,7 @@ class OpenIdTokens:
             self._claim_keys[cache_key] = _Keys(signer, self._clock)
         return signer, self._claim_keys[cache_key]
 
-    async def _verified(self, token: str, issuer: Issuer, keys: _Keys) -> Json:
+    async def _verify(self, token: str, issuer: Issuer, keys: _Keys) -> Json:
         """Verify a token and return its claims. Raises ValueError, RemoteError."""
         import jwt
 
@@ -189,12 +192,12 @@ class OpenIdTokens:
                 async for key in candidates:
                     try:
                         payload = jwt.PyJWS().decode(token, key.key, algorithms=[algorithm])
-                    except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError) as found:
-                        error = found
+                    except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError) as mismatch:
+                        error = mismatch
                         continue
                     claims: Json = orjson.loads(payload)
                     check_standard_claims(issuer, claims, self._clock.now().timestamp())
                     return claims
-        except (jwt.PyJWTError, ValueError) as found:
-            error = found
+        except (jwt.PyJWTError, ValueError) as failure:
+            error = failure
         raise ValueError(f"oidc: verify token: {error}")

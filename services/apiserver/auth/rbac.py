@@ -7,7 +7,7 @@ from ..core.auth.rbac import Policy
 from ..core.resource import Requester
 from ..storage.cache import Caches
 from ..storage.feed import Feed
-from .authz import Permissions, refreshed
+from .authz import Permissions, refresh_caches
 
 GROUP = "rbac.authorization.k8s.io"
 KINDS = {
@@ -38,17 +38,17 @@ class Rbac:
         verdict = self.policy.authorize(user, access)
         if verdict is not None:
             return verdict
-        if await refreshed(self._caches):
+        if await refresh_caches(self._caches):
             verdict = self.policy.authorize(user, access)
             if verdict is not None:
                 return verdict
         faults = self._policy.faults(user, access.namespace)
         text = faults[0] if len(faults) == 1 else f"[{', '.join(faults)}]"
-        return Verdict(False, f"RBAC: {text}" if faults else "")
+        return Verdict(allowed=False, reason=f"RBAC: {text}" if faults else "")
 
     async def refresh(self) -> None:
         """Wait until the caches contain all stored roles and bindings."""
-        await refreshed(self._caches)
+        await refresh_caches(self._caches)
 
     def rules_for(self, user: Requester, namespace: str) -> Permissions:
         return Permissions(tuple(self.policy.grants(user, namespace)))

@@ -31,6 +31,7 @@ _REVIEWS = frozenset(
     }
 )
 _WIPED = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")
+"""The metadata that only the server may set, which is removed from a review."""
 
 
 class Reviews:
@@ -80,7 +81,7 @@ class Reviews:
         token = trees.text(review, "spec.token")
         if not token:
             raise BadRequest("token is required for TokenReview in authentication")
-        audiences = [str(each) for each in trees.items(review, "spec.audiences")]
+        audiences = [str(audience) for audience in trees.items(review, "spec.audiences")]
         status = trees.without(trees.members(review, "status"), "authenticated")
         try:
             identity = await self._authenticators.identify(token, audiences)
@@ -96,8 +97,12 @@ class Reviews:
         permissions = self._authorizers.rules_for(user, namespace)
         granted = permissions.grants
         return {
-            "resourceRules": [_resource_rule(g) for g in granted if isinstance(g, ResourceGrant)],
-            "nonResourceRules": [_path_rule(g) for g in granted if isinstance(g, PathGrant)],
+            "resourceRules": [
+                _resource_rule(grant) for grant in granted if isinstance(grant, ResourceGrant)
+            ],
+            "nonResourceRules": [
+                _path_rule(grant) for grant in granted if isinstance(grant, PathGrant)
+            ],
             "incomplete": bool(permissions.gap),
             **({"evaluationError": permissions.gap} if permissions.gap else {}),
         }

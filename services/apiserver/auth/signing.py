@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     PublicKey = EllipticCurvePublicKey | RSAPublicKey
 
 
-_PEM: Final = re.compile(rb"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----", re.DOTALL)
+_PEM: Final = re.compile(rb"-----BEGIN (?P<label>[A-Z ]+)-----.+?-----END \1-----", re.DOTALL)
 _P256: Final = re.compile(
     rb"-----BEGINPRIVATEKEY-----MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg[A-Za-z0-9+/]{136}"
     rb"-----ENDPRIVATEKEY-----"
@@ -70,7 +70,7 @@ class Signer:
         """Raise ValueError if the file is unusable. A plain P-256 key needs no crypto import."""
         try:
             if self._file and not _P256.fullmatch(b"".join(self._file.read_bytes().split())):
-                self.algorithms()
+                self.algorithms()  # parses the keys
         except OSError as error:
             raise ValueError(error.strerror) from error
 
@@ -87,7 +87,7 @@ class Signer:
         """Verify a token's signature and return its claims. Raises ValueError; ignores times."""
         import jwt
 
-        skipped_checks = {f"verify_{each}": False for each in ("exp", "nbf", "iat", "aud", "sub")}
+        skipped_checks = {f"verify_{claim}": False for claim in ("exp", "nbf", "iat", "aud", "sub")}
         options: Any = {**skipped_checks, "verify_jti": False}
         try:
             keys = self.keys()
@@ -115,6 +115,8 @@ class Signer:
 
 @dataclass(frozen=True, slots=True)
 class _Keys:
+    """The signing key with its ID, and all verification keys by their IDs."""
+
     private: "PrivateKey"
     key_id: str
     public: "dict[str, PublicKey]"
@@ -127,12 +129,12 @@ class _Keys:
         pem = b"" if file is None else file.read_bytes()
         private = ec.generate_private_key(ec.SECP256R1()) if file is None else _private_key(pem)
         keys = [private.public_key()]
-        for each in list(_PEM.finditer(pem))[1:]:
-            if each[1] == b"PUBLIC KEY":
-                other: Any = serialization.load_pem_public_key(each[0])
+        for block in list(_PEM.finditer(pem))[1:]:
+            if block["label"] == b"PUBLIC KEY":
+                other: Any = serialization.load_pem_public_key(block.group())
                 keys.append(other)
             else:
-                keys.append(_private_key(each[0]).public_key())
+                keys.append(_private_key(block.group()).public_key())
         return cls(private, _key_id(keys[0]), {_key_id(key): key for key in keys})
 
 

@@ -37,13 +37,15 @@ class TokenUses:
         today = self._clock.now().date()
         namespace = trees.namespace_of(secret)
         name = trees.name_of(secret)
-        if labels.get(well_known.TOKEN_LAST_USED) not in (
-            str(today),
-            str(today + timedelta(days=1)),
-        ):
+        # Tomorrow counts too, since the clock of another API server may be ahead.
+        current_dates = (str(today), str(today + timedelta(days=1)))
+        if labels.get(well_known.TOKEN_LAST_USED) not in current_dates:
             try:
                 await self._registry.modify(
-                    self._secrets, namespace, name, lambda found: _labelled(found, str(today))
+                    self._secrets,
+                    namespace,
+                    name,
+                    lambda stored: _with_last_used(stored, str(today)),
                 )
             except ApiError as error:  # retried on the next use
                 log.warning("cannot record the use of a token", secret=name, why=error.message)
@@ -56,6 +58,6 @@ class TokenUses:
             )
 
 
-def _labelled(secret: Json, today: str) -> Json:
+def _with_last_used(secret: Json, today: str) -> Json:
     labels = {**trees.labels_of(secret), well_known.TOKEN_LAST_USED: today}
     return {**secret, "metadata": {**secret["metadata"], "labels": labels}}

@@ -59,7 +59,7 @@ class TokenWebhook:
         """Authenticate a token. Raises Unauthorized if the webhook reports an error."""
         status = await self._status(token, audiences)
         token_audiences = trees.items(status, "audiences") or self._audiences
-        matching = tuple(each for each in audiences if each in token_audiences)
+        matching = tuple(audience for audience in audiences if audience in token_audiences)
         if not matching:
             return None
         if status.get("authenticated") is not True:

@@ -42,9 +42,11 @@ TOKENS_BYTES_MAX = 8 << 20
 KEYS_CHECK_S = 1.0
 """A cached token stays valid at most this long after its key is removed."""
 
-REQUEST = Resource("authentication.k8s.io", "v1", "TokenRequest", "tokenrequests", True)
+TOKEN_REQUEST = Resource(
+    "authentication.k8s.io", "v1", "TokenRequest", "tokenrequests", namespaced=True
+)
 _INVALIDATED = "service account token has been invalidated"
-_BOUND = {"Pod": "pods", "Node": "nodes", "Secret": "secrets"}
+_BINDABLE_PLURALS = {"Pod": "pods", "Node": "nodes", "Secret": "secrets"}
 
 
 class Objects:
@@ -59,7 +61,7 @@ class Objects:
         resource_type = self._resources.find("", "v1", plural)
         namespace = namespace if resource_type.resource.namespaced else ""
         try:
-            return await self._reader.entry(resource_type, namespace, name, "0")
+            return await self._reader.entry(resource_type, namespace, name, resource_version="0")
         except NotFound:
             return await self._reader.entry(resource_type, namespace, name)
 
@@ -89,16 +91,19 @@ class TokenRequests:
 
     async def issue(self, namespace: str, name: str, request: Json) -> Json:
         """Return the request with a token. Raises Invalid, BadRequest, NotFound, Conflict."""
-        if (named := trees.name_of(request)) and named != name:
+        if (sent_name := trees.name_of(request)) and sent_name != name:
             detail = "must match the service account name if specified"
-            raise errors.invalid(REQUEST, name, [checks.invalid("metadata.name", named, detail)])
+            raise errors.invalid(
+                TOKEN_REQUEST, name, [checks.invalid("metadata.name", sent_name, detail)]
+            )
         account = (await self._objects.find("serviceaccounts", namespace, name)).tree()
-        _check(request, _ref(account))
+        _check_request(request, _ref(account))
         audiences = tuple(trees.items(request, "spec.audiences")) or self._audiences
         lifetime_s = min(trees.count(request, "spec.expirationSeconds"), self._lifetime_max_s)
-        bound = await self._bound(request, namespace, name)
+        bound = await self._bound_refs(request, namespace, name)
         issued_s = int(self._clock.now().timestamp())
         expires_s = issued_s + lifetime_s
+        # A pod's default projected token is recognised by its lifetime.
         is_extended = (
             lifetime_s == TOKEN_LIFETIME_S and "pod" in bound and audiences == self._audiences
         )
@@ -127,24 +132,25 @@ class TokenRequests:
         spec = {**trees.members(request, "spec"), "audiences": list(audiences)}
         spec["expirationSeconds"] = lifetime_s
         return {
-            "kind": REQUEST.kind,
-            "apiVersion": REQUEST.api_version,
+            "kind": TOKEN_REQUEST.kind,
+            "apiVersion": TOKEN_REQUEST.api_version,
             "metadata": metadata,
             "spec": spec,
             "status": status,
         }
 
-    async def _bound(self, request: Json, namespace: str, account: str) -> dict[str, Ref]:
+    async def _bound_refs(self, request: Json, namespace: str, account: str) -> dict[str, Ref]:
         """Return references to the bound object and, for a pod, to its node."""
         reference = trees.at(request, "spec.boundObjectRef")
         if reference is None:
             return {}
         kind = trees.text(reference, "kind")
-        if trees.text(reference, "apiVersion").rpartition("/")[0] or kind not in _BOUND:
+        group = trees.text(reference, "apiVersion").rpartition("/")[0]
+        if group or kind not in _BINDABLE_PLURALS:
             raise BadRequest(f"cannot bind token to object of type {trees.gvk_text(reference)}")
         name = trees.text(reference, "name")
         uid = trees.text(reference, "uid")
-        bound_object = (await self._objects.find(_BOUND[kind], namespace, name)).tree()
+        bound_object = (await self._objects.find(_BINDABLE_PLURALS[kind], namespace, name)).tree()
         if kind == "Pod" and trees.text(bound_object, "spec.serviceAccountName") != account:
             raise BadRequest(
                 f'cannot bind token for serviceaccount "{account}" to pod running with different '
@@ -153,17 +159,17 @@ class TokenRequests:
         ref = _ref(bound_object)
         if uid and uid != ref.uid:
             raise errors.conflict(
-                Resource("", "v1", kind, kind, kind != "Node"),
+                Resource("", "v1", kind, plural=kind, namespaced=kind != "Node"),
                 name,
                 f"the UID in the bound object reference ({uid}) does not match the UID in record. "
                 "The object might have been deleted and then recreated",
             )
         bound = {kind.lower(): ref}
         if kind == "Pod" and (node := trees.text(bound_object, "spec.nodeName")):
-            bound["node"] = await self._node(node)
+            bound["node"] = await self._node_ref(node)
         return bound
 
-    async def _node(self, name: str) -> Ref:
+    async def _node_ref(self, name: str) -> Ref:
         try:
             return _ref((await self._objects.find("nodes", "", name)).tree())
         except NotFound:  # as in Kubernetes: the pod's Node object may not exist yet
@@ -197,7 +203,7 @@ class ServiceAccountTokens:
         """Authenticate a token. Raises Unauthorized if it is expired or invalidated."""
         if self._cache and self._clock.monotonic_s() >= self._check_at_s:
             self._clear_cache_if_keys_changed()
-        cached = self._cache.get(token) or self._verified(token)
+        cached = self._cache.get(token) or self._verify(token)
         if cached is None:
             return None
         claims, user = cached
@@ -206,7 +212,7 @@ class ServiceAccountTokens:
             raise Unauthorized("service account token has expired")
         if now.timestamp() + CLOCK_LEEWAY_S < claims.issued_s:
             raise Unauthorized("service account token is not valid yet")
-        matching = tuple(each for each in audiences if each in claims.audiences)
+        matching = tuple(audience for audience in audiences if audience in claims.audiences)
         if not matching:
             raise Unauthorized(
                 f"token audiences {list(claims.audiences)} is invalid for the target audiences "
@@ -224,7 +230,8 @@ class ServiceAccountTokens:
             self._keys = keys
             self._cache.clear()
 
-    def _verified(self, token: str) -> tuple[Claims, User] | None:
+    def _verify(self, token: str) -> tuple[Claims, User] | None:
+        """Verify and cache a token; None if it has another issuer. Raises Unauthorized."""
         if issuer_of(token) != self._issuer:
             return None
         self._clear_cache_if_keys_changed()
@@ -237,14 +244,15 @@ class ServiceAccountTokens:
         return self._cache.put(token, (claims, user))
 
     async def _existing_object(self, plural: str, namespace: str, ref: Ref, now: datetime) -> Json:
+        """Return an object that a token is bound to. Raises Unauthorized if it is gone."""
         try:
             bound_object = (await self._objects.find(plural, namespace, ref.name)).tree()
         except NotFound:
             raise Unauthorized(_INVALIDATED) from None
-        deleted = trees.text(bound_object, "metadata.deletionTimestamp")
-        if trees.text(bound_object, "metadata.uid") != ref.uid or (
-            deleted and timestamps.parse(deleted) + DELETION_LEEWAY < now
-        ):
+        if trees.text(bound_object, "metadata.uid") != ref.uid:
+            raise Unauthorized(_INVALIDATED)
+        deleted_at = trees.text(bound_object, "metadata.deletionTimestamp")
+        if deleted_at and timestamps.parse(deleted_at) + DELETION_LEEWAY < now:
             raise Unauthorized(_INVALIDATED)
         return bound_object
 
@@ -265,25 +273,33 @@ def issuer_of(token: str) -> str:
     parts = token.split(".")
     if len(parts) != 3:
         return ""
+    _header, encoded_payload, _signature = parts
     try:
-        padded = parts[1] + "=" * (-len(parts[1]) % 4)
+        padded = encoded_payload + "=" * (-len(encoded_payload) % 4)
         payload = orjson.loads(base64.urlsafe_b64decode(padded))
         return trees.text(unmarshal(payload, {"iss": str}, folds_case=True), "iss")
     except ValueError:
         return ""
 
 
-def _check(request: Json, account: Ref) -> None:
+def _check_request(request: Json, account: Ref) -> None:
+    """Raise Conflict if a TokenRequest names another UID, and Invalid for a bad lifetime."""
     if (uid := trees.text(request, "metadata.uid")) and uid != account.uid:
         raise errors.conflict(
-            Resource(REQUEST.group, REQUEST.version, REQUEST.kind, REQUEST.kind, True),
+            Resource(
+                TOKEN_REQUEST.group,
+                TOKEN_REQUEST.version,
+                TOKEN_REQUEST.kind,
+                plural=TOKEN_REQUEST.kind,
+                namespaced=True,
+            ),
             account.name,
             f"the UID in the token request ({uid}) does not match the UID of the service account "
             f"({account.uid})",
         )
     field = "spec.expirationSeconds"
     if causes := list(checks.token_lifetime(field, trees.count(request, field))):
-        raise errors.invalid(REQUEST, "", causes)
+        raise errors.invalid(TOKEN_REQUEST, "", causes)
 
 
 def _ref(obj: Json) -> Ref:

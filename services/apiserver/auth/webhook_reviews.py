@@ -29,7 +29,8 @@ async def _post(remote: Remote, url: str, review: Json, wait_s: float) -> bytes:
         try:
             return await remote.post(url, review)
         except RemoteError as error:
-            if 0 < error.status < 500 and error.status != 429:
+            is_permanent = 0 < error.status < 500 and error.status != 429
+            if is_permanent:
                 raise
         await asyncio.sleep(wait_s)
         wait_s *= BACKOFF_FACTOR

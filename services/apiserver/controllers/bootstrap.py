@@ -35,7 +35,7 @@ from ..storage import paths
 from ..storage.cache import Caches
 from ..wire.decode import FieldValidation, normalised
 from ..writing.registry import Options, Registry
-from .housekeeping import reconcile_on_wake, skipped_on_error
+from .housekeeping import reconcile_on_wake, skip_on_error
 
 NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 
@@ -112,6 +112,7 @@ class Bootstrap:
         self._caches = caches
         self._clock = clock
         self.services = ipaddress.ip_network(service_cidr)
+        """The primary range of cluster IPs."""
         self._address = advertise_address
         self._port = advertise_port
         self._has_default_class = has_default_class
@@ -119,14 +120,15 @@ class Bootstrap:
     async def run(self) -> None:
         """Create the missing objects and update this server's endpoint."""
         maps = self._resources.find("", "v1", "configmaps")
-        # first start only; the class may be deleted
+        # Users may delete the default StorageClass, so it is created at the first start only. That
+        # start is recognised by the absence of the ConfigMap that is created below.
         if self._has_default_class and not self._cached(maps, "kube-system", TRACKING):
             await self._create_default_class()
         for name in NAMESPACES:
             await self.create("", "v1", "namespaces", "", {"metadata": {"name": name}})
-        for name, kind in PRIORITY_CLASSES.items():
+        for name, description_end in PRIORITY_CLASSES.items():
             priority_class = {"value": SYSTEM_PRIORITIES[name], "metadata": {"name": name}}
-            priority_class["description"] = f"Used for system critical pods that {kind}."
+            priority_class["description"] = f"Used for system critical pods that {description_end}."
             await self.create("scheduling.k8s.io", "v1", "priorityclasses", "", priority_class)
         await self.create("", "v1", "services", "default", self._service())
         since = {"metadata": {"name": TRACKING}, "data": {"since": str(self._clock.now().date())}}
@@ -138,16 +140,15 @@ class Bootstrap:
         """Make these servers the endpoints of the `kubernetes` Service."""
         await self.put("", "v1", "endpoints", "default", kubernetes_endpoints(servers))
         slices = kubernetes_slices(servers)
-        for each in slices:
-            await self.put(*_SLICES, "default", each)
+        for endpoint_slice in slices:
+            await self.put(*_SLICES, "default", endpoint_slice)
         resource_type = self._resources.find(*_SLICES)
         prefix = paths.key(resource_type.resource, "default", SERVICE)
-        slice_names = {
-            each.name
-            for each in self._caches.of(resource_type.resource).select(prefix, Selection())
-        }
-        for name in filter(is_extra_slice, sorted(slice_names - set(map(trees.name_of, slices)))):
-            await self.delete(*_SLICES, "default", name)
+        cached_slices = self._caches.of(resource_type.resource).select(prefix, Selection())
+        unwanted = {entry.name for entry in cached_slices} - set(map(trees.name_of, slices))
+        for name in sorted(unwanted):
+            if is_extra_slice(name):
+                await self.delete(*_SLICES, "default", name)
 
     async def _create_default_class(self) -> None:
         """Create the default StorageClass, unless users already created one."""
@@ -161,10 +162,7 @@ class Bootstrap:
         return self._cached(self._resources.find(group, version, plural), namespace, name)
 
     def _cached(self, resource_type: ResourceType, namespace: str, name: str) -> Json | None:
-        """Return an object from the cache.
-
-        Most exist already, which saves requests to the store.
-        """
+        """Return an object from the cache, or None. Looking here first saves most writes."""
         resource = resource_type.resource
         entry = self._caches.of(resource).get(paths.key(resource, namespace, name))
         return None if entry is None else entry.tree()
@@ -176,7 +174,7 @@ class Bootstrap:
         resource_type = self._resources.find(group, version, plural)
         if self._cached(resource_type, namespace, trees.name_of(tree)):
             return
-        with skipped_on_error(f"{plural}/{trees.name_of(tree)}"), suppress(AlreadyExists):
+        with skip_on_error(f"{plural}/{trees.name_of(tree)}"), suppress(AlreadyExists):
             await self._registry.create(
                 resource_type, namespace, complete_object(resource_type, tree), _OPTIONS
             )
@@ -190,7 +188,7 @@ class Bootstrap:
         desired = complete_object(resource_type, tree)
         if existing is not None and existing == {**desired, "metadata": existing["metadata"]}:
             return
-        with skipped_on_error(f"{plural}/{name}"):
+        with skip_on_error(f"{plural}/{name}"):
             try:
                 await self._registry.create(resource_type, namespace, desired, _OPTIONS)
             except AlreadyExists:
@@ -203,7 +201,7 @@ class Bootstrap:
     ) -> None:
         """Delete an object if it exists."""
         resource_type = self._resources.find(group, version, plural)
-        with skipped_on_error(f"{plural}/{name}"):
+        with skip_on_error(f"{plural}/{name}"):
             await self._registry.delete_if_exists(resource_type, namespace, name, {})
 
     def _service(self) -> Json:

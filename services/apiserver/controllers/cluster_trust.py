@@ -38,7 +38,7 @@ log = get_logger("trust")
 
 
 class ClusterTrust:
-    """Reconciles the ConfigMap whenever it changes, and once a minute."""
+    """Reconciles the ConfigMap whenever it or the client CA bundle changes."""
 
     def __init__(
         self,

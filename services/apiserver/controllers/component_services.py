@@ -34,7 +34,8 @@ async def put_services(components: Mapping[str, Sequence[Endpoint]], bootstrap: 
     """Create each component's Service and update its Endpoints; EndpointSlices mirror them."""
     for name, replicas in components.items():
         metadata = {"name": name, "labels": {LABEL: name}}
-        ports: list[Json] = [{"name": PORT_NAME, "port": PORTS[name], "targetPort": replicas[0][1]}]
+        _, target_port = replicas[0]
+        ports: list[Json] = [{"name": PORT_NAME, "port": PORTS[name], "targetPort": target_port}]
         service = {"metadata": metadata, "spec": {"ports": ports}}
         await bootstrap.create("", "v1", "services", NAMESPACE, service)
         endpoints = {"metadata": metadata, "subsets": subsets(replicas, PORT_NAME)}

@@ -1,4 +1,8 @@
-"""The CRD controller: keeps the catalogue in sync with the stored CRDs, and reconciles them.
+"""The CRD controller: serves the stored CRDs, accepts their names, and finalizes them.
+
+It has two halves. A listener on the watch cache copies each CRD into the *catalogue*, from which
+custom resources are served. A work queue then writes the status of a CRD whose names are not
+*settled*, that is, not yet accepted and established, and empties a CRD that is being deleted.
 
 It runs inside the API server, so that CRDs are served without a controller manager. Several API
 servers may run it concurrently, because they make the same decisions.
@@ -91,6 +95,7 @@ class Definitions:
                 self.queue.done(name)
 
     def _put(self, name: str, raw: bytes, revision: int) -> None:
+        """Put a CRD into the catalogue, unless that has a newer revision of it."""
         before = self._catalogue.definitions.get(name)
         if before is not None and before.revision == revision:
             before.raw = raw  # share the cache's bytes to save memory
@@ -99,10 +104,10 @@ class Definitions:
 
     def _on_crd_change(self, before: Definition | None, after: Definition | None) -> None:
         """Update the names in use, and queue the CRDs that the change may affect."""
-        for definition, delta in ((before, -1), (after, 1)):
-            if definition is not None:
-                self._names.change(definition.group, definition.accepted, delta)
+        if before is not None:
+            self._names.change(before.group, before.accepted, -1)
         if after is not None:
+            self._names.change(after.group, after.accepted, 1)
             self._use_versions(after)
             is_settled = naming.is_settled(after)
             self._names.settle(after, is_refused=not is_settled)
@@ -111,19 +116,21 @@ class Definitions:
         if before is None:
             return
         if before.accepted.plural and (after is None or after.accepted != before.accepted):
+            # Names were released, which CRDs that were refused may now get.
             for name in self._names.refused(before.group):
                 self.queue.add(name)
         objects = self._caches.of(stored_by(before).resource)
         is_respecified = after is None or after.changed_at != before.changed_at
         objects.forget_encodings(of_objects=is_respecified)
         if is_respecified:
-            objects.finish_all()
+            objects.finish_all()  # its watches would keep using the old spec
         if after is None:
             self._names.settle(before, is_refused=False)
             self._caches.leave(stored_by(before).resource)
             self._caches.forget_versions(stored_by(before).resource)
 
     def _use_versions(self, definition: Definition) -> None:
+        """Tell the caches in which versions a CRD's stored objects can be read."""
         if definition.accepted.plural:
             names = [f"{definition.group}/{version.name}" for version in definition.versions]
             stored = stored_by(definition).resource
@@ -132,6 +139,10 @@ class Definitions:
                 self._caches.use_versions(stored, versions, definition.revision)
 
     async def _reconcile(self, name: str) -> None:
+        """Finalize a deleted CRD, or write the accepted names and conditions of any other.
+
+        Kubernetes: `NamingConditionController`, `EstablishingController`.
+        """
         definition = self._catalogue.definitions.get(name)
         if definition is None:
             return
@@ -150,18 +161,21 @@ class Definitions:
         # reserve the CRD's names during the write
         self._names.change(definition.group, reserved, 1)
         try:
-            await self._write({**tree, "status": status})
+            await self._write_status({**tree, "status": status})
         finally:
             self._names.change(definition.group, reserved, -1)
 
     async def _finalize(self, definition: Definition) -> None:
-        """Delete a CRD's custom resources, then remove its finalizer."""
+        """Delete a CRD's custom resources, then remove its finalizer.
+
+        Kubernetes: `CRDFinalizer`.
+        """
         stored = stored_by(definition)
         if self._resources.is_built_in(definition.group, definition.names.plural):
             return await self._remove_finalizer(definition, crd_finalizer.OVERLAPS)
         if not definition.is_true("Established"):
             return await self._remove_finalizer(definition, crd_finalizer.NEVER_ESTABLISHED)
-        await self._caches.fresh()
+        await self._caches.catch_up()
         objects = self._caches.of(stored.resource)
         unreadable = self._caches.unreadable.of(stored.resource)
         if not len(objects) and not unreadable:
@@ -176,7 +190,7 @@ class Definitions:
         for entry in list(objects.select(paths.prefix(stored.resource), Selection())):
             if entry.key not in unreadable and "deletionTimestamp" not in entry.tree()["metadata"]:
                 await self._registry.delete_if_exists(stored, entry.namespace, entry.name, {})
-        # retried until the unreadable objects are repaired
+        # This raises while objects are unreadable, so the CRD is retried until they are repaired.
         self._caches.unreadable.check(stored.resource, "")
 
     async def _set_condition(
@@ -185,7 +199,7 @@ class Definitions:
         tree = definition.tree()
         status = crd_finalizer.with_terminating(tree["status"], condition, self._clock.now())
         if status != tree["status"]:
-            await self._write({**tree, "status": status})
+            await self._write_status({**tree, "status": status})
 
     async def _remove_finalizer(
         self, definition: Definition, condition: crd_finalizer.ConditionText
@@ -194,16 +208,16 @@ class Definitions:
         tree["status"] = crd_finalizer.with_terminating(
             tree["status"], condition, self._clock.now()
         )
-        await self._update(tree)
+        await self._update_status(tree)
 
-    async def _write(self, tree: Json) -> None:
+    async def _write_status(self, tree: Json) -> None:
         """Write a status and apply it locally at once: the next decision may depend on it."""
-        raw = await self._update(tree)
+        raw = await self._update_status(tree)
         revision = int(trees.text(orjson.loads(raw), "metadata.resourceVersion"))
         if revision > self._caches.revision:
             self._put(trees.name_of(tree), raw, revision)
 
-    async def _update(self, tree: Json) -> bytes:
+    async def _update_status(self, tree: Json) -> bytes:
         written = await self._registry.update(
             self._served, "", trees.name_of(tree), tree, _OPTIONS, subresource="status"
         )
@@ -224,5 +238,5 @@ class _EmptyListener:
 
     def changed(self, key: str, entry: Entry | None) -> None:
         """Call back when the last object is deleted."""
-        if entry is None and len(self._objects) <= 1:
+        if entry is None and len(self._objects) <= 1:  # the cache applies the change after this
             self._when_empty()

@@ -50,33 +50,39 @@ class DefaultRoles:
         self._clock = clock
         self._ids = ids
         self._ownership = Ownership(clock)
-        self._entries: dict[tuple[str, ...], list[Json]] = {}
-        """The managedFields of objects with the same fields."""
+        self._managed_fields: dict[tuple[str, ...], list[Json]] = {}
+        """The computed managedFields, which objects with the same fields and labels share."""
         self._defaults = tuple(default_roles.default_objects(resources.release))
 
     async def create_missing(self) -> None:
         """Create the missing objects; return once the caches contain them."""
         for _ in range(TRIES):
-            missing = [each for each in self._defaults if self._is_missing(each)]
+            missing = [default for default in self._defaults if self._is_missing(default)]
             if not missing:
                 return
             async with TaskGroup() as writing:
                 for first in range(0, len(missing), BATCH_SIZE):
-                    batch = [self._new(each) for each in missing[first : first + BATCH_SIZE]]
+                    batch = [
+                        self._stored_form(default)
+                        for default in missing[first : first + BATCH_SIZE]
+                    ]
                     writing.create_task(self._transactor.add(batch))
             log.info("created", count=len(missing))
-            await self._caches.fresh()
+            await self._caches.catch_up()
 
     async def reconcile(self) -> None:
-        """Restore missing rules and subjects in the existing objects."""
-        for each in self._defaults:
-            existing = self._cached(each)
+        """Restore missing rules and subjects in the existing objects.
+
+        Kubernetes: `EnsureRBACPolicy`.
+        """
+        for default in self._defaults:
+            existing = self._cached(default)
             if existing is None:
                 continue
-            reconciled = default_roles.reconciled(existing.tree(), each.tree)
+            reconciled = default_roles.reconciled(existing.tree(), default.tree)
             if reconciled is None:
                 continue
-            resource_type, namespace, name = self._locate(each)
+            resource_type, namespace, name = self._locate(default)
             try:
                 if trees.text(reconciled, "metadata.uid"):
                     await self._registry.update(
@@ -95,25 +101,27 @@ class DefaultRoles:
             else:
                 log.info("reconciled a default RBAC object", name=name)
 
-    def _new(self, default: DefaultObject) -> tuple[Resource, Json]:
+    def _stored_form(self, default: DefaultObject) -> tuple[Resource, Json]:
         """Return an object in its stored form; the defaults are already complete and canonical."""
         resource_type, namespace, _ = self._locate(default)
         resource = resource_type.resource
         tree = {"kind": resource.kind, "apiVersion": resource.api_version, **default.tree}
         tree["metadata"] = {**tree["metadata"]}
         fields = (default.plural, *tree, *tree["metadata"]["labels"])
-        if fields not in self._entries:
-            self._entries[fields] = self._ownership.created(resource_type, tree, Options().manager)
+        if fields not in self._managed_fields:
+            self._managed_fields[fields] = self._ownership.created(
+                resource_type, tree, Options().manager
+            )
         meta.prepare_metadata_for_create(tree, resource, namespace, self._clock.now(), self._ids)
-        set_managed_fields(tree, self._entries[fields])
+        set_managed_fields(tree, self._managed_fields[fields])
         return resource, tree
 
     def _is_missing(self, default: DefaultObject) -> bool:
         resource_type, namespace, name = self._locate(default)
         key = paths.key(resource_type.resource, namespace, name)
-        return self._cached(default) is None and key not in self._caches.unreadable.of(
-            resource_type.resource
-        )
+        if self._cached(default) is not None:
+            return False
+        return key not in self._caches.unreadable.of(resource_type.resource)
 
     def _cached(self, default: DefaultObject) -> Entry | None:
         resource_type, namespace, name = self._locate(default)
@@ -121,5 +129,6 @@ class DefaultRoles:
         return self._caches.of(resource).get(paths.key(resource, namespace, name))
 
     def _locate(self, default: DefaultObject) -> tuple[ResourceType, str, str]:
+        """Return an object's resource, namespace and name."""
         resource_type = self._resources.find(GROUP, "v1", default.plural)
         return resource_type, trees.namespace_of(default.tree), trees.name_of(default.tree)

@@ -29,8 +29,10 @@ TTL_S: Final = 8
 """A dead server remains an endpoint for at most RENEW_S + TTL_S."""
 
 RESTART_TTL_S: Final = 30
-"""How long a restarting server stays listed: workers route Ingress traffic to a listed server's
-machine, and a restart must not move those connections.
+"""How long a restarting server stays listed.
+
+Worker machines route Ingress traffic to a listed server's machine, and a restart must not move
+those connections.
 """
 
 WITHDRAW_S: Final = 1.0
@@ -40,6 +42,8 @@ log = get_logger("endpoints")
 
 
 class _Record(msgspec.Struct, frozen=True):
+    """What one API server publishes: its own endpoint, and those of its machine's components."""
+
     server: Endpoint
     components: dict[str, Endpoint]
 
@@ -52,7 +56,8 @@ class LeaseReconciler:
     ) -> None:
         self._etcd = etcd
         self._bootstrap = bootstrap
-        self._key = f"{RECORDS}{server[0]}:{server[1]}"
+        address, port = server
+        self._key = f"{RECORDS}{address}:{port}"
         self._record = _Record(server, dict(components))
         self._lease = 0
         self._busy = asyncio.Lock()
@@ -89,12 +94,14 @@ class LeaseReconciler:
             await self._register(TTL_S)
 
     async def _register(self, ttl_s: int) -> None:
+        """Write this server's record under a new lease."""
         self._lease = 0
         lease = await self._etcd.grant(ttl_s)
         await self._etcd.touch(self._key, msgspec.json.encode(self._record), lease)
         self._lease = lease
 
     async def _reconcile(self) -> None:
+        """Write the endpoints that all records list. Kubernetes: `ReconcileEndpoints`."""
         records = []
         items = (await self._etcd.range(RECORDS, prefix_end(RECORDS))).items
         for item in items:
@@ -108,7 +115,7 @@ class LeaseReconciler:
             return
         await self._bootstrap.put_endpoints([record.server for record in records])
         components = {
-            name: [each.components[name] for each in records if name in each.components]
+            name: [record.components[name] for record in records if name in record.components]
             for name in PORTS
         }
         await put_services(

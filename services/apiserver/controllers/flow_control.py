@@ -20,7 +20,6 @@ from pybernetes.tasks import TaskGroup
 from ..core import trees
 from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, reconciled
 from ..core.served_resources import ServedResources
-from ..core.watching.entry import Entry
 from ..core.watching.selection import Selection
 from ..filters.flow_control import FlowControl
 from ..reading.watches import Watches
@@ -77,13 +76,14 @@ class ConfigController:
         levels = await self._ensure_defaults(self._levels, LEVELS)
         schemas = await self._ensure_defaults(self._schemas, SCHEMAS)
         if levels.keys() >= MANDATORY and schemas.keys() >= MANDATORY:
-            valid = [each for each in schemas.values() if _level_of(each) in levels]
+            valid = [schema for schema in schemas.values() if _level_of(schema) in levels]
             self._control.use(valid, levels.values())
         for name, schema in schemas.items():
             with suppress(NotFound):
                 await self._set_dangling(name, schema, is_dangling=_level_of(schema) not in levels)
 
     async def _follow(self, resource_type: ResourceType) -> None:
+        """Wake the reconciler whenever an object of a resource changes."""
         while True:
             self._changed.set()
             try:
@@ -98,9 +98,13 @@ class ConfigController:
     async def _ensure_defaults(
         self, resource_type: ResourceType, defaults: Sequence[Json]
     ) -> Mapping[str, Json]:
-        """Create or restore the default objects; return the cached objects by name."""
+        """Create or restore the default objects; return the cached objects by name.
+
+        Kubernetes: `EnsureConfigurations`.
+        """
         cache = self._caches.of(resource_type.resource)
-        existing = {trees.name_of(each): each for each in map(_tree, cache.select("", Selection()))}
+        objects = (entry.tree() for entry in cache.select("", Selection()))
+        existing = {trees.name_of(tree): tree for tree in objects}
         options = Options(manager=MANAGER)
         for default in defaults:
             name = trees.name_of(default)
@@ -115,6 +119,7 @@ class ConfigController:
             elif (updated := reconciled(existing[name], default)) is not None:
                 key = (resource_type.resource.plural, name)
                 now_s = self._clock.monotonic_s()
+                # Servers of different versions would otherwise overwrite each other without pause.
                 if _is_from_a_server(existing[name]) and now_s < self._next_restore_s.get(key, 0.0):
                     self._postpone(key, self._next_restore_s[key] - now_s)
                     continue
@@ -143,17 +148,13 @@ class ConfigController:
             ),
         }
         conditions = trees.items(schema, "status.conditions")
-        if any(condition.items() <= each.items() for each in conditions):
+        if any(condition.items() <= existing.items() for existing in conditions):
             return
         condition["lastTransitionTime"] = timestamps.format(self._clock.now())
         config = {"metadata": {"name": name}, "status": {"conditions": [condition]}}
         config |= {key: schema[key] for key in ("apiVersion", "kind")}
         options = Options(manager=STATUS_MANAGER, force=True)
         await self._registry.apply(self._schemas, "", name, config, options, subresource="status")
-
-
-def _tree(entry: Entry) -> Json:
-    return entry.tree()
 
 
 def _is_from_a_server(tree: Json) -> bool:

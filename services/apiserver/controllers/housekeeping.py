@@ -15,7 +15,7 @@ RESTART_S: Final = 10.0
 
 
 @contextmanager
-def skipped_on_error(what: str) -> Iterator[None]:
+def skip_on_error(name: str) -> Iterator[None]:
     """Log a housekeeping failure and continue, unless the store is unavailable.
 
     No stored object, even a corrupt one, may stop the server.
@@ -25,26 +25,26 @@ def skipped_on_error(what: str) -> Iterator[None]:
     except (Unavailable, Timeout):
         raise
     except ApiError as error:
-        get_logger("housekeeping").warning("skipped", what=what, why=error.message)
+        get_logger("housekeeping").warning("skipped", what=name, why=error.message)
     except Exception:  # boundary: a damaged object must not stop the server
-        get_logger("housekeeping").exception("skipped", what=what)
+        get_logger("housekeeping").exception("skipped", what=name)
 
 
-async def restarted_on_error(what: str, run: Callable[[], Awaitable[None]]) -> None:
+async def restart_on_error(name: str, run: Callable[[], Awaitable[None]]) -> None:
     """Run a housekeeping task that reads stored objects; start it again whenever it fails."""
     while True:
         try:
             return await run()
         except Exception:  # boundary: a damaged object must not stop the server
-            get_logger(what).exception("failed; restarting", after_s=RESTART_S)
+            get_logger(name).exception("failed; restarting", after_s=RESTART_S)
         await asyncio.sleep(RESTART_S)
 
 
 async def reconcile_on_wake(
-    what: str, wake: asyncio.Event, reconcile: Callable[[], Awaitable[None]]
+    name: str, wake: asyncio.Event, reconcile: Callable[[], Awaitable[None]]
 ) -> None:
     """Reconcile whenever the event is set, and retry after errors, until cancelled."""
-    log = get_logger(what)
+    log = get_logger(name)
     while True:
         await wake.wait()
         wake.clear()

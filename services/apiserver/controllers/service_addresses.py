@@ -1,4 +1,4 @@
-"""ServiceCIDR objects: the ClusterIP ranges.
+"""Creates the default ServiceCIDR, and reads the ranges from which ClusterIPs are allocated.
 
 Source: KEP-1880; Kubernetes pkg/controlplane/controller/defaultservicecidr.
 """
@@ -58,16 +58,17 @@ async def ensure_default_cidr(
         }
         with suppress(AlreadyExists):
             await registry.create(resource_type, "", tree, Options())
-        await caches.fresh()
+        await caches.catch_up()
     existing = caches.of(SERVICE_CIDRS).get(key)
     service_cidr = existing.tree() if existing else None
     if service_cidr and len(cidrs) > 1 and service_cidr["spec"]["cidrs"] == [cidrs[0]]:
         service_cidr["spec"]["cidrs"] = list(cidrs)  # the cluster becomes dual-stack
         with suppress(Conflict):
             await registry.update(resource_type, "", DEFAULT_CIDR, service_cidr, Options())
-        await caches.fresh()
+        await caches.catch_up()
     if service_cidr is None or trees.items(service_cidr, "status.conditions"):
-        return  # without conditions, its creator may have crashed or be starting concurrently
+        return
+    # Whoever finds it without conditions marks it Ready, because its creator may have crashed.
     service_cidr["status"] = {
         "conditions": [
             {
@@ -83,5 +84,5 @@ async def ensure_default_cidr(
         await registry.update(
             resource_type, "", DEFAULT_CIDR, service_cidr, Options(), subresource="status"
         )
-    await caches.fresh()
+    await caches.catch_up()
     log.info("allocating Service IPs", cidr=",".join(cidrs))

@@ -1,5 +1,6 @@
 """Repairs the claims on ClusterIPs and node ports, and reports Services that need recreating.
 
+A *claim* is the record that a value is in use: an IPAddress object, or a store key for a node port.
 Writes keep the claims right, but users can delete and create IPAddresses, and releases up to 0.3.0
 did not claim the node ports of a load balancer with `allocateLoadBalancerNodePorts: false`.
 Source: Kubernetes pkg/registry/core/service/{ipallocator,portallocator}/controller.
@@ -25,7 +26,7 @@ from ..storage.allocation import IP_ADDRESSES, MANAGER, PORTS, Allocation
 from ..storage.cache import Caches
 from ..storage.etcd import Committed, Etcd, Transaction
 from .bootstrap import Bootstrap
-from .housekeeping import skipped_on_error
+from .housekeeping import skip_on_error
 
 PERIOD_S: Final = 180.0
 
@@ -44,8 +45,12 @@ class Repair:
         self._bootstrap = bootstrap
         self._clock = clock
         self._unused: set[str] = set()
+        """The claims that no Service used in the last run."""
         self._shared: set[str] = set()
-        """The ports of several Services. Any of these releases the claim of all."""
+        """The claims on ports that several Services use.
+
+        Deleting any of those Services releases the claim, which the others still need.
+        """
 
     async def run(self) -> None:
         """Reconcile periodically, and once a shared port is released, until cancelled."""
@@ -54,55 +59,71 @@ class Repair:
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(PERIOD_S):
-                    while await changed.wait() and self._shared <= self._caches.claims:
+                    while True:
+                        await changed.wait()
+                        if not self._shared <= self._caches.claims:
+                            break
                         changed.clear()
             changed.clear()
             with suppress(Unavailable, Timeout):
                 await self.reconcile()
 
     async def reconcile(self) -> None:
-        """Repair once. Raises only if the store is unavailable."""
+        """Repair once. Raises only if the store is unavailable. Kubernetes: `runOnce`."""
         caches = self._caches
         revision = self._caches.revision
-        claimed = {key for key in caches.claims if key.startswith(PORTS)}
+        claimed_ports = {key for key in caches.claims if key.startswith(PORTS)}
         addresses = {entry.key: entry for entry in self._entries(IP_ADDRESSES)}
-        is_complete = not caches.unreadable.of(SERVICES)
+        knows_all_services = not caches.unreadable.of(SERVICES)
         used: set[str] = set()
         self._shared = set()
         for entry in self._entries(SERVICES):
-            with skipped_on_error(entry.key):
+            with skip_on_error(entry.key):
                 service = entry.tree()
                 claims = self._allocation.claims_of(service)
-                missing = [x for x in claims if not (x in claimed or x in addresses or x in used)]
+                missing = [
+                    key
+                    for key in claims
+                    if not (key in claimed_ports or key in addresses or key in used)
+                ]
                 shared = {key for key in claims if key in used and key.startswith(PORTS)}
                 used.update(claims)
                 self._shared |= shared
                 for key in sorted(missing):
-                    claim = Transaction({key: 0, entry.key: entry.revision}, {key: claims[key]()})
+                    claim = Transaction(
+                        guards={key: 0, entry.key: entry.revision}, puts={key: claims[key]()}
+                    )
                     if isinstance(await self._etcd.commit(claim), Committed):
                         log.warning("claimed", key=key, service=entry.key)
                 for reason, message in self._faults({*claims}, shared):
                     await self._report(service, reason, message)
-        with skipped_on_error("unused claims"):
-            ours = {key for key in addresses.keys() - used if _is_ours(addresses[key].tree())}
-            before = self._unused
-            self._unused = (claimed - used) | ours if is_complete else set()
-            for key in sorted(before & self._unused):
+        with skip_on_error("unused claims"):
+            unused_addresses = {
+                key for key in addresses.keys() - used if _is_ours(addresses[key].tree())
+            }
+            unused_before = self._unused
+            if knows_all_services:
+                self._unused = (claimed_ports - used) | unused_addresses
+            else:
+                self._unused = set()  # an unreadable Service may use any of them
+            for key in sorted(unused_before & self._unused):
                 await self._release(key, revision)
 
     def _entries(self, resource: Resource) -> list[Entry]:
         return list(self._caches.of(resource).select(paths.prefix(resource), Selection()))
 
-    async def _release(self, key: str, seen_at: int) -> None:
-        found = await self._etcd.get(key)
-        if found is not None and found.revision <= seen_at:
-            await self._etcd.commit(Transaction({key: found.revision}, deletes=[key]))
+    async def _release(self, key: str, seen_revision: int) -> None:
+        """Delete a claim, unless it was written after the revision at which it looked unused."""
+        claim = await self._etcd.get(key)
+        if claim is not None and claim.revision <= seen_revision:
+            await self._etcd.commit(Transaction({key: claim.revision}, deletes=[key]))
             log.warning("released an unused claim", key=key)
 
     def _faults(self, keys: set[str], shared: set[str]) -> Iterator[tuple[str, str]]:
+        """Yield an Event's reason and message for each node port that is out of range or shared."""
         first = self._allocation.node_ports.first
         last = self._allocation.node_ports.last
-        for key in sorted(each for each in keys if each.startswith(PORTS)):
+        for key in sorted(key for key in keys if key.startswith(PORTS)):
             port = int(key.removeprefix(PORTS))
             if not first <= port <= last:
                 yield "PortOutOfRange", f"Port {port} is not within the port range {first}-{last}"
@@ -121,7 +142,8 @@ class Repair:
             "involvedObject": {"apiVersion": "v1", "kind": "Service", **involved},
             "source": {"component": "portallocator-repair-controller"},
             "count": 1,
-            **dict.fromkeys(("firstTimestamp", "lastTimestamp"), now),
+            "firstTimestamp": now,
+            "lastTimestamp": now,
         }
         await self._bootstrap.create("", "v1", "events", metadata["namespace"], event)
 

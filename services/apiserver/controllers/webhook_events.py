@@ -18,12 +18,13 @@ _EVENTS: Final = ("", "v1", "events", NAMESPACE)
 
 
 class WebhookEvents:
-    """Writes in the background and without admission, which may be what fails."""
+    """Writes the Events in the background and without admission, which may be what fails."""
 
     def __init__(self, bootstrap: Bootstrap, clock: Clock) -> None:
         self._bootstrap = bootstrap
         self._clock = clock
         self._pending: dict[str, Outcome] = {}
+        """The latest outcome to write, by the name of its Event."""
         self._changed = asyncio.Event()
 
     def record(self, outcome: Outcome) -> None:
@@ -41,8 +42,14 @@ class WebhookEvents:
             written = dict(self._pending)
             for outcome in written.values():
                 await self._write(outcome)
-            await asyncio.sleep(PAUSE_S)  # they stay pending until the cache has their events
-            self._pending = {x: y for x, y in self._pending.items() if y is not written.get(x)}
+            # Outcomes stay pending until the cache has their Events. Otherwise `record` would
+            # overlook a success that follows at once.
+            await asyncio.sleep(PAUSE_S)
+            self._pending = {
+                name: outcome
+                for name, outcome in self._pending.items()
+                if outcome is not written.get(name)
+            }
 
     async def _write(self, outcome: Outcome) -> None:
         group = "admissionregistration.k8s.io" if outcome.webhook else "apiextensions.k8s.io"

@@ -41,7 +41,7 @@ class Filters:
         else:
             user, constraint = await impersonation.impersonated(user, access, pairs, authorizers)
         if self._auditor is not None:
-            self._auditor.impersonated(user, constraint)
+            self._auditor.record_impersonation(user, constraint)
         return user
 
     async def authorize(self, user: User, access: Access) -> None:

@@ -1,4 +1,8 @@
-"""Admits, queues or rejects each request under APF.
+"""Admits, queues or rejects each request under API Priority and Fairness (APF).
+
+A FlowSchema assigns a request to a priority level. A level has a number of *seats*, and a running
+request occupies one or more of them: its *width*. If they are not free, the request waits in the
+level's queues until a finishing request hands them over.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/filters/priority-and-fairness.go.
 """
@@ -26,6 +30,7 @@ OBJECTS_PER_SEAT: Final = 100
 WAITS_S: Final = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0)
 
 Waiting = asyncio.Future[None]
+"""A queued request. The future is resolved once its seats have been taken for it."""
 
 
 class Flow:
@@ -38,7 +43,7 @@ class Flow:
         self.level = level
         names = ("X-Kubernetes-PF-FlowSchema-UID", "X-Kubernetes-PF-PriorityLevel-UID")
         uids = (schema.uid, level.uid)
-        self.headers = [pair for pair in zip(names, uids, strict=True) if pair[1]]
+        self.headers = [(name, uid) for name, uid in zip(names, uids, strict=True) if uid]
         self.dispatched = 0
         self.rejected: dict[str, int] = {}
         self.waits = Histogram(WAITS_S)
@@ -83,7 +88,9 @@ class FlowControl:
         key = user.name, user.groups, access.verb, target
         if (cached := self._cache.get(key)) is not None:
             return cached
-        flow_schema = next((each for each in self._schemas if each.covers(user, access)), None)
+        flow_schema = next(
+            (schema for schema in self._schemas if schema.covers(user, access)), None
+        )
         flow = self.flows[flow_schema.name if flow_schema is not None else "catch-all"]
         return self._cache.put(key, flow, size_of(key))
 
@@ -92,7 +99,8 @@ class FlowControl:
         if access.name or not (access.verb == "list" or has_initial_events):
             return 1
         count = self._count_of(access.group, access.resource)
-        return max(1, min(flow.level.width_max, -(-count // OBJECTS_PER_SEAT)))
+        seats = -(-count // OBJECTS_PER_SEAT)  # rounded up
+        return max(1, min(flow.level.width_max, seats))
 
     async def begin(self, flow: Flow, user: User, access: Access, width: int = 1) -> None:
         """Acquire seats for a request, queueing if needed; `end` releases them.
@@ -107,15 +115,15 @@ class FlowControl:
         loop = asyncio.get_running_loop()
         started_s = loop.time()
         waiting = loop.create_future()
-        if not level.enqueue(
-            waiting, width, f"{flow.schema.name}/{flow.schema.flow(user, access)}"
-        ):
+        flow_id = f"{flow.schema.name}/{flow.schema.flow(user, access)}"
+        if not level.enqueue(waiting, width, flow_id):
             raise self._reject(flow, "queue-full" if level.queues else "concurrency-limit")
         try:
             with request_notes.waiting(monotonic):
                 async with asyncio.timeout(WAIT_S):
                     await waiting
         except TimeoutError:
+            # The seats may have been granted together with the timeout; then the request runs.
             if not waiting.done() or waiting.cancelled():
                 level.remove(waiting)
                 raise self._reject(flow, "time-out") from None
@@ -129,16 +137,19 @@ class FlowControl:
 
     def end(self, flow: Flow, width: int = 1) -> None:
         """Release a request's seats and dispatch queued requests."""
-        level = flow.level
-        level.used -= width
-        for each in (level, *self.levels.values()):  # other levels may be able to borrow the seats
-            while each.waiting and self._may_take(each, needed := each.head()):
-                waiting = each.dequeue()
+        flow.level.used -= width
+        for level in (flow.level, *self.levels.values()):  # other levels may borrow the seats
+            while level.waiting:
+                needed = level.head()
+                if not self._may_take(level, needed):
+                    break
+                waiting = level.dequeue()
                 if not waiting.done():
-                    each.used += needed
+                    level.used += needed
                     waiting.set_result(None)
 
     def _may_take(self, level: Level[Waiting], width: int) -> bool:
+        """Return whether a level has enough free seats, or can borrow them."""
         if level.used + width <= level.seats:
             return True
         return can_dispatch(level, width, self.levels.values())

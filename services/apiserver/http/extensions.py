@@ -138,7 +138,7 @@ class Extension(Proxying):
         return identity_headers(self._user)
 
     @asynccontextmanager
-    async def connected(self) -> AsyncGenerator[Pipe, None]:
+    async def connect(self) -> AsyncGenerator[Pipe, None]:
         """Connect with our client certificate. Raises Unavailable."""
         async with AsyncExitStack() as stack:
             try:
@@ -156,7 +156,7 @@ class Extension(Proxying):
         """
         fields = [("Host", self._host), ("Accept", "application/json"), ("Connection", "close")]
         try:
-            async with asyncio.timeout(TIMEOUT_S), self.connected() as pipe:
+            async with asyncio.timeout(TIMEOUT_S), self.connect() as pipe:
                 exchange = Exchange(pipe, method)
                 await exchange.send_request(path, [*fields, *self.identity()])
                 head = await exchange.head()

@@ -211,7 +211,7 @@ class Handler:
             user = await self._callers.identify(peer, headers, request.path, token)
         except Unauthorized:
             if self._auditor is not None:
-                self._auditor.authentication_failed(request, access, version)
+                self._auditor.record_unauthenticated_http(request, access, version)
             raise
         if self._auditor is not None:
             self._auditor.begin(request, user, access, version)

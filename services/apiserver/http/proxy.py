@@ -60,7 +60,7 @@ class Proxying:
         elif body.declared or request.method in ("POST", "PUT", "PATCH"):
             fields.append(("Content-Length", str(body.declared)))
         try:
-            async with asyncio.timeout(PROXY_S), self.connected() as pipe:
+            async with asyncio.timeout(PROXY_S), self.connect() as pipe:
                 exchange = Exchange(pipe, request.method)
                 await exchange.send_request(path + query, fields)
                 async with TaskGroup() as tasks:
@@ -115,7 +115,7 @@ class Proxying:
         return []
 
     @asynccontextmanager
-    async def connected(self) -> AsyncGenerator[Pipe, None]:
+    async def connect(self) -> AsyncGenerator[Pipe, None]:
         """Connect to the upstream. Raises Unavailable."""
         async with connect_upstream(self._upstream, self._nodes) as pipe:
             yield await tls_pipe.wrap(pipe) if self._upstream.scheme == proxying.HTTPS else pipe

@@ -163,7 +163,7 @@ class Reader:
         is_implicitly_exact = options.limit > 0 and not options.match and version not in ("", "0")
         if options.match == EXACT or is_implicitly_exact:
             revision = parse_version(version)
-            await self._caches.reached(revision)
+            await self._caches.require_revision(revision)
             try:
                 return await self._list_store(stored, prefix, "", revision, selection, options)
             except CompactedError:
@@ -186,7 +186,7 @@ class Reader:
                 return await self._list_store(stored, prefix, start, revision, selection, options)
             except CompactedError:
                 # Also raised for an unreadable object, which the cache reports once it is current.
-                await self._caches.reached(revision)
+                await self._caches.require_revision(revision)
         return await self._list_cache(stored, prefix, selection, options, start)
 
     async def _list_continued(
@@ -215,7 +215,7 @@ class Reader:
         Raises Timeout if they do not reach a resourceVersion that the client has named.
         """
         if resource_version:
-            await self._caches.reached(parse_version(resource_version))
+            await self._caches.require_revision(parse_version(resource_version))
             return None
         revision = await self._caches.barrier.revision()
         return None if await self._caches.wait_for(revision, wait_s) else revision

@@ -41,13 +41,13 @@ class Watches:
 
     async def request_progress(self) -> int:
         """Request a bookmark on every watch; return a revision that all of them will reach."""
-        revision = await self._caches.fresh()
+        revision = await self._caches.catch_up()
         await self._worker.send_bookmarks(revision)
         return revision
 
     async def catch_up(self) -> None:
         """Wait until the caches contain all earlier writes."""
-        await self._caches.fresh()
+        await self._caches.catch_up()
 
     async def open(
         self, served: ResourceType, selection: Selection, options: WatchOptions
@@ -91,7 +91,7 @@ class Watches:
             return self._caches.revision, options.send_initial_events is not False
         revision = parse_version(version)
         if options.send_initial_events:
-            await self._caches.reached(revision)
+            await self._caches.require_revision(revision)
             return self._caches.revision, True
         return revision, False
 
@@ -105,7 +105,7 @@ class Watches:
         if options.send_initial_events is False:
             return max(await self._caches.barrier.revision(), self._caches.revision), False
         if options.send_initial_events or options.bookmarks:
-            return await self._caches.fresh(), True
+            return await self._caches.catch_up(), True
         revision = await self._caches.barrier.revision()
         await self._caches.wait_for(revision, CONSISTENT_READ_TIMEOUT_S)
         return self._caches.revision, True

@@ -71,7 +71,7 @@ class Call:
         self.recording.record_stream_start()
         if self._auditor is not None:
             self._auditor.record_rpc_response(code, b"")
-            self._auditor.started()
+            self._auditor.record_response_started()
         await self.send_headers(always=True)
 
     def release(self) -> None:
@@ -190,7 +190,7 @@ class Gate:
             if self._auditor is not None:
                 info = self._request_info(peer, headers, uri())
                 reason = "Authentication failed"
-                self._auditor.unauthenticated(info, access, access.version, reason)
+                self._auditor.record_unauthenticated(info, access, access.version, reason)
             raise
 
     async def _take_seats(self, user: User, access: Access) -> Callable[[], None]:

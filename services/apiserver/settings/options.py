@@ -1,4 +1,7 @@
-"""The groups of flags that `Config` inherits, named as kube-apiserver's."""
+"""The groups of flags that `Config` inherits, named as kube-apiserver's.
+
+Each group extends the one before it only so that `Config` has a single base class.
+"""
 
 from dataclasses import fields
 from pathlib import Path
@@ -75,8 +78,8 @@ class AuthenticationOptions:
     @property
     def has_oidc_flags(self) -> bool:
         """Whether any --oidc-* flag differs from its default."""
-        oidc = (each for each in fields(self) if each.name.startswith("oidc_"))
-        return any(getattr(self, each.name) != each.default for each in oidc)
+        oidc = (flag for flag in fields(self) if flag.name.startswith("oidc_"))
+        return any(getattr(self, flag.name) != flag.default for flag in oidc)
 
     @property
     def has_external_authenticators(self) -> bool:

@@ -13,7 +13,7 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 
-_NAMES = {str: "string", bool: "boolean", int: "integer"}
+_TYPE_NAMES = {str: "string", bool: "boolean", int: "integer"}
 T = TypeVar("T")
 
 POLL_INTERVAL_S: Final = 1.0
@@ -67,14 +67,15 @@ def raise_if_invalid(description: str, causes: Sequence[Cause]) -> None:
 
 
 def _schema_errors(actual: Any, expected: Any, path: str) -> Iterator[str]:
+    """Yield the unknown fields and wrong types of a value. `expected` is as `fields` in `load`."""
     if actual is None:
         return
     if isinstance(expected, list):
         if not isinstance(actual, list):
             yield f"{path}: expected a list"
             return
-        for index, each in enumerate(actual):
-            yield from _schema_errors(each, expected[0], f"{path}[{index}]")
+        for index, item in enumerate(actual):
+            yield from _schema_errors(item, expected[0], f"{path}[{index}]")
     elif isinstance(expected, Mapping):
         if not isinstance(actual, dict):
             yield f"{path}: expected an object"
@@ -86,7 +87,7 @@ def _schema_errors(actual: Any, expected: Any, path: str) -> Iterator[str]:
             else:
                 yield f'unknown field "{field_path}"'
     elif not isinstance(actual, expected) or (expected is int and isinstance(actual, bool)):
-        yield f"{path}: expected {_NAMES.get(expected, 'an object')}"
+        yield f"{path}: expected {_TYPE_NAMES.get(expected, 'an object')}"
 
 
 class ReloadedSettings(Generic[T]):
@@ -94,7 +95,7 @@ class ReloadedSettings(Generic[T]):
 
     def __init__(self, description: str, file: Path, read: Callable[[], T], clock: Clock) -> None:
         """`read` raises ValueError for an invalid file; at startup that error propagates."""
-        self._what = description
+        self._description = description
         self._file = file
         self._read = read
         self._clock = clock
@@ -118,6 +119,6 @@ class ReloadedSettings(Generic[T]):
         try:
             self._newest = self._read()
         except ValueError as error:
-            log.error(f"{self._what} settings not reloaded", why=str(error))
+            log.error(f"{self._description} settings not reloaded", why=str(error))
         else:
-            log.info(f"{self._what} settings reloaded", file=str(self._file))
+            log.info(f"{self._description} settings reloaded", file=str(self._file))

@@ -7,7 +7,10 @@ from typing import Final
 
 WORKERS_MAX: Final = 64
 AUTOMATIC_MAX: Final = 4
-"""With more, the store limits the rate of writes: it sends each write to every worker."""
+"""The most workers that `--workers 0` chooses.
+
+With more, the store limits the rate of writes: it sends each write to every worker.
+"""
 CPU_MAX: Final = Path("/sys/fs/cgroup/cpu.max")
 """The CPU limit, if this process runs in a container."""
 

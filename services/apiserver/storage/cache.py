@@ -341,12 +341,12 @@ class Caches:
                 wait_s = min(wait_s * 2, SILENT_S / 4)
             self._has_waiters.clear()
 
-    async def fresh(self) -> int:
+    async def catch_up(self) -> int:
         """Wait until the caches contain all acknowledged writes; return their revision.
 
         Raises Unavailable or Timeout if the store does not respond.
         """
-        await self.reached(await self.barrier.revision(), CONSISTENT_READ_TIMEOUT_S)
+        await self.require_revision(await self.barrier.revision(), CONSISTENT_READ_TIMEOUT_S)
         return self.revision
 
     def send_bookmarks(self) -> None:
@@ -354,7 +354,9 @@ class Caches:
         for cache in self._caches.values():
             cache.request_progress()
 
-    async def reached(self, revision: int, timeout_s: float | None = REVISION_TIMEOUT_S) -> None:
+    async def require_revision(
+        self, revision: int, timeout_s: float | None = REVISION_TIMEOUT_S
+    ) -> None:
         """Wait until the caches have reached a revision. Raises Timeout."""
         if not await self.wait_for(revision, timeout_s):
             raise _too_large_error(revision, self.revision)

@@ -58,7 +58,7 @@ class Worker:
 
     async def _reach(self, revision: int) -> None:
         with suppress(Timeout):  # this worker has lost the store, and will catch up later
-            await self._caches.reached(revision)
+            await self._caches.require_revision(revision)
 
 
 class CoordinatedWorker(Worker):

@@ -45,7 +45,9 @@ async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
                     log.info("reached a quorum of the store again")
                     etcd.has_quorum = True
                 with suppress(Timeout):
-                    await caches.reached(revision)  # this also reopens a stalled etcd watch
+                    await caches.require_revision(
+                        revision
+                    )  # this also reopens a stalled etcd watch
             await asyncio.sleep(PROBE_S)
 
 

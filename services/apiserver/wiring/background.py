@@ -14,7 +14,7 @@ from ..controllers.cluster_trust import ClusterTrust
 from ..controllers.component_services import publish
 from ..controllers.crds import Definitions
 from ..controllers.default_roles import DefaultRoles
-from ..controllers.housekeeping import restarted_on_error, skipped_on_error
+from ..controllers.housekeeping import restart_on_error, skip_on_error
 from ..controllers.service_addresses import ensure_default_cidr
 from ..controllers.service_repair import Repair
 from ..controllers.webhook_events import WebhookEvents
@@ -72,7 +72,7 @@ async def create_system_objects(base: Foundation, bootstrap: Bootstrap) -> None:
     repair = Repair(base.etcd, caches, base.transactor.allocation, bootstrap, base.clock)
 
     async def create() -> None:
-        with skipped_on_error("default ServiceCIDR"):
+        with skip_on_error("default ServiceCIDR"):
             await ensure_default_cidr(served, registry, caches, base.clock, config.service_cidrs)
         await repair.reconcile()
         async with TaskGroup() as creating:
@@ -160,4 +160,4 @@ def advertise(base: Foundation, bootstrap: Bootstrap) -> Withdraw | None:
 
 def _supervise(base: Foundation, name: str, run: Callable[[], Awaitable[None]]) -> None:
     """Start a background task that is restarted if it fails."""
-    base.tasks.create_task(restarted_on_error(name, run), name=name)
+    base.tasks.create_task(restart_on_error(name, run), name=name)

@@ -155,7 +155,7 @@ async def _fill_caches(caches: Caches, tasks: asyncio.TaskGroup) -> None:
         caches.retry_decryption,
     ):
         tasks.create_task(run(), name=f"cache-{run.__name__}")
-    await caches.reached(caches.newest, timeout_s=None)
+    await caches.require_revision(caches.newest, timeout_s=None)
 
 
 def _build_allocation(config: Config, caches: Caches, clock: Clock, ids: Ids) -> Allocation:

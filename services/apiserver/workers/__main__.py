@@ -1,4 +1,8 @@
-"""Runs one of workers 2 to N. The first worker passes it its number and the code version."""
+"""The program of workers 2 to N, which the first worker starts (`pool.py`).
+
+Its arguments are the worker's number and the first worker's code version. It reads its settings and
+the numbers of its inherited sockets from standard input.
+"""
 
 import asyncio
 import os
@@ -24,7 +28,8 @@ from .pool import Setup
 def main() -> int:
     """Run until SIGTERM, or until the first worker exits; return the exit code."""
     die_with_parent()
-    if any(version != code_version.installed() for version in sys.argv[2:]):  # after all imports
+    # Checked after all imports, because the package may have been upgraded during them.
+    if any(version != code_version.installed() for version in sys.argv[2:]):
         sys.stderr.write("this worker has loaded another version of the package than the first\n")
         return 1
     setup: Setup = pickle.load(sys.stdin.buffer)
@@ -58,6 +63,7 @@ async def _start(
 
 
 async def _answer(control: socket.socket, worker: CoordinatedWorker) -> None:
+    """Answer the first worker's questions, and stop this process when that one exits."""
     await sockets.listen(control, worker.answer, lambda _: None)
     raise crashes.Fatal("the first worker has exited")
 

@@ -1,4 +1,11 @@
-"""The first worker's extra duties: it supervises the others, and distributes connections."""
+"""The first worker's extra duties: it supervises the others, and distributes connections.
+
+It shares three things with each of the other workers:
+
+- a *control* socket, for heartbeats and for the questions of `storage/coordination.py`;
+- an *inbox* socket for each listening address, through which it passes accepted connections;
+- an eventfd on which the worker counts closed connections, which tells how many are still open.
+"""
 
 import asyncio
 import os
@@ -26,7 +33,7 @@ from ..config import Config
 from ..storage.cache import Caches
 from ..storage.coordination import CoordinatedWorker
 from . import sockets
-from .sockets import CHUNK_BYTES, Counted, log
+from .sockets import CHUNK_BYTES, CountedConnection, log
 from .upgrades import may_start_workers
 
 
@@ -38,7 +45,9 @@ class Setup:
     config: Config
     control: int
     closed: int
+    """The eventfd that counts closed connections."""
     inboxes: Mapping[str, int]
+    """The inbox socket of each listening address."""
     crash_links: Sequence[Path]
 
 
@@ -50,7 +59,7 @@ class _Load:
         """Counts the connections that have ended since it was last read."""
         self.opened = 0
 
-    def __call__(self) -> int:
+    def open_connections(self) -> int:
         with suppress(BlockingIOError):
             self.opened -= os.eventfd_read(self.closed)
         return self.opened
@@ -58,7 +67,7 @@ class _Load:
 
 @dataclass(slots=True)
 class _Child:
-    """One run of one of workers 2 to N."""
+    """One process of another worker. A restart creates a new one."""
 
     process: asyncio.subprocess.Process
     control: socket.socket
@@ -69,7 +78,8 @@ class _Child:
     state: str = ""
     """Its last report of SERVING or NOT_SERVING."""
 
-    def note(self, state: str) -> None:
+    def record_state(self, state: str) -> None:
+        """Record a state that the worker reported; each report is also a heartbeat."""
         self.health.heartbeat()
         if state != activation.ALIVE:
             self.state = state
@@ -120,13 +130,13 @@ class FirstWorker(CoordinatedWorker):
         await asyncio.wait(self._keepers)
 
     def _serving(self) -> list[_Child]:
-        serving = (each for each in self._children.values() if each.state == activation.SERVING)
-        return [each for each in serving if not each.health.is_unresponsive]
+        serving = (child for child in self._children.values() if child.state == activation.SERVING)
+        return [child for child in serving if not child.health.is_unresponsive]
 
     def _distribute(self, address: str, connection: socket.socket) -> socket.socket | None:
         """Pass a connection to the worker that has the fewest; return it if that is this one."""
-        child = min(self._serving(), key=lambda each: each.load(), default=None)
-        if child is not None and child.load() <= self._load():
+        child = min(self._serving(), key=lambda child: child.load.open_connections(), default=None)
+        if child is not None and child.load.open_connections() <= self._load.open_connections():
             try:
                 socket.send_fds(child.inboxes[address], [b"c"], [connection.fileno()])
             except OSError as error:  # it has just died, or its backlog is full
@@ -136,15 +146,16 @@ class FirstWorker(CoordinatedWorker):
                 connection.close()
                 return None
         self._load.opened += 1
-        return Counted(connection.detach(), self._load.closed)
+        return CountedConnection(connection.detach(), self._load.closed)
 
     async def _gather_answers(self, question: bytes) -> bytes:
+        """Ask all serving workers, this one included, and concatenate their answers."""
         async with TaskGroup() as tasks:
             others = [
-                tasks.create_task(sockets.ask(each.control, question)) for each in self._serving()
+                tasks.create_task(sockets.ask(child.control, question)) for child in self._serving()
             ]
             own = await self.answer(question)
-        return own + b"".join(each.result() for each in others)
+        return own + b"".join(task.result() for task in others)
 
     async def _keep_running(self, number: int) -> None:
         """Restart a worker with backoff, until the package changes.
@@ -183,43 +194,60 @@ class FirstWorker(CoordinatedWorker):
 
     async def _supervise(self, child: _Child) -> int:
         """Serve a worker until it exits; return its exit code."""
-        if self._stopping.is_set():  # since it was spawned
+        if self._stopping.is_set():  # `stop_others` ran while this worker was being spawned
             child.signal(signal.SIGTERM)
         async with TaskGroup() as tasks:
             tasks.create_task(_copy_lines(child.process.stdout, sys.stdout))
             tasks.create_task(_copy_lines(child.process.stderr, sys.stderr))
             checking = tasks.create_task(child.kill_if_hung())
-            await sockets.listen(child.control, self._gather_answers, child.note)
+            await sockets.listen(child.control, self._gather_answers, child.record_state)
             code = await child.process.wait()
             checking.cancel()
         return code
 
     async def _spawn(self, number: int, health: Supervised, closing: ExitStack) -> _Child:
+        """Start a worker's process. `closing` closes our ends of its sockets."""
         config = self._config
         load = _Load()
         pipe = asyncio.subprocess.PIPE
         closing.callback(os.close, load.closed)
-        with ExitStack() as theirs:
-            kept = {}
-            passed = {}
+        with ExitStack() as child_ends:
+            our_sockets = {}
+            child_descriptors = {}
             for name in {"control", *config.rest_addresses, config.grpc_listen}:
-                here, there = sockets.pair()
-                kept[name] = closing.enter_context(here)
-                passed[name] = theirs.enter_context(there).fileno()
+                our_end, child_end = sockets.pair()
+                our_sockets[name] = closing.enter_context(our_end)
+                child_descriptors[name] = child_ends.enter_context(child_end).fileno()
             process = await asyncio.create_subprocess_exec(
                 *own_process.command(__package__),
                 str(number),
                 code_version.running(),
-                pass_fds=(load.closed, *passed.values()),
+                pass_fds=(load.closed, *child_descriptors.values()),
                 stdin=pipe,
                 stdout=pipe,
                 stderr=pipe,
             )
         assert process.stdin is not None
-        setup = Setup(number, config, passed.pop("control"), load.closed, passed, crashes.links)
+        child_control = child_descriptors.pop("control")
+        setup = Setup(
+            number=number,
+            config=config,
+            control=child_control,
+            closed=load.closed,
+            inboxes=child_descriptors,
+            crash_links=crashes.links,
+        )
         process.stdin.write(pickle.dumps(setup))
         process.stdin.close()
-        return _Child(process, kept.pop("control"), kept, load, self._have_started[number], health)
+        control = our_sockets.pop("control")
+        return _Child(
+            process=process,
+            control=control,
+            inboxes=our_sockets,
+            load=load,
+            has_started=self._have_started[number],
+            health=health,
+        )
 
 
 async def _copy_lines(source: asyncio.StreamReader | None, target: TextIO) -> None:

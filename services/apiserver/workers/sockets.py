@@ -1,4 +1,9 @@
-"""Passes sockets between workers: clients' connections, and sockets that carry an answer."""
+"""The sockets between the first worker and each of the others.
+
+Clients' connections are passed as file descriptors, and arrive in an `Inbox`. A *control* socket
+carries two kinds of messages: a worker's state, and questions. Each question comes with a new
+socket for its answer, so that concurrent answers need no IDs.
+"""
 
 import asyncio
 import errno
@@ -26,7 +31,7 @@ def pair() -> tuple[socket.socket, socket.socket]:
     return socket.socketpair(type=socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
 
 
-class Counted(socket.socket):
+class CountedConnection(socket.socket):
     """A client's connection that adds 1 to an eventfd when it ends."""
 
     def __init__(self, descriptor: int, closed: int) -> None:
@@ -55,13 +60,13 @@ class Inbox(socket.socket):
         self._counter = closed
 
     def accept(self) -> tuple[socket.socket, Any]:
-        message, descriptors, *_ = socket.recv_fds(self, 1, 1)
+        message, descriptors, *_ = socket.recv_fds(self, bufsize=1, maxfds=1)
         if not message:  # the first worker has exited
             raise BlockingIOError
-        if not descriptors:  # the kernel has closed it
+        if not descriptors:  # this process is out of descriptors, so the kernel closed it
             os.eventfd_write(self._counter, 1)
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
-        return Counted(descriptors[0], self._counter), None
+        return CountedConnection(descriptors[0], self._counter), None
 
     def getsockname(self) -> tuple[str, int]:
         host, _, port = self._address.rpartition(":")
@@ -69,7 +74,10 @@ class Inbox(socket.socket):
 
 
 def notify(control: socket.socket, state: str) -> None:
-    """Send a state to the first worker, unless it is paused or has exited, which ends `listen`."""
+    """Send this worker's state to the first worker.
+
+    It is dropped if that one is paused or has exited; `listen` notices an exit.
+    """
     with suppress(BlockingIOError, ConnectionError):
         control.send(state.encode())
 

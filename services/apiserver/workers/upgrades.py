@@ -1,4 +1,7 @@
-"""Workers are new interpreters, so after an upgrade they would run other code than the first."""
+"""Keeps an API server from starting workers after its package was upgraded.
+
+Workers are new interpreters, so they would run other code than the first worker.
+"""
 
 from pybernetes.component import code_version
 from pybernetes.logs import get_logger

@@ -76,7 +76,7 @@ class Mutating(Plugin, Protocol):
         """Mutate `attributes.new`. Raises ApiError to reject the write."""
         ...
 
-    def basis(self, attributes: Attributes) -> Hashable:
+    def cache_key(self, attributes: Attributes) -> Hashable:
         """Return a cache key for the mutation's inputs other than the object.
 
         Equal keys give the same mutation. None means not cacheable.
@@ -94,7 +94,7 @@ class Validating(Plugin, Protocol):
         """Raise ApiError to reject the write."""
         ...
 
-    def basis(self, attributes: Attributes) -> Hashable:
+    def cache_key(self, attributes: Attributes) -> Hashable:
         """Return a cache key for the validation's inputs other than the object.
 
         Equal keys give the same result. None means not cacheable.
@@ -126,10 +126,10 @@ class Stages:
             for plugin in self.mutating:
                 await plugin.admit(attributes)
 
-    def basis(self, attributes: Attributes) -> Hashable:
+    def cache_key(self, attributes: Attributes) -> Hashable:
         """Return the combined cache key of all plugins, or None if any is not cacheable."""
         plugins: tuple[Mutating | Validating, ...] = (*self.mutating, *self.validating)
-        bases = tuple(plugin.basis(attributes) for plugin in plugins)
+        bases = tuple(plugin.cache_key(attributes) for plugin in plugins)
         return None if None in bases else bases
 
     async def validate(self, attributes: Attributes) -> None:

@@ -101,7 +101,7 @@ class UnsafeDeletions:
         item = await self._etcd.get(key)
         if item is None:
             raise errors.not_found(resource, name)
-        await self._caches.fresh()  # the CRD's versions must be current, too
+        await self._caches.catch_up()  # the CRD's versions must be current, too
         if await self._is_readable(served, item):
             raise deletion.not_unreadable()
         status = deletion.success(resource, {"metadata": {"name": name}})

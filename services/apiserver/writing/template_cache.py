@@ -48,10 +48,10 @@ class TemplateCache:
         if text is None or not self._templates.is_repeated(text):
             return None
         attributes = create_attributes(body.tree, resource, namespace, options)
-        basis = self._admission.of("create", resource).basis(attributes)
-        if basis is None:  # some admission plugin must see every request
+        admission_key = self._admission.of("create", resource).cache_key(attributes)
+        if admission_key is None:  # some admission plugin must see every request
             return None
-        return (resource, namespace, options.manager, options.validation, basis), text
+        return (resource, namespace, options.manager, options.validation, admission_key), text
 
     async def create(
         self,

@@ -229,7 +229,7 @@ class Transactor:
         has_advanced = False
         if _needs_allocation(state.resource):  # a ClusterIP or NodePort may have been released
             before_sync = self._caches.revision
-            has_advanced = await self._caches.fresh() != before_sync
+            has_advanced = await self._caches.catch_up() != before_sync
         state.entry = await self._read_from_store(state.resource, state.key)
         if state.namespace_key:
             state.namespace_entry = await self._read_from_store(NAMESPACES, state.namespace_key)

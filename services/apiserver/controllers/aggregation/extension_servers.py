@@ -78,16 +78,14 @@ class ExtensionServers:
         resource_path = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
         self._served = parts.resources.find(*resource_path)
         self._states: dict[str, _State] = {}
-        self._described: dict[str, GroupVersionDiscovery] = {}
+        self._discoveries: dict[str, GroupVersionDiscovery] = {}
         self._swaggers: dict[str, tuple[float, Json]] = {}
-        """Each server's /openapi/v2 with its fetch time; fetched on demand, as few clients
-        use it.
-        """
+        """The fetch time and content of each server's /openapi/v2, which few clients ask for."""
         self._wake = asyncio.Event()
         self._wake.set()
         caches.of(API_SERVICES).listen(self._wake.set)
-        for each in (SERVICES, SLICES):
-            caches.of(each).listen(self._on_service_change)
+        for resource in (SERVICES, SLICES):
+            caches.of(resource).listen(self._on_service_change)
 
     async def run(self) -> None:
         """Check the servers that are due, until cancelled."""
@@ -109,7 +107,7 @@ class ExtensionServers:
         """Return the OpenAPI v2 document of each available server, by its root path."""
         documents = {}
         now_s = self._clock.monotonic_s()
-        for name, discovery in list(self._described.items()):
+        for name, discovery in list(self._discoveries.items()):
             entry = self._caches.of(API_SERVICES).get(paths.key(API_SERVICES, "", name))
             if entry is None or not discovery.is_current:
                 continue
@@ -128,19 +126,21 @@ class ExtensionServers:
             self._wake.set()
 
     async def _check_due(self) -> None:
+        """Forget the deleted APIServices, and check those that have changed or are due."""
         entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
-        remote = {
-            entry.name: tree
-            for entry in entries
-            if trees.at(tree := entry.tree(), "spec.service") is not None
-        }
+        remote = {}
+        for entry in entries:
+            tree = entry.tree()
+            if trees.at(tree, "spec.service") is not None:
+                remote[entry.name] = tree
         for name in [name for name in self._states if name not in remote]:
             del self._states[name]
-            self._described.pop(name, None)
+            self._discoveries.pop(name, None)
             self._swaggers.pop(name, None)
             self._update_discovery(name, None)
-        for series in [each for each in self._outages if each[0] not in remote]:
-            del self._outages[series]
+        for name, reason in list(self._outages):
+            if name not in remote:
+                del self._outages[name, reason]
         now_s = self._clock.monotonic_s()
         async with TaskGroup() as tasks:
             for name, tree in remote.items():
@@ -161,7 +161,7 @@ class ExtensionServers:
         selection = Selection(namespace, by_labels=labels.from_map({well_known.SERVICE_NAME: name}))
         prefix = paths.collection(SLICES, namespace)
         slices = self._caches.of(SLICES).select(prefix, selection)
-        return None if service is None else service.tree(), [each.tree() for each in slices]
+        return None if service is None else service.tree(), [entry.tree() for entry in slices]
 
     def _is_overwritten(self, apiservice: Json) -> bool:
         """Return whether the condition is missing, or contradicts the Service's state."""
@@ -173,15 +173,18 @@ class ExtensionServers:
 
     def _inputs(self, apiservice: Json) -> CheckInputs:
         service, slices = self._service_and_slices(apiservice)
-        versions = [trees.text(each, "metadata.resourceVersion") for each in slices]
+        versions = [trees.text(tree, "metadata.resourceVersion") for tree in slices]
         resource_version = trees.text(service, "metadata.resourceVersion")
         return (orjson.dumps(trees.members(apiservice, "spec")), resource_version, *versions)
 
     async def _check(self, name: str, apiservice: Json) -> None:
-        """Check one server and record its availability."""
+        """Check one server and record its availability.
+
+        Kubernetes: `AvailableConditionController`.
+        """
         spec = trees.members(apiservice, "spec")
         condition = conditions.check_service(spec["service"], *self._service_and_slices(apiservice))
-        before = self._described.get(name)
+        before = self._discoveries.get(name)
         discovery = GroupVersionDiscovery(
             group=spec.get("group") or "",
             version=spec["version"],
@@ -197,7 +200,7 @@ class ExtensionServers:
             except ApiError as error:
                 condition = conditions.discovery_failed(error.message)
         if discovery != before:
-            self._described[name] = discovery
+            self._discoveries[name] = discovery
             self._update_discovery(name, discovery)
         state = self._states.get(name)
         if state is not None and condition.status != "True":
@@ -206,7 +209,7 @@ class ExtensionServers:
                 state.failures, initial_s=RETRY_INITIAL_S, max_s=CHECK_INTERVAL_S, rng=self._rng
             )
             state.due_s = self._clock.monotonic_s() + wait_s
-        await self._write(name, condition)
+        await self._write_condition(name, condition)
 
     async def _discover(
         self, spec: Json, discovery: GroupVersionDiscovery
@@ -257,7 +260,7 @@ class ExtensionServers:
             raise Unavailable(f"failing or missing response from {url}: {error}") from None
         return response.body
 
-    async def _write(self, name: str, condition: Condition) -> None:
+    async def _write_condition(self, name: str, condition: Condition) -> None:
         """Write a condition to an APIService, unless it is unchanged."""
         entry = self._caches.of(API_SERVICES).get(paths.key(API_SERVICES, "", name))
         if entry is None:

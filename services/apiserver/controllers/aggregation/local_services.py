@@ -28,7 +28,10 @@ BATCH_SIZE = 60
 
 
 class LocalServices:
-    """Reconciles the local APIServices whenever APIServices or CRDs change."""
+    """Reconciles the local APIServices whenever APIServices or CRDs change.
+
+    Kubernetes: `autoRegisterController`.
+    """
 
     def __init__(
         self,
@@ -45,7 +48,7 @@ class LocalServices:
         self._caches = caches
         self._clock = clock
         self._ids = ids
-        self._served = resources.find(*_place(API_SERVICES))
+        self._served = resources.find(API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
         self.has_remote = asyncio.Event()
         """Set once an APIService points to an extension API server."""
         self._wake = asyncio.Event()
@@ -68,7 +71,7 @@ class LocalServices:
         changes = registration.changes(built_in, sorted(custom), existing, self._clock.now())
         for first in range(0, len(changes.missing), BATCH_SIZE):
             batch = changes.missing[first : first + BATCH_SIZE]
-            await self._transactor.add([(API_SERVICES, self._new(each)) for each in batch])
+            await self._transactor.add([(API_SERVICES, self._stored_form(tree)) for tree in batch])
         for tree in changes.status_updates:
             name = trees.name_of(tree)
             await self._registry.update(
@@ -77,11 +80,7 @@ class LocalServices:
         for name in changes.obsolete:
             await self._registry.delete_if_exists(self._served, "", name, {})
 
-    def _new(self, desired: Json) -> Json:
+    def _stored_form(self, desired: Json) -> Json:
         tree = complete_object(self._served, desired)
         meta.prepare_metadata_for_create(tree, API_SERVICES, "", self._clock.now(), self._ids)
         return tree
-
-
-def _place(resource: Resource) -> tuple[str, str, str]:
-    return resource.group, resource.version, resource.plural

@@ -1,5 +1,9 @@
 """Records each request that the audit policy selects.
 
+`begin` or `begin_event` creates a request's audit event, and keeps it in a context variable. The
+other methods add to it as the request proceeds, and do nothing if there is none. The event is
+written to the backends at each stage: RequestReceived, ResponseStarted and ResponseComplete.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/{audit,authn_audit}.go.
 """
 
@@ -15,7 +19,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.schema import wire
 
 from ...auth.authn import User
-from ...auth.authz import Authorizers, denied
+from ...auth.authz import Authorizers, denial_error
 from ...core.audit.event import REQUEST, RESPONSE, Event, RequestInfo
 from ...core.audit.policy import COMPLETE, RECEIVED, STARTED, Policy
 from ...core.auth.grants import Access
@@ -62,7 +66,7 @@ class Auditor:
             self._write(event, RECEIVED)
         return event
 
-    def impersonated(self, user: User, constraint: str = "") -> None:
+    def record_impersonation(self, user: User, constraint: str = "") -> None:
         """Record the impersonated user and the impersonation constraint."""
         event = CURRENT.get()
         if event is not None:
@@ -71,15 +75,15 @@ class Auditor:
     async def check(self, authorizers: Authorizers, user: User, access: Access) -> None:
         """Authorize the request and record the decision. Raises Forbidden."""
         verdict = await authorizers.authorize(user, access)
-        self.authorized(verdict.reason, is_allowed=verdict.allowed)
+        self._record_authorization(verdict.reason, is_allowed=verdict.allowed)
         if not verdict.allowed:
-            raise denied(user, access, verdict.reason)
+            raise denial_error(user, access, verdict.reason)
 
     def record_rpc_body(self, body: bytes, *, is_patch: bool) -> None:
         """Record the body of an authorized gRPC call."""
         event = CURRENT.get()
         if event is not None and body and (not is_patch or event.level >= REQUEST):
-            event.record_request(value_of(body, ""))
+            event.record_request(decode_body(body, ""))
 
     def record_rpc_response(self, code: int, body: bytes) -> None:
         """Record the response to a gRPC call."""
@@ -87,10 +91,10 @@ class Auditor:
         if event is not None:
             records_body = body and event.level >= RESPONSE
             event.record_response(
-                code, value_of(body, "", is_response=True) if records_body else None
+                code, decode_body(body, "", is_response=True) if records_body else None
             )
 
-    def authorized(self, reason: str, *, is_allowed: bool) -> None:
+    def _record_authorization(self, reason: str, *, is_allowed: bool) -> None:
         """Record the authorization decision and its reason."""
         event = CURRENT.get()
         if event is not None:
@@ -98,11 +102,15 @@ class Auditor:
             event.annotations.setdefault(f"{AUTHORIZATION}/decision", decision)
             event.annotations.setdefault(f"{AUTHORIZATION}/reason", reason)
 
-    def authentication_failed(self, request: Request, access: Access, version: str) -> None:
+    def record_unauthenticated_http(self, request: Request, access: Access, version: str) -> None:
         """Record an HTTP request that failed authentication."""
-        self.unauthenticated(_request_info(request), access, version, _failure_message(request))
+        self.record_unauthenticated(
+            _request_info(request), access, version, _failure_message(request)
+        )
 
-    def unauthenticated(self, info: RequestInfo, access: Access, version: str, reason: str) -> None:
+    def record_unauthenticated(
+        self, info: RequestInfo, access: Access, version: str, reason: str
+    ) -> None:
         """Record a request that failed authentication."""
         event = self._event(info, None, access, version)
         if event is not None:
@@ -121,7 +129,7 @@ class Auditor:
             event.record_response(response.status, _tree(response) if records_body else None)
             return
         event.record_response(101 if isinstance(response, Upgrade) else 200)
-        self.started()
+        self.record_response_started()
 
     def end(self) -> None:
         """Write the ResponseComplete event."""
@@ -132,7 +140,7 @@ class Auditor:
             self._write(event, COMPLETE)
             CURRENT.set(None)
 
-    def started(self) -> None:
+    def record_response_started(self) -> None:
         """Write the ResponseStarted event of a long-running request."""
         event = CURRENT.get()
         if event is not None:
@@ -165,7 +173,7 @@ def _recording_reader(request: Request, event: Event) -> Callable[[], Awaitable[
     async def read_and_record() -> bytes:
         body = await read()
         if body and (request.method != "PATCH" or event.level >= REQUEST):
-            event.record_request(value_of(body, body_type(request.header("content-type"))))
+            event.record_request(decode_body(body, body_type(request.header("content-type"))))
         return body
 
     return read_and_record
@@ -174,10 +182,10 @@ def _recording_reader(request: Request, event: Event) -> Callable[[], Awaitable[
 def _tree(response: Response) -> Any:
     body = response.body
     raw = body if isinstance(body, bytes) else body.whole()
-    return value_of(raw, response.content_type.partition(";")[0], is_response=True)
+    return decode_body(raw, response.content_type.partition(";")[0], is_response=True)
 
 
-def value_of(body: bytes, media_type: str, *, is_response: bool = False) -> Any:
+def decode_body(body: bytes, media_type: str, *, is_response: bool = False) -> Any:
     """Decode a JSON, YAML or protobuf body; None if that fails."""
     try:
         if body.startswith(protobuf.MAGIC):
@@ -191,13 +199,15 @@ def value_of(body: bytes, media_type: str, *, is_response: bool = False) -> Any:
 
 def _sources(request: Request) -> tuple[str, ...]:
     """Return the source IPs: those from proxy headers, then the peer's address."""
-    forwarded = [each.strip() for each in request.header("x-forwarded-for").split(",")]
-    real = request.header("x-real-ip").strip()
-    if real and real not in forwarded:
-        forwarded.append(real)
-    address = request.peer.address.rpartition(":")[0].strip("[]")
-    source_ips = [each for each in forwarded if each]
-    return (*source_ips, address) if address and source_ips[-1:] != [address] else tuple(source_ips)
+    forwarded = [ip.strip() for ip in request.header("x-forwarded-for").split(",")]
+    real_ip = request.header("x-real-ip").strip()
+    if real_ip and real_ip not in forwarded:
+        forwarded.append(real_ip)
+    source_ips = [ip for ip in forwarded if ip]
+    peer_ip = request.peer.address.rpartition(":")[0].strip("[]")
+    if peer_ip and source_ips[-1:] != [peer_ip]:
+        source_ips.append(peer_ip)
+    return tuple(source_ips)
 
 
 def _failure_message(request: Request) -> str:

@@ -84,6 +84,10 @@ class LogFile:
         self._file.flush()
 
     def _write_rotating(self, data: bytes) -> None:
+        """Append to the current file, rotating it first if it is full.
+
+        After a rotation, by this worker or another, the loop opens the new file and tries again.
+        """
         while True:
             is_locked = self._lock()
             try:
@@ -107,7 +111,8 @@ class LogFile:
             try:
                 fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                self._deadline_s = self._deadline_s or time.monotonic() + LOCK_WAIT_S
+                if not self._deadline_s:
+                    self._deadline_s = time.monotonic() + LOCK_WAIT_S
                 if time.monotonic() > self._deadline_s or not self._is_current():
                     return False
                 time.sleep(LOCK_POLL_S)  # flock has no timeout
@@ -116,6 +121,7 @@ class LogFile:
                 return True
 
     def _is_current(self) -> bool:
+        """Return whether the open file is still the one at the path, and not a rotated one."""
         try:
             return os.path.samestat(os.fstat(self._file.fileno()), self._path.stat())
         except FileNotFoundError:
@@ -135,14 +141,13 @@ class LogFile:
     def _drop_old(self, now: datetime) -> None:
         """Remove rotated files that exceed the age or count limit."""
         backups = []
-        for each in self._path.parent.glob(f"{self._path.stem}-*"):
-            stamp = each.name.removeprefix(f"{self._path.stem}-")[: len("2006-01-02T15-04-05")]
+        for file in self._path.parent.glob(f"{self._path.stem}-*"):
+            stamp = file.name.removeprefix(f"{self._path.stem}-")[: len("2006-01-02T15-04-05")]
             try:
-                backups.append(
-                    (datetime.strptime(stamp, STAMP).replace(tzinfo=UTC), each.name, each)
-                )
+                rotated_at = datetime.strptime(stamp, STAMP).replace(tzinfo=UTC)
             except ValueError:
                 continue  # not a rotated audit log
+            backups.append((rotated_at, file.name, file))
         backups.sort(reverse=True)
         for index, (rotated_at, _, file) in enumerate(backups):
             is_expired = bool(self._age_max) and rotated_at < now - self._age_max

@@ -7,7 +7,7 @@ from datetime import timedelta
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import durations
 
-from ...auth.kubeconfig import webhook
+from ...auth.kubeconfig import load_webhook
 from ...core.audit import policy
 from ...core.audit.policy import Policy
 from ...settings.options import AuditOptions
@@ -17,7 +17,7 @@ from .log_file import MEGABYTE, LogFile
 from .webhook import TIMEOUT_S, Webhook
 
 
-def auditor(
+def build_auditor(
     options: AuditOptions, clock: Clock, tasks: asyncio.TaskGroup, closing: AsyncExitStack
 ) -> Auditor | None:
     """Build the Auditor, or None if auditing is off. Raises ValueError for invalid settings."""
@@ -32,7 +32,7 @@ def auditor(
         closing.push_async_callback(log.close)
         backends.append(log)
     if options.audit_webhook_config_file is not None:
-        remote, url = webhook(options.audit_webhook_config_file, TIMEOUT_S)
+        remote, url = load_webhook(options.audit_webhook_config_file, TIMEOUT_S)
         sender = Webhook(
             remote,
             url,

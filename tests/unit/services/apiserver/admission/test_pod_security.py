@@ -46,12 +46,14 @@ async def test_everything_is_allowed_by_default() -> None:
 def test_cached_admission_is_annotated_in_a_privileged_namespace() -> None:
     notes = request_notes.begin()
     assert (
-        plugin(namespace(warn="baseline")).basis(admission_attributes("Pod", spec=HOST_PID_SPEC))
+        plugin(namespace(warn="baseline")).cache_key(
+            admission_attributes("Pod", spec=HOST_PID_SPEC)
+        )
         is None
     )
-    assert plugin(namespace()).basis(admission_attributes("Deployment", "apps/v1")) == ""
+    assert plugin(namespace()).cache_key(admission_attributes("Deployment", "apps/v1")) == ""
     assert notes.annotations == {}
-    assert plugin(namespace()).basis(admission_attributes("Pod", spec=HOST_PID_SPEC)) == ""
+    assert plugin(namespace()).cache_key(admission_attributes("Pod", spec=HOST_PID_SPEC)) == ""
     assert notes.annotations == {f"{PREFIX}enforce-policy": "privileged:latest"}
 
 

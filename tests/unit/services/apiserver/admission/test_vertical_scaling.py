@@ -92,5 +92,5 @@ async def test_oldest_of_two_vpas_applies() -> None:
 
 def test_admission_is_cacheable_only_without_vpas() -> None:
     attributes = Attributes(user=None, verb="create", resource=PODS, namespace="ns")
-    assert plugin().basis(attributes) is not None
-    assert plugin(vpa()).basis(attributes) is None
+    assert plugin().cache_key(attributes) is not None
+    assert plugin(vpa()).cache_key(attributes) is None

@@ -139,17 +139,17 @@ def test_content_type_defaults_to_json() -> None:
 
 
 def test_forbidden_messages_match_kubernetes() -> None:
-    error = authz.denied(BOB, Access(verb="list", resource="pods", namespace="a"))
+    error = authz.denial_error(BOB, Access(verb="list", resource="pods", namespace="a"))
     assert error.message == (
         'pods is forbidden: User "bob" cannot list resource "pods" '
         'in API group "" in the namespace "a"'
     )
     one = Access(verb="patch", group="apps", resource="deployments", subresource="scale", name="b")
-    assert authz.denied(BOB, one).message == (
+    assert authz.denial_error(BOB, one).message == (
         'deployments.apps "b" is forbidden: User "bob" cannot patch resource '
         '"deployments/scale" in API group "apps" at the cluster scope'
     )
-    path = authz.denied(BOB, Access(verb="get", path="/metrics"))
+    path = authz.denial_error(BOB, Access(verb="get", path="/metrics"))
     assert path.message == 'forbidden: User "bob" cannot get path "/metrics"'
 
 

@@ -31,7 +31,7 @@ class Labels:
         if attributes.name == "bad":
             raise Forbidden("bad")
 
-    def basis(self, attributes: Attributes) -> str | None:
+    def cache_key(self, attributes: Attributes) -> str | None:
         return self.name if attributes.name != "special" else None
 
 
@@ -75,5 +75,5 @@ def test_a_plugin_can_be_disabled() -> None:
 
 def test_admission_cache_key_combines_all_plugins() -> None:
     stages = Chain((Labels("a"),), (Labels("b"),)).of("create", PODS)
-    assert stages.basis(creation("usual")) == ("a", "b")
-    assert stages.basis(creation("special")) is None
+    assert stages.cache_key(creation("usual")) == ("a", "b")
+    assert stages.cache_key(creation("special")) is None

@@ -31,7 +31,7 @@ class Counter:
     async def validate(self, attributes: Attributes) -> None:
         self.calls.append((attributes.verb, attributes.old, attributes.new))
 
-    def basis(self, attributes: Attributes) -> None:
+    def cache_key(self, attributes: Attributes) -> None:
         """Mark this plugin's result as not cacheable."""
 
 

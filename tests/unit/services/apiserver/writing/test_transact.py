@@ -95,7 +95,7 @@ class FakeCaches:
         self._caches: dict[str, WatchCache] = {}
         self._catch_up = catch_up
 
-    async def fresh(self) -> int:
+    async def catch_up(self) -> int:
         self._catch_up()
         return self.revision
 

@@ -33,7 +33,7 @@ def make_transformer(*providers: Provider, clock: FakeClock | None = None) -> Tr
 
 
 async def encrypt(transformer: Transformer, path: str = PATH) -> bytes:
-    return (await transformer.sealed({path: b"value"}))[path]
+    return (await transformer.seal({path: b"value"}))[path]
 
 
 async def decrypt(transformer: Transformer, items: list[tuple[str, bytes]]) -> list[bytes]:
