@@ -15,7 +15,6 @@ from pybernetes.component.clock import Clock
 from pybernetes.contracts import auto_rollback
 from pybernetes.machinery.errors import ApiError, BadRequest, Invalid, MethodNotAllowed
 from pybernetes.machinery.resource import Json
-from pybernetes.primitives.dataclass import dataclass
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 from pybernetes.tasks import TaskGroup
@@ -25,10 +24,9 @@ from .auth.reviews import Reviews
 from .auth.tokens import TOKEN_REQUEST, TokenRequests
 from .backends.sealed_logs import SealedLogs
 from .core import meta, trees
-from .core.custom.kind import CustomResource
 from .core.request_notes import warn_on_error
 from .core.resources import pods
-from .core.served_resources import ServedResources, check_verb
+from .core.served_resources import NOT_ALLOWED_TEXT, ServedResources, check_verb
 from .core.watching.entry import Entry
 from .core.watching.selection import Selection
 from .core.writing import deletion, scale
@@ -38,6 +36,7 @@ from .reading.selecting import selection
 from .reading.watches import Watches
 from .reading.watching import Watch, WatchOptions
 from .storage.etcd import partly_done
+from .targets import Selectors, Target
 from .wire.decode import (
     JSON_TYPE,
     Decoded,
@@ -59,31 +58,6 @@ from .writing.template_cache import TemplateCache
 
 DELETES_MAX = 32
 """Maximum concurrent deletes in one deletecollection."""
-
-
-@dataclass(frozen=True, slots=True)
-class Target:
-    """The resource, object and subresource that an operation acts on."""
-
-    served: ResourceType
-    namespace: str = ""
-    name: str = ""
-    subresource: str = ""
-    user: User | None = None
-    """The requesting user; None for the API server itself."""
-
-    @property
-    def has_protobuf(self) -> bool:
-        """Whether the target has a protobuf encoding; for custom resources only Scale does."""
-        return self.subresource == "scale" or not isinstance(self.served, CustomResource)
-
-
-@dataclass(frozen=True, slots=True)
-class Selectors:
-    """The unparsed label and field selectors of a request."""
-
-    labels: str = ""
-    fields: str = ""
 
 
 class Operations:
@@ -196,9 +170,7 @@ class Operations:
         if target.subresource == "token":
             return await self._issue_token(target, body, media_type, options)
         if target.subresource:
-            raise MethodNotAllowed(
-                "the server does not allow this method on the requested resource"
-            )
+            raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         request_body = read(body, media_type, resource_type.type, options.validation)
         if self._reviews.is_review(resource_type.resource):
             decoded = complete(request_body, resource_type.type, options.validation)
@@ -281,7 +253,7 @@ class Operations:
         if options.force:
             raise force_needs_apply()
         if options.manager == auto_rollback.MANAGER and target.subresource == "status":
-            # The status of an automatic rollback gets the last logs of the pods that failed.
+            # The status of an automatic rollback gets the last log lines of the pod that failed.
             pod_target = partial(Target, self.resources.find("", "v1", "pods"), target.namespace)
             body = await self.sealed_logs.add_to_patch(
                 request.body, lambda name: self.get(pod_target(name))
@@ -437,8 +409,9 @@ class Operations:
         with warn_on_error(decoded.warnings):
             _check_namespace(target, decoded.tree)
             await self._admit(target, decoded.tree, options)
-            # over gRPC, the reference's name is enough
-            name = trees.name_of(decoded.tree) or ("" if needs_name else target.name)
+            name = trees.name_of(decoded.tree)
+            if not name and not needs_name:  # over gRPC, the reference's name is enough
+                name = target.name
             if target.name not in ("", name):
                 raise BadRequest("name in URL does not match name in Binding object")
             pods.check_binding(decoded.tree, self.resources.release)

@@ -67,7 +67,7 @@ def test_such_a_change_of_a_custom_resource_has_a_generation_and_conflicts(pair)
     assert new["metadata"]["generation"] == 1 + differ(*pair)
 
     try:
-        preparer.ownership.applied(served, old, config, "second", "", force=False)
+        preparer.ownership.apply(served, old, config, "second", "", force=False)
     except Conflict:
         assert differ(*pair)
     else:

@@ -46,6 +46,8 @@ class NodeRestriction:
             raise attributes.forbidden(f'could not determine node from user "{user.name}"')
         if resource == POD_CERTIFICATES:
             await self._caches.catch_up()  # a cached pod may be an earlier one with the same name
+        pod = await self._pod_of(attributes)
+        node_uid = trees.text(await self._object(_NODES, "", node), "metadata.uid")
         write = NodeWrite(
             node,
             attributes.verb,
@@ -53,8 +55,8 @@ class NodeRestriction:
             attributes.namespace,
             attributes.new,
             attributes.old,
-            await self._pod_of(attributes),
-            trees.text(await self._object(_NODES, "", node), "metadata.uid"),
+            pod,
+            node_uid,
         )
         violation = RULES[resource.group, resource.plural, subresource](write)
         if violation is None and subresource == "token":

@@ -38,7 +38,7 @@ def pairs_of(headers: Headers) -> list[tuple[str, str]]:
     return [(name, value) for name in names for value in headers.all(name)]
 
 
-async def impersonated(
+async def authorize_impersonation(
     user: User, access: Access, pairs: Sequence[tuple[str, str]], authorizers: Authorizers
 ) -> tuple[User, str]:
     """Authorize the impersonation headers and return the impersonated user.
@@ -66,7 +66,7 @@ async def as_service_account(
 ) -> User | None:
     """Return the impersonated ServiceAccount, if unconstrained impersonation is allowed.
 
-    A fast path for controllers' requests. If it returns None, call `impersonate`.
+    A fast path for controllers' requests. If it returns None, call `authorize_impersonation`.
     """
     header, name = pairs[0]
     if len(pairs) > 1 or header != "impersonate-user":

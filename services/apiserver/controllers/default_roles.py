@@ -109,7 +109,7 @@ class DefaultRoles:
         tree["metadata"] = {**tree["metadata"]}
         fields = (default.plural, *tree, *tree["metadata"]["labels"])
         if fields not in self._managed_fields:
-            self._managed_fields[fields] = self._ownership.created(
+            self._managed_fields[fields] = self._ownership.after_create(
                 resource_type, tree, Options().manager
             )
         meta.prepare_metadata_for_create(tree, resource, namespace, self._clock.now(), self._ids)

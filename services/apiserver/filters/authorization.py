@@ -39,7 +39,9 @@ class Filters:
             user = account
             constraint = ""
         else:
-            user, constraint = await impersonation.impersonated(user, access, pairs, authorizers)
+            user, constraint = await impersonation.authorize_impersonation(
+                user, access, pairs, authorizers
+            )
         if self._auditor is not None:
             self._auditor.record_impersonation(user, constraint)
         return user

@@ -34,7 +34,8 @@ from ..backends.webhooks.connections import connect_external
 from ..core import trees
 from ..core.aggregation import conditions
 from ..core.streams.proxying import Fields
-from ..operations import Operations, Target
+from ..operations import Operations
+from ..targets import Target
 from .proxy import Proxying
 from .upstreams import Upstreams
 

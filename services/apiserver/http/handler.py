@@ -44,9 +44,10 @@ from ..core.table import check_include
 from ..core.watching import list_rules
 from ..filters.authorization import Filters
 from ..filters.flow_control import FlowControl
-from ..operations import Operations, Target
+from ..operations import Operations
 from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions
+from ..targets import Target
 from ..wire.messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warning_headers
 from ..wire.negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, form
 from ..writing.patches import PatchRequest, patch_type

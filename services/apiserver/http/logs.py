@@ -17,6 +17,7 @@ from pybernetes.transport.http.query import Query
 from ..backends.agents import Nodes
 from ..core import trees
 from ..core.rules import checks
+from ..core.served_resources import NOT_ALLOWED_TEXT
 from ..core.streams.containers import choose
 from ..wire.messages import TEXT_TYPE, Answer, Request, Response, Stream
 from . import log_socket
@@ -31,7 +32,7 @@ _STREAMS = ("All", "Stderr", "Stdout")
 async def respond(pod: Json, request: Request, nodes: Nodes) -> Answer:
     """Return a container's log as a REST response."""
     if request.method != "GET":
-        raise MethodNotAllowed("the server does not allow this method on the requested resource")
+        raise MethodNotAllowed(NOT_ALLOWED_TEXT)
     log = await open_log(pod, request.query, nodes)
     if log is None:
         return Response(204, b"", TEXT_TYPE)

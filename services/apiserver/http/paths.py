@@ -58,7 +58,14 @@ def parse(path: str) -> ResourcePath | None:
         subresource = parts[2] if len(parts) > 2 else ""
         rest = parts[3:]
     return ResourcePath(
-        group, version, resource, namespace, name, subresource, "/".join(rest), is_watch
+        group,
+        version,
+        resource,
+        namespace,
+        name,
+        subresource,
+        rest="/".join(rest),
+        is_watch=is_watch,
     )
 
 

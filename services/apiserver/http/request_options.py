@@ -6,7 +6,7 @@ from pybernetes.transport.http.query import Query
 
 from ..core.rules import checks
 from ..core.watching.unreadable import UNSAFE_DELETE_OPTION
-from ..operations import Selectors
+from ..targets import Selectors
 from ..wire.decode import field_validation
 from ..wire.messages import Request
 from ..wire.negotiate import body_type

@@ -25,9 +25,11 @@ from pybernetes.transport.http.query import Query
 from ..auth.authn import User
 from ..backends.agents import Nodes
 from ..core import trees
+from ..core.served_resources import NOT_ALLOWED_TEXT
 from ..core.streams.containers import choose, spec_of
 from ..core.streams.proxying import ProxyName, parse_name, split_target
-from ..operations import Operations, Target
+from ..operations import Operations
+from ..targets import Target
 from ..wire.messages import TEXT_TYPE, Answer, Request, Response, Upgrade
 from . import logs
 
@@ -81,9 +83,7 @@ class Streams:
         if target.subresource == "log":
             return await logs.respond(pod, request, self._nodes)
         if request.method not in ("GET", "POST"):
-            raise MethodNotAllowed(
-                "the server does not allow this method on the requested resource"
-            )
+            raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         if target.subresource == "portforward":
             return self._portforward(pod, request)
         return self._console(pod, target, request)

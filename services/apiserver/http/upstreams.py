@@ -16,8 +16,9 @@ from pybernetes.machinery.resource import Json
 from ..backends.resolving import Upstream, name_of_port, ready_endpoints
 from ..core import trees
 from ..core.streams.proxying import DEFAULT_PORTS, HTTP, ProxyName, parse_name, parse_port
-from ..operations import Operations, Selectors, Target
+from ..operations import Operations
 from ..reading.reader import ListOptions
+from ..targets import Selectors, Target
 
 NODE_ADDRESSES = ("InternalIP", "Hostname", "ExternalIP")
 

@@ -44,7 +44,8 @@ def _status(error: ApiError, bytes_max: int) -> bytes:
     """Return the meta/v1 Status as JSON, shortened if necessary; empty if that does not suffice."""
     status = error.to_status()
     for tree in chain([status], (_shortened(status, *cut) for cut in STATUS_CUTS)):
-        if len(raw := orjson.dumps(tree)) <= bytes_max:
+        raw = orjson.dumps(tree)
+        if len(raw) <= bytes_max:
             return raw
     return b""
 

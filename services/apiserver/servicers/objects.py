@@ -26,9 +26,10 @@ from ..core.auth.grants import Access
 from ..core.custom.kind import CustomResource
 from ..core.served_resources import NOT_FOUND_TEXT, deprecation_warning
 from ..core.watching.list_rules import NOT_OLDER_THAN
-from ..operations import Operations, Selectors, Target
+from ..operations import Operations
 from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions, type_of
+from ..targets import Selectors, Target
 from ..wire import protobuf
 from ..wire.decode import field_validation, read
 from ..writing.ownership import UNKNOWN, check_manager

@@ -11,8 +11,8 @@ from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.schema.scheme import ResourceType
 
 from ..core.watching.entry import Entry
-from ..operations import Target
 from ..reading.watching import Bookmark, WatchItem, raw_of
+from ..targets import Target
 from ..wire import protobuf
 from ..wire.decode import JSON_TYPE
 from ..wire.encoding import json_of, protobuf_of

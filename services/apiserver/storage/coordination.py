@@ -62,7 +62,7 @@ class Worker:
 
 
 class CoordinatedWorker(Worker):
-    """One of several workers. It asks all of them, and answers their questions."""
+    """A worker among several. It asks all of them, and answers their questions."""
 
     def __init__(self, caches: Caches, number: int, ask_all: Answer) -> None:
         """`ask_all` returns the concatenated answers of all serving workers, this one included."""

@@ -44,7 +44,8 @@ class Timings:
 
     def observe(self, operation: str, key: str, seconds: float) -> None:
         """Record one request; `key` is "" if it has none."""
-        group, plural = (self._owner(key) if key else None) or ("", "")
+        owner = self._owner(key) if key else None
+        group, plural = owner or ("", "")
         labels = (operation, group, plural)
         histogram = self.histograms.get(labels)
         if histogram is None:

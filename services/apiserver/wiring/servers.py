@@ -58,7 +58,13 @@ def build_servers(
     auditor = optional.start_auditor(config, base.clock, base.tasks, base.closing)
     recorder = Recorder(base.served, base.clock.monotonic_s)
     flow_control = optional.start_flow_control(
-        config, base.served, base.system_registry, base.caches, base.watches, base.clock, base.tasks
+        config,
+        served=base.served,
+        registry=base.system_registry,
+        caches=base.caches,
+        watches=base.watches,
+        clock=base.clock,
+        tasks=base.tasks,
     )
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, base.ids, recorder)
     rpc = _build_rpc_server(base, operations, gate, streams)

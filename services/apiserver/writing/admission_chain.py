@@ -3,8 +3,8 @@
 This module defines what a plugin is, and `admission/` has the plugins. A write that no plugin
 handles costs one dictionary lookup.
 
-Each plugin has a *basis*: a cache key for everything but the object that its result depends on.
-While all bases stay equal, `template_cache` skips admission for a repeated create.
+A plugin's `cache_key` covers everything but the object that its result depends on. While all keys
+stay equal, `template_cache` skips admission for a repeated create.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -129,8 +129,8 @@ class Stages:
     def cache_key(self, attributes: Attributes) -> Hashable:
         """Return the combined cache key of all plugins, or None if any is not cacheable."""
         plugins: tuple[Mutating | Validating, ...] = (*self.mutating, *self.validating)
-        bases = tuple(plugin.cache_key(attributes) for plugin in plugins)
-        return None if None in bases else bases
+        keys = tuple(plugin.cache_key(attributes) for plugin in plugins)
+        return None if None in keys else keys
 
     async def validate(self, attributes: Attributes) -> None:
         """Run the validating plugins. Raises the first rejection."""

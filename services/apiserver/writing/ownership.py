@@ -50,7 +50,7 @@ class Ownership:
         self._owned = frozenset(release.without("owned"))
         self._unowned = [entry.split() for entry in release.without("unowned")]
 
-    def created(self, served: ResourceType, new: Json, manager: str) -> list[Json]:
+    def after_create(self, served: ResourceType, new: Json, manager: str) -> list[Json]:
         """Return the managedFields of a new object, before the server adds its own fields.
 
         Entries sent with the object are kept only for fields that this request does not set.
@@ -66,7 +66,7 @@ class Ownership:
             managers = managed.inherited(client_managers, managers)
         return entries.write(managers)
 
-    def updated(
+    def after_update(
         self, served: ResourceType, old: Json, new: Json, manager: str, subresource: str
     ) -> list[Json]:
         """Return the managedFields after an update, which may replace them.
@@ -99,7 +99,7 @@ class Ownership:
             return []
         return entries.write(managers)
 
-    def applied(
+    def apply(
         self,
         served: ResourceType,
         live: Json,

@@ -107,7 +107,7 @@ class Preparer:
         strategies.of(served).default(new)
         meta.match_request_namespace(trees.ensure(new, "metadata"), served.resource, namespace)
         if managed_fields is None:
-            managed_fields = self.ownership.created(served, new, options.manager)
+            managed_fields = self.ownership.after_create(served, new, options.manager)
         set_managed_fields(new, managed_fields)
         return managed_fields
 
@@ -128,7 +128,7 @@ class Preparer:
         now = self._clock.now()
         strategy.default(new)
         if managed_fields is None:
-            managed_fields = self.ownership.created(served, new, options.manager)
+            managed_fields = self.ownership.after_create(served, new, options.manager)
         meta.prepare_metadata_for_create(new, resource, namespace, now, self._ids)
         set_managed_fields(new, managed_fields)
         context = Context(
@@ -162,8 +162,8 @@ class Preparer:
     ) -> list[Json]:
         """Return the managedFields after `manager` replaces `old` by the defaulted `new`."""
         if old is None:
-            return self.ownership.created(served, new, manager)
-        return self.ownership.updated(served, old, new, manager, subresource)
+            return self.ownership.after_create(served, new, manager)
+        return self.ownership.after_update(served, old, new, manager, subresource)
 
     def decide_update(
         self,

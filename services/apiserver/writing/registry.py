@@ -105,7 +105,7 @@ class Registry:
     ) -> Written:
         """Store a new, schema-conforming object. Raises AlreadyExists.
 
-        Takes ownership of `tree`. `managed_fields` are its managedFields, if they are known.
+        Takes ownership of `tree`. Only an apply passes `managed_fields`, which it has computed.
         """
         resource = served.resource
         if isinstance(served, CustomResource) and served.definition.is_terminating:
@@ -267,7 +267,7 @@ class Registry:
 
         def merge_into(live: Json) -> Decoded:
             """Return `live` with the configuration applied, and refill `managed_fields`."""
-            tree, new_managed_fields = self._preparer.ownership.applied(
+            tree, new_managed_fields = self._preparer.ownership.apply(
                 written_as, live, config, options.manager, subresource, force=options.force
             )
             managed_fields[:] = new_managed_fields
@@ -414,7 +414,13 @@ class Registry:
         )
         review = Review(self._admission, attributes, served)
         update = Update(
-            self._preparer, self._transactor, served, attributes, change, options, review
+            self._preparer,
+            self._transactor,
+            served,
+            attributes,
+            change=change,
+            options=options,
+            review=review,
         )
         try:
             with warn_on_error(update.body_warnings, update.object_warnings):

@@ -92,8 +92,9 @@ class Update:
             meta.check_has_name(new, attributes.name)
             meta.match_request_name(new["metadata"], attributes.name)
         if not self._is_scale:
-            # A status update's spec is discarded later, by `Strategy.keep_all_but_status`. So it is
-            # not worth defaulting, unless a mutating plugin will see it.
+            # A status update's spec is discarded later, by `Strategy.keep_all_but_status`. So two
+            # earlier steps skip it for speed: the comparison for managedFields, and this
+            # defaulting, unless a mutating plugin will see the spec.
             keeps_spec = attributes.subresource == "status" and not self._review.has_mutation
             strategies.of(served).default_update(new, old or {}, keeps_spec=keeps_spec)
         if change.managed_fields is not None:

@@ -51,7 +51,7 @@ class WorkloadApi(Api):
         """Write a manifest as a client does. Only the GitOps tool forces conflicts."""
         if applier in ("server-side", "gitops"):
             live = {} if is_first else self.workload
-            new, entries = self._preparer.ownership.applied(
+            new, entries = self._preparer.ownership.apply(
                 self._served, live, manifest, applier, "", force=applier == "gitops"
             )
             if is_first:

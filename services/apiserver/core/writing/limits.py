@@ -60,12 +60,10 @@ def _set_defaults(
 def problems(group_resource: quota.GroupResource, obj: Json, ranges: Iterable[Json]) -> list[str]:
     """Return an object's violations of the first LimitRange that it violates."""
     for limit_range in ranges:
-        messages = [
-            text
-            for limit in trees.items(limit_range, "spec.limits")
-            for requests, limits in _amounts_limited_by(group_resource, obj, limit)
-            for text in _item_violations(limit, requests, limits)
-        ]
+        messages: list[str] = []
+        for limit in trees.items(limit_range, "spec.limits"):
+            for requests, limits in _amounts_limited_by(group_resource, obj, limit):
+                messages.extend(_item_violations(limit, requests, limits))
         if messages:
             return list(dict.fromkeys(messages))
     return []

@@ -5,7 +5,7 @@ import pytest
 from pybernetes.machinery.errors import BadRequest, Forbidden
 from pybernetes.services.apiserver.auth.authn import AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
 from pybernetes.services.apiserver.auth.authz import Authorizers
-from pybernetes.services.apiserver.auth.impersonation import impersonated, is_requested
+from pybernetes.services.apiserver.auth.impersonation import authorize_impersonation, is_requested
 from pybernetes.services.apiserver.core.auth.grants import Access
 
 ADMIN = User("admin", (MASTERS, AUTHENTICATED))
@@ -15,7 +15,7 @@ LIST = Access(verb="list", resource="pods", namespace="a")
 
 
 async def impersonate(user: User, *pairs: tuple[str, str]) -> User:
-    return (await impersonated(user, LIST, pairs, Authorizers(())))[0]
+    return (await authorize_impersonation(user, LIST, pairs, Authorizers(())))[0]
 
 
 def test_only_impersonate_headers_request_impersonation() -> None:

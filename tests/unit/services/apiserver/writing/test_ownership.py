@@ -33,7 +33,7 @@ def test_status_apply_does_not_own_what_the_server_resets(kind, metadata):
     live = {"apiVersion": served.resource.api_version, "kind": kind, "metadata": {"name": "a"}}
     sent = {"name": "a", "labels": {"a": "b"}, "annotations": {"a": "b"}}
     config = {**live, "metadata": sent, "spec": {}, "status": {}}
-    _, entries = Ownership(FakeClock()).applied(served, live, config, "m", "status", force=False)
+    _, entries = Ownership(FakeClock()).apply(served, live, config, "m", "status", force=False)
     (owned,) = (each["fieldsV1"] for each in entries if each["manager"] == "m")
     assert sorted(owned.pop("f:metadata", ())) == metadata
     assert owned == {"f:status": {}}
@@ -44,7 +44,7 @@ def test_before_1_36_a_status_apply_owns_the_metadata_of_a_resource_claim():
     ownership = Ownership(FakeClock(), Release(35))
     live = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": {"name": "a"}}
     config = {**live, "metadata": {"name": "a", "labels": {"a": "b"}}}
-    _, entries = ownership.applied(served, live, config, "m", "status", force=False)
+    _, entries = ownership.apply(served, live, config, "m", "status", force=False)
     (owned,) = (each["fieldsV1"] for each in entries if each["manager"] == "m")
     assert owned == {"f:metadata": {"f:labels": {"f:a": {}}}}
 
@@ -54,7 +54,7 @@ def test_an_applied_atomic_value_that_omits_a_null_conflicts():
     ownership = Ownership(FakeClock())
     config = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "a"}}
     config["spec"] = {"dataSource": {"kind": "PersistentVolumeClaim", "name": "b"}}
-    entries = ownership.created(served, config, "first")
+    entries = ownership.after_create(served, config, "first")
     live = {**config, "metadata": {"name": "a", "managedFields": entries}}
     with pytest.raises(Conflict, match=r"\.spec\.dataSource"):
-        ownership.applied(served, live, config, "second", "", force=False)
+        ownership.apply(served, live, config, "second", "", force=False)

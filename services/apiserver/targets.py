@@ -1,0 +1,32 @@
+"""What a request acts on. REST and gRPC build these records, and pass them to `Operations`."""
+
+from pybernetes.primitives.dataclass import dataclass
+from pybernetes.schema.scheme import ResourceType
+
+from .auth.authn import User
+from .core.custom.kind import CustomResource
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The resource, object and subresource that an operation acts on."""
+
+    served: ResourceType
+    namespace: str = ""
+    name: str = ""
+    subresource: str = ""
+    user: User | None = None
+    """The requesting user; None for the API server itself."""
+
+    @property
+    def has_protobuf(self) -> bool:
+        """Whether the target has a protobuf encoding; for custom resources only Scale does."""
+        return self.subresource == "scale" or not isinstance(self.served, CustomResource)
+
+
+@dataclass(frozen=True, slots=True)
+class Selectors:
+    """The unparsed label and field selectors of a request."""
+
+    labels: str = ""
+    fields: str = ""
