@@ -1,4 +1,4 @@
-"""Start `pybernetes`."""
+"""The entry point of the `pybernetes` command and of `python -m pybernetes`."""
 
 import gc
 import os
@@ -20,7 +20,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 if __name__ == "__main__":
     from pybernetes.linux import apparmor
 
-    # `python -m pybernetes`, as the pytest plugin runs it, would not get the script's profile.
-    if (script := own_process.script()) and os.path.exists(apparmor.file_for(script)):
+    # An AppArmor profile that allows user namespaces is tied to the path of the installed script.
+    # `python -m pybernetes`, as the pytest plugin runs it, would not get that profile.
+    script = own_process.script()
+    if script and os.path.exists(apparmor.file_for(script)):
         os.execv(script, [script, *sys.argv[1:]])
     raise SystemExit(main())

@@ -33,11 +33,11 @@ def _private_cache() -> str | None:
     path = Path(os.path.realpath(f"{base}/pybernetes/bytecode"))
     user = os.geteuid()
     with suppress(OSError):  # without a cache, commands are only slower
-        nearest = next(each for each in (path, *path.parents) if each.exists())
-        if nearest.stat().st_uid == user:  # it differs with `sudo -E`
+        nearest_existing = next(ancestor for ancestor in (path, *path.parents) if ancestor.exists())
+        if nearest_existing.stat().st_uid == user:  # it differs with `sudo -E`
             path.mkdir(mode=0o700, parents=True, exist_ok=True)
-            own = path.stat()
-            is_private = own.st_uid == user and stat.S_IMODE(own.st_mode) == 0o700
+            info = path.stat()
+            is_private = info.st_uid == user and stat.S_IMODE(info.st_mode) == 0o700
             if is_private and os.access(path, os.W_OK) and all(map(_is_safe, path.parents)):
                 return str(path)
     return None
@@ -45,11 +45,13 @@ def _private_cache() -> str | None:
 
 def _is_safe(directory: Path) -> bool:
     """Return whether only this user, its own group and root can replace a subdirectory."""
-    found = directory.stat()
+    info = directory.stat()
     user = os.geteuid()
-    others = stat.S_IWOTH if found.st_gid == user else stat.S_IWOTH | stat.S_IWGRP
-    is_shared = found.st_mode & others and not found.st_mode & stat.S_ISVTX
-    return found.st_uid in (0, user) and not is_shared
+    # The user's own group is taken to be the one whose GID equals the UID.
+    writable_by_others = stat.S_IWOTH if info.st_gid == user else stat.S_IWOTH | stat.S_IWGRP
+    is_sticky = info.st_mode & stat.S_ISVTX
+    is_shared = info.st_mode & writable_by_others and not is_sticky
+    return info.st_uid in (0, user) and not is_shared
 
 
 def _prune(cache: str) -> None:

@@ -1,4 +1,7 @@
-"""`python -m pybernetes.launcher MODULE ...` is `python -m MODULE ...` in a process of our own."""
+"""Runs one of our modules as a program, with the process-wide settings of `own_process`.
+
+Otherwise `python -m pybernetes.launcher MODULE ...` is the same as `python -m MODULE ...`.
+"""
 
 import runpy
 import sys

@@ -1,4 +1,4 @@
-"""Structured logs: one line per decision, an event and its fields.
+"""Structured logs in logfmt: each line has the name of an event and its fields.
 
 This is independent of structlog's global configuration, which belongs to the importing application.
 The output is a context variable, since several services may share one process.

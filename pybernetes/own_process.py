@@ -1,4 +1,8 @@
-"""Process-wide settings. Only our own programs make them: a library must not change its host."""
+"""Process-wide settings, which only Pybernetes' own programs make.
+
+Their entry points call `claim`. When Pybernetes is imported as a library, the process belongs to
+the user, and its settings stay as they are.
+"""
 
 import os
 import signal
@@ -7,11 +11,11 @@ import sys
 from pybernetes import bytecode
 
 is_claimed = False
-"""False in a program of the user's, such as pytest with an in-process cluster."""
+"""Whether `claim` has run. It has not in a user's program, such as pytest."""
 
 
 def claim() -> None:
-    """Set up this process, before it imports anything else."""
+    """Mark this process as our own and set it up. Call this before importing anything else."""
     global is_claimed
     is_claimed = True
     bytecode.cache_if_missing()
@@ -21,7 +25,7 @@ def claim() -> None:
 
 
 def disable_grpc_fork_handlers() -> None:
-    """Call this before grpcio creates its first channel or server.
+    """Disable grpcio's fork handlers, before it creates its first channel or server.
 
     Its fork handlers start threads in the child, which occasionally crash it before exec. We never
     keep using grpcio in a forked child.
@@ -30,7 +34,7 @@ def disable_grpc_fork_handlers() -> None:
 
 
 def configure_grpcio_for_service() -> None:
-    """Call this before grpcio creates its first channel or server."""
+    """Configure grpcio for a service, before it creates its first channel or server."""
     disable_grpc_fork_handlers()
     # Otherwise its core writes a line in its own format for every failed TLS handshake.
     os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
@@ -48,6 +52,8 @@ def script() -> str:
     import sysconfig
 
     schemes = (sysconfig.get_default_scheme(), "posix_user")
-    installed = (f"{sysconfig.get_path('scripts', each)}/pybernetes" for each in schemes)
-    paths = map(os.path.realpath, (sys.argv[0], *installed))
-    return next((x for x in paths if x.endswith("/pybernetes") and os.path.isfile(x)), "")
+    installed = (f"{sysconfig.get_path('scripts', scheme)}/pybernetes" for scheme in schemes)
+    for path in map(os.path.realpath, (sys.argv[0], *installed)):
+        if path.endswith("/pybernetes") and os.path.isfile(path):
+            return path
+    return ""

@@ -24,12 +24,13 @@ class TaskGroup(asyncio.TaskGroup):
             parent = asyncio.current_task()
             if parent is None or et is not None:  # the group aborts, and cancels no parent
                 return await super().__aexit__(et, exc, tb)
-            requests = parent.cancelling()
+            cancel_requests_before = parent.cancelling()
             try:
                 return await super().__aexit__(et, exc, tb)
             except BaseExceptionGroup:
                 # Only the group knows whether the request is its own, or came from outside.
-                if vars(self)["_parent_cancel_requested"] and parent.cancelling() > requests:
+                was_cancelled_by_group = vars(self)["_parent_cancel_requested"]
+                if was_cancelled_by_group and parent.cancelling() > cancel_requests_before:
                     parent.uncancel()
                 raise
 
@@ -37,7 +38,7 @@ class TaskGroup(asyncio.TaskGroup):
 def leaves(error: BaseException) -> list[BaseException]:
     """Return the exceptions in nested groups, or the exception itself."""
     if isinstance(error, BaseExceptionGroup):
-        return [leaf for each in error.exceptions for leaf in leaves(each)]
+        return [leaf for child in error.exceptions for leaf in leaves(child)]
     return [error]
 
 
@@ -55,5 +56,6 @@ def until_tick_s(period_s: float, *, after_s: float | None = None) -> float:
     one wake-up in each process, and the store syncs their writes together.
     """
     now_s = asyncio.get_running_loop().time()
-    ticks = ((now_s if after_s is None else after_s) + EARLY_S) // period_s
+    start_s = now_s if after_s is None else after_s
+    ticks = (start_s + EARLY_S) // period_s
     return (ticks + 1) * period_s - now_s

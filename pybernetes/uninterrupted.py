@@ -1,7 +1,8 @@
 """Shields work from cancellation: a cancelled caller waits until the work has finished.
 
-A thread cannot be stopped, and an engine completes a request even after its client disconnects. A
-caller that did not wait would clean up concurrently and miss the resources created last.
+A thread cannot be stopped, and a container engine completes a request even after its client
+disconnects. A caller that did not wait would clean up concurrently and miss the resources created
+last.
 """
 
 import asyncio
@@ -16,13 +17,13 @@ P = ParamSpec("P")
 
 async def finish(work: Coroutine[Any, Any, T]) -> T:
     """Await a coroutine, deferring cancellation; it must have its own timeout."""
-    return await _finished(asyncio.get_running_loop().create_task(work))
+    return await _wait_despite_cancellation(asyncio.get_running_loop().create_task(work))
 
 
 async def in_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Run a function that blocks for milliseconds."""
+    """Run a briefly blocking function in the shared thread pool, deferring cancellation."""
     call = partial(function, *args, **kwargs)
-    return await _finished(asyncio.get_running_loop().run_in_executor(None, call))
+    return await _wait_despite_cancellation(asyncio.get_running_loop().run_in_executor(None, call))
 
 
 def in_own_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -34,7 +35,8 @@ def in_own_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -
         return thread.submit(function, *args, **kwargs).result()
 
 
-async def _finished(future: asyncio.Future[T]) -> T:
+async def _wait_despite_cancellation(future: asyncio.Future[T]) -> T:
+    """Wait for a future. If the caller is cancelled meanwhile, raise that once it is done."""
     cancelled: asyncio.CancelledError | None = None
     while not future.done():
         try:

@@ -1,7 +1,9 @@
-"""Delegated authentication and authorization, by TokenReview and SubjectAccessReview.
+"""Authenticates and authorizes the HTTP requests that a component, such as a node agent, serves.
 
-Client certificates are verified locally, and administrators are always authorized. Source: kubelet,
-cmd/kubelet/app/auth.go, and the defaults of its configuration.
+The component delegates to the API server, with TokenReview and SubjectAccessReview, and caches the
+results. Client certificates are verified locally, and administrators are always authorized.
+
+Source: kubelet, cmd/kubelet/app/auth.go, and the defaults of its configuration.
 """
 
 import asyncio
@@ -28,6 +30,7 @@ KNOWN_S: Final = 120.0
 """How long an authenticated token is cached. Failures are not cached."""
 ALLOWED_S: Final = 300.0
 REFUSED_S: Final = 30.0
+"""How long a request that was allowed, or refused, is cached."""
 
 AUTHENTICATED: Final = "system:authenticated"
 ADMINISTRATORS: Final = "system:masters"
@@ -165,7 +168,8 @@ class Callers:
             not_before, not_after = validity_of(peer.certificate)
         except ValueError as error:
             raise Unauthorized(str(error)) from error
-        if not names.common_name or not not_before <= self._clock.now() <= not_after:
+        is_usable = names.common_name and not_before <= self._clock.now() <= not_after
+        if not is_usable:
             return None
         uid = names.user_ids[0] if names.user_ids else ""
         return User(names.common_name, (*names.organizations, AUTHENTICATED), uid)

@@ -1,4 +1,4 @@
-"""Low-level calls to the Objects service: deadlines, read retries, errors as ApiError.
+"""Low-level calls to Objects, the API server's gRPC service: deadlines, retries and ApiErrors.
 
 This is the only place in the client that knows gRPC's status codes. Reads are retried within their
 deadline while the server is unavailable. Writes are not: a broken call may or may not have taken
@@ -60,15 +60,15 @@ More would delay other calls, and the server closes a connection with too much q
 """
 
 _UNCOUNTED = frozenset({"leases", "subjectaccessreviews", "tokenreviews"})
-"""Heartbeats and reviews, whose writes do not count as progress."""
+"""Heartbeats and reviews. They never stop, so `settle` does not count their writes as work."""
 
 _UNFENCED = _UNCOUNTED | {"events"}
-"""The resources that a standby replica may write."""
+"""The resources that a standby replica may write, whatever the Fence says."""
 
 
 @dataclass(slots=True)
 class Fence:
-    """The `time.monotonic` deadline for a client's writes; leader election sets it."""
+    """The `time.monotonic` deadline after which a client may not write; leader election sets it."""
 
     until_s: float = math.inf
 
@@ -89,9 +89,9 @@ class _Write(Protocol):
 
 
 Metadata = tuple[tuple[str, str], ...]
-Q = TypeVar("Q")
-W = TypeVar("W", bound=_Write)
-A = TypeVar("A")
+RequestT = TypeVar("RequestT")
+WriteT = TypeVar("WriteT", bound=_Write)
+ReplyT = TypeVar("ReplyT")
 
 _BY_CODE: dict[grpc.StatusCode, type[errors.ApiError]] = {
     grpc.StatusCode.UNAVAILABLE: errors.Unavailable,
@@ -129,6 +129,7 @@ def _should_fail_over(error: errors.ApiError) -> bool:
 
 
 def _is_not_attempted(error: errors.ApiError) -> bool:
+    """Whether the server rejected a request without acting on it, so that a retry is safe."""
     is_throttled = isinstance(error, errors.TooManyRequests) and error.message == errors.THROTTLED
     return is_throttled or _should_fail_over(error)
 
@@ -182,7 +183,7 @@ class Calls:
         """`wrote` is called after every write, except heartbeats and reviews."""
         self._channel = channel
         self._stub = pb_grpc.ObjectsStub(channel)
-        self._wrote = wrote
+        self._on_write = wrote
         self._timeout_s = timeout_s
         self._rng = rng
         self._token = token
@@ -203,22 +204,22 @@ class Calls:
             return self._impersonation
         return (("authorization", self._token.header()), *self._impersonation)
 
-    async def get(self, of: pb.ResourceRef) -> bytes:
+    async def get(self, target: pb.ResourceRef) -> bytes:
         """Return the object."""
-        request = pb.GetRequest(ref=of)
+        request = pb.GetRequest(ref=target)
         return (await self._read(self._stub.Get, request)).object
 
-    async def list(self, of: pb.ResourceRef, selection: pb.Selection) -> RawList:
+    async def list(self, target: pb.ResourceRef, selection: pb.Selection) -> RawList:
         """Return all selected objects at one resourceVersion."""
         items: list[bytes] = []
-        async with aclosing(self.pages(of, selection, LIST_PAGE)) as pages:
+        async with aclosing(self.pages(target, selection, LIST_PAGE)) as pages:
             async for page in pages:
                 items.extend(page.items)
         return RawList(items, page.resource_version)
 
     async def pages(
         self,
-        of: pb.ResourceRef,
+        target: pb.ResourceRef,
         selection: pb.Selection,
         limit: int,
         *,
@@ -228,9 +229,9 @@ class Calls:
         token = ""
         while True:
             request = pb.ListRequest(
-                ref=of, selection=selection, limit=limit, payload=_payload(metadata_only)
+                ref=target, selection=selection, limit=limit, payload=_payload(metadata_only)
             )
-            setattr(request, "continue", token)
+            setattr(request, "continue", token)  # the field's name is a Python keyword
             async with self._listing:
                 reply = await self._read(self._stub.List, request)
             yield RawList(list(reply.items), reply.resource_version)
@@ -240,7 +241,7 @@ class Calls:
 
     async def watch(
         self,
-        of: pb.ResourceRef,
+        target: pb.ResourceRef,
         selection: pb.Selection,
         *,
         resource_version: str,
@@ -250,7 +251,7 @@ class Calls:
         """Yield changes after `resource_version` until the server ends the stream."""
         length_s = self._rng.randint(WATCH_MIN_S, WATCH_MAX_S)
         request = pb.WatchRequest(
-            ref=of,
+            ref=target,
             selection=selection,
             resource_version=resource_version,
             allow_bookmarks=bookmarks,
@@ -276,7 +277,7 @@ class Calls:
                     if event_count % EVENTS_AT_ONCE == 0:
                         await asyncio.sleep(0)
         except grpc.aio.AioRpcError as error:
-            raise self._failure(error) from None
+            raise self._handle_failure(error) from None
         finally:
             call.cancel()
 
@@ -317,31 +318,40 @@ class Calls:
         reply = await self._read(self._stub.Discover, request)
         return reply.resources
 
-    async def _write(self, method: grpc.aio.UnaryUnaryMultiCallable[W, A], request: W) -> A:
-        async def attempt(timeout_s: float) -> A:
+    async def _write(
+        self, method: grpc.aio.UnaryUnaryMultiCallable[WriteT, ReplyT], request: WriteT
+    ) -> ReplyT:
+        """Make a write call within the Fence, retrying only if the server did not act on it."""
+
+        async def attempt(timeout_s: float) -> ReplyT:
             if request.ref.resource not in _UNFENCED:
                 timeout_s = min(timeout_s, self.fence.left_s())
             try:
                 return await self._attempt(method, request, timeout_s)
             finally:  # a failed call may still have been applied
                 if request.ref.resource not in _UNCOUNTED:
-                    self._wrote()
+                    self._on_write()
 
         return await self._retry(attempt, self._timeout_s, _is_not_attempted)
 
-    async def _read(self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q) -> A:
+    async def _read(
+        self, method: grpc.aio.UnaryUnaryMultiCallable[RequestT, ReplyT], request: RequestT
+    ) -> ReplyT:
         """Make a read call, retrying while the server is unavailable."""
         return await self._retry(partial(self._call, method, request), self._timeout_s, _is_down)
 
     async def _call(
-        self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q, timeout_s: float
-    ) -> A:
+        self,
+        method: grpc.aio.UnaryUnaryMultiCallable[RequestT, ReplyT],
+        request: RequestT,
+        timeout_s: float,
+    ) -> ReplyT:
         """Make a call, retrying only if the server rejected it without acting on it."""
         return await self._retry(
             partial(self._attempt, method, request), timeout_s, _is_not_attempted
         )
 
-    def _failure(self, error: grpc.aio.AioRpcError) -> errors.ApiError:
+    def _handle_failure(self, error: grpc.aio.AioRpcError) -> errors.ApiError:
         """Convert a call's error; fail over if the server is stopping or has no quorum."""
         api_failure = api_error(error)
         if _should_fail_over(api_failure):
@@ -350,10 +360,10 @@ class Calls:
 
     async def _retry(
         self,
-        attempt: Callable[[float], Awaitable[A]],
+        attempt: Callable[[float], Awaitable[ReplyT]],
         timeout_s: float,
         is_retriable: Callable[[errors.ApiError], bool],
-    ) -> A:
+    ) -> ReplyT:
         """Retry until success, a permanent error, or the deadline."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
@@ -372,8 +382,12 @@ class Calls:
             timeout_s = max(0.0, deadline - loop.time())
 
     async def _attempt(
-        self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q, timeout_s: float
-    ) -> A:
+        self,
+        method: grpc.aio.UnaryUnaryMultiCallable[RequestT, ReplyT],
+        request: RequestT,
+        timeout_s: float,
+    ) -> ReplyT:
+        """Make one call, and record it in the request metrics."""
         started_s = perf_counter()
         try:
             response = await method(
@@ -381,7 +395,7 @@ class Calls:
             )
         except grpc.aio.AioRpcError as error:
             try:  # in a variable, the error would form a cycle with this frame and the request
-                raise self._failure(error) from None
+                raise self._handle_failure(error) from None
             except errors.ApiError as failure:
                 self.requests.failed(request, failure.http_code, perf_counter() - started_s)
                 raise

@@ -34,7 +34,11 @@ async def open_connection(
     timeout_s: float = TIMEOUT_S,
     strict: bool = True,
 ) -> AsyncIterator[Connection]:
-    """Like `connect`; `strict` is as in `kubeconfig.load`. Raises KubeconfigError."""
+    """Yield the clients for the cluster in a kubeconfig, and close them on exit.
+
+    The options are those of `connect`, and `strict` is that of `kubeconfig.load`. Raises
+    KubeconfigError.
+    """
     with temporary_directory(prefix="pybernetes-client-") as scratch:
         access = kubeconfigs.load(scratch, kubeconfig, context, strict=strict)
         async with connection_to(access, field_manager, timeout_s) as connection:

@@ -19,10 +19,13 @@ BURST: Final = 25
 REFILL_S: Final = 300.0
 """After a burst, one more event is allowed in each such interval."""
 OBJECTS_MAX: Final = 4_096
+"""The most keys that each class remembers; the least recently used is dropped first."""
 
 
 @dataclass(slots=True)
 class _Messages:
+    """The different messages of one group of similar events, and the time of its last event."""
+
     last: datetime
     texts: set[str] = field(default_factory=set)
 
@@ -33,8 +36,8 @@ class EventAggregator:
     def __init__(self) -> None:
         self._entries: OrderedDict[Hashable, _Messages] = OrderedDict()
 
-    def is_too_much(self, key: Hashable, message: str, now: datetime) -> bool:
-        """Whether an event should be aggregated with similar ones."""
+    def should_aggregate(self, key: Hashable, message: str, now: datetime) -> bool:
+        """Record an event, and return whether to aggregate it with the others of its key."""
         messages = self._entries.pop(key, None)
         if messages is None or now - messages.last > AGGREGATION_INTERVAL:
             messages = _Messages(now)
@@ -56,6 +59,8 @@ class EventAggregator:
 
 @dataclass(slots=True)
 class _Bucket:
+    """A token bucket that had `left` tokens at the time `since`."""
+
     left: float
     since: datetime
 
@@ -69,8 +74,8 @@ class SpamFilter:
     def __init__(self) -> None:
         self._entries: OrderedDict[Hashable, _Bucket] = OrderedDict()
 
-    def takes(self, key: Hashable, now: datetime) -> bool:
-        """Take a token for one event, if one is left."""
+    def take_token(self, key: Hashable, now: datetime) -> bool:
+        """Take a token for one event; return False if none is left."""
         bucket = self._entries.pop(key, None) or _Bucket(BURST, now)
         bucket.left = bucket.left_at(now)
         bucket.since = now

@@ -115,9 +115,9 @@ class EventRecorder:
         self._rng = rng or random.Random()
         self._pending: OrderedDict[_Subject, _Occurrences] = OrderedDict()
         self._sent: OrderedDict[int, _SentEvent] = OrderedDict()
-        """By the subject's hash, which takes far less memory than its strings."""
-        self._similar = EventAggregator()
-        self._budget = SpamFilter()
+        """The sent Events by the hash of their subject, which is far smaller than its strings."""
+        self._aggregator = EventAggregator()
+        self._spam_filter = SpamFilter()
         self._expired_at = clock.now()
         self._sending: tuple[_Subject, ...] = ()
         self._recorded = asyncio.Event()
@@ -128,7 +128,7 @@ class EventRecorder:
 
     @property
     def name(self) -> str:
-        """The display name."""
+        """The name under which `settle` reports this recorder's pending work."""
         return f"events of {self._component}"
 
     def left(self) -> Iterator[str]:
@@ -163,14 +163,20 @@ class EventRecorder:
             meta.name,
             meta.uid,
         )
-        key = message = message[:MESSAGE_CHARACTERS_MAX]
-        if self._similar.is_too_much((*object_key, type_, reason), message, now):
-            key = COMBINED
+        message = message[:MESSAGE_CHARACTERS_MAX]
+        subject_message = message
+        if self._aggregator.should_aggregate((*object_key, type_, reason), message, now):
+            subject_message = COMBINED  # all aggregated events count as repeats of one Event
             message = f"{COMBINED}{message}"[:MESSAGE_CHARACTERS_MAX]
-        if not self._budget.takes((*object_key, type_), now):
+        if not self._spam_filter.take_token((*object_key, type_), now):
             return
         subject = _Subject(
-            *object_key, type_, reason, key, field_path, component or self._component
+            *object_key,
+            type=type_,
+            reason=reason,
+            message=subject_message,
+            field_path=field_path,
+            component=component or self._component,
         )
         waiting = self._pending.get(subject)
         if waiting is not None:
@@ -181,7 +187,9 @@ class EventRecorder:
         if len(self._pending) >= self._pending_max:
             self._pending.popitem(last=False)
             self.dropped += 1
-        self._pending[subject] = _Occurrences(meta.resource_version, message, now, now, annotations)
+        self._pending[subject] = _Occurrences(
+            meta.resource_version, message, first=now, last=now, annotations=annotations
+        )
         self._recorded.set()
         self._idle.clear()
 
@@ -213,8 +221,8 @@ class EventRecorder:
     def _expire(self, now: datetime) -> None:
         """Forget the limits of past events, most of whose objects are gone."""
         self._expired_at = now
-        self._similar.expire(now)
-        self._budget.expire(now)
+        self._aggregator.expire(now)
+        self._spam_filter.expire(now)
 
     async def _send(self, subject: _Subject, occurrences: _Occurrences) -> None:
         for attempt in range(ATTEMPTS_MAX):
@@ -233,6 +241,7 @@ class EventRecorder:
         self.dropped += 1
 
     async def _write(self, subject: _Subject, occurrences: _Occurrences) -> None:
+        """Add to the count of the subject's existing Event, or else create one."""
         key = hash(subject)
         sent = self._sent.get(key)
         if sent is not None:
@@ -253,14 +262,16 @@ class EventRecorder:
                 sent.count += occurrences.count
                 return
         occurrences.name = occurrences.name or f"{subject.name}.{self._ids.suffix(16)}"
-        # created by an earlier attempt whose response was lost
+        # An earlier attempt, whose response was lost, may have created the Event.
         with suppress(errors.AlreadyExists):
-            await self._client.create(Event, self._tree(subject, occurrences), _namespace(subject))
+            await self._client.create(
+                Event, self._build_event(subject, occurrences), _namespace(subject)
+            )
         self._sent[key] = _SentEvent(occurrences.name, occurrences.count, occurrences.first)
         if len(self._sent) > KNOWN_MAX:
             self._sent.popitem(last=False)
 
-    def _tree(self, subject: _Subject, occurrences: _Occurrences) -> Json:
+    def _build_event(self, subject: _Subject, occurrences: _Occurrences) -> Json:
         involved = {
             "apiVersion": subject.api_version,
             "kind": subject.kind,

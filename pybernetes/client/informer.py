@@ -86,6 +86,7 @@ class Informer(Generic[T]):
         self._handlers: list[Handler[T]] = []
         self._index_functions: dict[str, Callable[[T], Iterable[str]]] = {}
         self._indexes: dict[str, dict[str, dict[Key, T]]] = {}
+        """The objects by index name, then by index value, then by key."""
         self.add_index("namespace", lambda obj: (obj.metadata.namespace,))
 
     @property
@@ -206,7 +207,8 @@ class Informer(Generic[T]):
 
     def _report(self, error: errors.ApiError) -> None:
         """Log an outage once, and every other error each time."""
-        if isinstance(error, errors.Unavailable | errors.Timeout) and self._reflector.failures > 1:
+        is_outage = isinstance(error, errors.Unavailable | errors.Timeout)
+        if is_outage and self._reflector.failures > 1:
             return
         log.info(
             "cache watch interrupted",

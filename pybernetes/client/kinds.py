@@ -1,4 +1,4 @@
-"""Looks up the API resource of an object's type, and the key of an object."""
+"""What the client needs of a typed object: its API resource, its metadata and its cache key."""
 
 from collections.abc import Mapping
 from datetime import datetime

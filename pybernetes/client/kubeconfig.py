@@ -1,5 +1,8 @@
 """Reads the server address and the credentials from a kubeconfig file.
 
+An entry is the content of one named cluster, user or context. The helpers take the kubeconfig's
+`path` for their error messages, and to resolve relative file names.
+
 Source: https://kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeconfig/.
 """
 
@@ -43,8 +46,13 @@ _UNSUPPORTED = {
         "as-user-extra",
     ),
 }
-_CERTIFICATE = ("client-certificate", "client-certificate-data", "client-key", "client-key-data")
-_FILE_NAMES = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
+_CERTIFICATE_KEYS = (
+    "client-certificate",
+    "client-certificate-data",
+    "client-key",
+    "client-key-data",
+)
+_FILE_NAME_KEYS = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
 
 
 class KubeconfigError(ValueError):
@@ -96,27 +104,28 @@ def load(
     earlier releases.
     Raises KubeconfigError.
     """
-    path, *others = [path] if path else _existing(default_paths())
-    tree = _merged([path, *others]) if others else _tree(path)
+    path, *others = [path] if path else _existing_files(default_paths())
+    tree = _read_merged([path, *others]) if others else _read_tree(path)
     context_entry, cluster, user = _resolve_context(path, tree, context)
     server = _server(path, context_entry, cluster)
     is_secure = server.scheme == "https"
-    has_certificate = any(user.get(key) for key in _CERTIFICATE)
+    has_certificate = any(user.get(key) for key in _CERTIFICATE_KEYS)
     if strict or (is_secure and not has_certificate):
         _reject_unsupported(path, context_entry, {"cluster": cluster, "user": user})
         if server.path.strip("/"):  # the path may select one of several clusters behind a gateway
             field = f"clusters[{context_entry.get('cluster')}].cluster.server"
             raise KubeconfigError(f"{path}: {field}: a path is not supported")
-    if strict and not is_secure and (has_certificate or user.get("token") or user.get("tokenFile")):
+    has_credentials = has_certificate or user.get("token") or user.get("tokenFile")
+    if strict and has_credentials and not is_secure:
         raise KubeconfigError(f"{path}: credentials require an https server")
     tls: TlsFiles | Path | None = None
     token = None
     if is_secure and has_certificate:
-        tls = _tls(path, scratch, cluster, user)
+        tls = _ensure_tls_files(path, scratch, cluster, user)
     elif is_secure:
-        tls = _file(path, scratch, cluster, "certificate-authority")
+        tls = _ensure_file(path, scratch, cluster, "certificate-authority")
         token = _token(path, f"users[{context_entry.get('user')}].user", user)
-    port = server.port or (443 if server.scheme == "https" else 80)
+    port = server.port or (443 if is_secure else 80)
     host = f"[{server.hostname}]" if ":" in (server.hostname or "") else server.hostname
     return Access(
         target=f"{host}:{port}",
@@ -154,7 +163,7 @@ def _token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
 
 def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
     """Like `load`, for a kubeconfig whose user has a bearer token."""
-    context_entry, cluster, user = _resolve_context(path, _tree(path), context)
+    context_entry, cluster, user = _resolve_context(path, _read_tree(path), context)
     server = _server(path, context_entry, cluster)
     token = user.get("token")
     if server.scheme != "https":
@@ -163,7 +172,7 @@ def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
         raise KubeconfigError(
             f"{path}: users[{context_entry.get('user')}].user.token: Required value"
         )
-    ca = _file(path, scratch, cluster, "certificate-authority")
+    ca = _ensure_file(path, scratch, cluster, "certificate-authority")
     return TokenAccess(server.geturl().rstrip("/"), ca, str(token), _node_settings(cluster))
 
 
@@ -173,24 +182,27 @@ def replace_certificate(path: Path, user: str, cert: bytes, key: bytes, ca: byte
     `ca` replaces the embedded CAs of the clusters in this user's contexts. Raises KubeconfigError,
     OSError.
     """
-    tree = _tree(path)
-    entry = _entry(path, tree, "user", user)
+    tree = _read_tree(path)
+    entry = _find_entry(path, tree, "user", user)
     assert isinstance(entry, dict)
     for name, pem in (("client-certificate", cert), ("client-key", key)):
         entry.pop(name, None)
         entry[f"{name}-data"] = base64.b64encode(pem).decode()
-    contexts = (each.get("context") or {} for each in tree.get("contexts") or ())
-    clusters = [each.get("cluster") for each in contexts if ca and each.get("user") == user]
-    for each in tree.get("clusters") or ():
-        cluster = each.get("cluster") or {}
-        if each.get("name") in clusters and "certificate-authority-data" in cluster:
+    contexts = (named.get("context") or {} for named in tree.get("contexts") or ())
+    clusters_to_update = [
+        context.get("cluster") for context in contexts if ca and context.get("user") == user
+    ]
+    for named in tree.get("clusters") or ():
+        cluster = named.get("cluster") or {}
+        if named.get("name") in clusters_to_update and "certificate-authority-data" in cluster:
             cluster["certificate-authority-data"] = base64.b64encode(ca).decode()
     replace_file(path.resolve(), yaml_values.dump(tree).encode())
 
 
 def cluster_and_user(path: Path) -> tuple[Mapping[str, Any], ...]:
     """Return the entries of the current context; the user is optional. Raises KubeconfigError."""
-    return _resolve_context(path, _tree(path), "", needs_user=False)[1:]
+    _, cluster, user = _resolve_context(path, _read_tree(path), context="", needs_user=False)
+    return cluster, user
 
 
 def content(path: Path, entry: Mapping[str, Any], key: str) -> bytes:
@@ -207,17 +219,18 @@ def content(path: Path, entry: Mapping[str, Any], key: str) -> bytes:
 
 def node_settings(path: Path) -> Mapping[str, str]:
     """Return the flags that a kubeconfig has for node agents. Raises KubeconfigError."""
-    return _node_settings(_resolve_context(path, _tree(path), "")[1])
+    _, cluster, _ = _resolve_context(path, _read_tree(path), context="")
+    return _node_settings(cluster)
 
 
 def _node_settings(cluster: Mapping[str, Any]) -> Mapping[str, str]:
-    for each in cluster.get("extensions") or ():
-        if each.get("name") == NODE_SETTINGS:
-            return {str(key): str(value) for key, value in each["extension"].items()}
+    for named in cluster.get("extensions") or ():
+        if named.get("name") == NODE_SETTINGS:
+            return {str(key): str(value) for key, value in named["extension"].items()}
     return {}
 
 
-def _tree(path: Path) -> Mapping[str, Any]:
+def _read_tree(path: Path) -> Mapping[str, Any]:
     try:
         tree = yaml_text.read(path, strict=False)
     except ValueError as error:
@@ -227,20 +240,22 @@ def _tree(path: Path) -> Mapping[str, Any]:
     return tree
 
 
-def _merged(paths: Sequence[Path]) -> Mapping[str, Any]:
-    """Merge kubeconfigs as kubectl does: the first value wins, and paths are relative to their
-    file.
+def _read_merged(paths: Sequence[Path]) -> Mapping[str, Any]:
+    """Merge kubeconfigs as kubectl does: the first value wins.
+
+    File names become absolute, because each is relative to its own kubeconfig.
     """
     merged: dict[str, Any] = {"clusters": [], "users": [], "contexts": []}
     for path in paths:
-        tree = _tree(path)
+        tree = _read_tree(path)
         merged["current-context"] = merged.get("current-context") or tree.get("current-context")
         for kind in ("cluster", "user", "context"):
-            for each in tree.get(f"{kind}s") or ():
-                if isinstance(each, Mapping) and isinstance(entry := each.get(kind), dict):
-                    for key in filter(entry.get, _FILE_NAMES):
+            for named in tree.get(f"{kind}s") or ():
+                entry = named.get(kind) if isinstance(named, Mapping) else None
+                if isinstance(entry, dict):
+                    for key in filter(entry.get, _FILE_NAME_KEYS):
                         entry[key] = path.parent.absolute() / str(entry[key])
-                merged[f"{kind}s"].append(each)
+                merged[f"{kind}s"].append(named)
     return merged
 
 
@@ -251,10 +266,11 @@ def _resolve_context(
     context_name = context or str(tree.get("current-context") or "")
     if not context_name:
         raise KubeconfigError(f"{path}: current-context: Required value")
-    context_entry = _entry(path, tree, "context", context_name)
-    cluster = _entry(path, tree, "cluster", str(context_entry.get("cluster") or ""))
-    user = str(context_entry.get("user") or "")
-    return context_entry, cluster, _entry(path, tree, "user", user) if user or needs_user else {}
+    context_entry = _find_entry(path, tree, "context", context_name)
+    cluster = _find_entry(path, tree, "cluster", str(context_entry.get("cluster") or ""))
+    user_name = str(context_entry.get("user") or "")
+    user = _find_entry(path, tree, "user", user_name) if user_name or needs_user else {}
+    return context_entry, cluster, user
 
 
 def _server(
@@ -272,35 +288,34 @@ def _server(
 def default_paths() -> list[Path]:
     """Return the files that kubectl reads: those in $KUBECONFIG, else ~/.kube/config."""
     env_paths = os.environ.get(VARIABLE, "").split(os.pathsep)
-    return [Path(each) for each in dict.fromkeys(env_paths) if each] or [Path.home() / DEFAULT_PATH]
+    unique_paths = [Path(name) for name in dict.fromkeys(env_paths) if name]
+    return unique_paths or [Path.home() / DEFAULT_PATH]
 
 
-def _existing(paths: list[Path]) -> list[Path]:
-    """Skip missing and empty files; if none remains, keep the first so that reading reports the
-    error.
-    """
-    return [each for each in paths if os.path.exists(each) and each.stat().st_size] or paths[:1]
+def _existing_files(paths: list[Path]) -> list[Path]:
+    """Skip missing and empty files. If none remains, keep the first, whose error is reported."""
+    return [path for path in paths if os.path.exists(path) and path.stat().st_size] or paths[:1]
 
 
-def _entry(path: Path, tree: Mapping[str, Any], kind: str, name: str) -> Mapping[str, Any]:
-    for each in tree.get(f"{kind}s") or ():
-        if isinstance(each, Mapping) and each.get("name") == name:
-            entry = each.get(kind)
+def _find_entry(path: Path, tree: Mapping[str, Any], kind: str, name: str) -> Mapping[str, Any]:
+    for named in tree.get(f"{kind}s") or ():
+        if isinstance(named, Mapping) and named.get("name") == name:
+            entry = named.get(kind)
             return entry if isinstance(entry, Mapping) else {}
     raise KubeconfigError(f'{path}: {kind}s: Not found: "{name}"')
 
 
-def _tls(
+def _ensure_tls_files(
     path: Path, scratch: Path, cluster: Mapping[str, Any], user: Mapping[str, Any]
 ) -> TlsFiles:
     return TlsFiles(
-        ca=_file(path, scratch, cluster, "certificate-authority"),
-        cert=_file(path, scratch, user, "client-certificate"),
-        key=_file(path, scratch, user, "client-key"),
+        ca=_ensure_file(path, scratch, cluster, "certificate-authority"),
+        cert=_ensure_file(path, scratch, user, "client-certificate"),
+        key=_ensure_file(path, scratch, user, "client-key"),
     )
 
 
-def _file(path: Path, scratch: Path, entry: Mapping[str, Any], key: str) -> Path:
+def _ensure_file(path: Path, scratch: Path, entry: Mapping[str, Any], key: str) -> Path:
     """Return the file that an entry references, or write its inline data to a scratch file."""
     if entry.get(f"{key}-data"):
         scratch_file = scratch / key

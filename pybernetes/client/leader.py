@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 LEASE_S = 15.0
 RENEW_S = 10.0
 RETRY_S = 2.0
-"""The retry period. Source: Kubernetes' LeaderElectionConfiguration."""
+"""The defaults of `lease_s`, `renew_s` and `retry_s`, from LeaderElectionConfiguration."""
 
 RELEASE_S = 1.0
 """How long a stopping leader tries to release the Lease."""
@@ -93,6 +93,7 @@ class Elected:
         self._rng = rng or random.Random()
         self._observed: _Observation | None = None
         self._written: Lease | None = None
+        """The Lease as this replica last wrote it; None if that write failed."""
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield the leader election metric: whether this replica is the leader."""
@@ -129,6 +130,7 @@ class Elected:
             await asyncio.sleep(self._retry_s * (1 + JITTER * self._rng.random()))
 
     async def _lead(self, lead: Lead, deadline_s: float) -> None:
+        """Run `lead` for one term: a timeout that each successful renewal extends."""
         self.is_leader = True
         self._allow_writes(deadline_s)
         term = asyncio.timeout_at(deadline_s)
@@ -155,13 +157,14 @@ class Elected:
                 term.reschedule(_now_s())
 
     def _allow_writes(self, deadline_s: float) -> None:
-        """Set the write fence: a frozen process runs briefly before it notices that it lost the
-        Lease.
+        """Let the client write only until a deadline, which is in the event loop's time.
+
+        A process that was frozen runs briefly before it notices that it has lost the Lease.
         """
         self._client.fence.until_s = time.monotonic() + deadline_s - _now_s()
 
     async def _try_acquire_or_renew(self) -> _Outcome:
-        """Try once to acquire or renew the Lease."""
+        """Try once to acquire or renew the Lease. Kubernetes: `tryAcquireOrRenew`."""
         try:
             return await self._acquire_or_renew()
         except (errors.Conflict, errors.AlreadyExists):
@@ -173,7 +176,8 @@ class Elected:
     async def _acquire_or_renew(self) -> _Outcome:
         written = self._written
         self._written = None
-        if self.is_leader and written is not None:  # one request, not two, for a busy API server
+        if self.is_leader and written is not None:
+            # Renewing without a read takes one request, not two, which helps a busy API server.
             with suppress(errors.Conflict, errors.NotFound):
                 self._written = await self._write(written, self._spec(written))
                 return _Outcome.HELD

@@ -1,5 +1,6 @@
-"""Authorizes the read-only gRPC APIs of components: callers need `list` on the resources in a
-response.
+"""Authorizes calls to the read-only gRPC APIs of components.
+
+A caller needs the `list` permission on the resources that the response describes.
 """
 
 from pybernetes.api.authorization_v1 import SubjectAccessReview
@@ -19,8 +20,8 @@ async def require_list(client: ObjectsClient, context: Context, *resources: str)
     identity = peer_identity(context)
     if identity is None or ADMINISTRATORS in identity.groups:
         return
-    for each in resources:
-        resource, _, group = each.partition(".")
+    for full_name in resources:
+        resource, _, group = full_name.partition(".")
         attributes = {
             "group": group,
             "version": "*" if group == "*" else "v1",
@@ -34,5 +35,5 @@ async def require_list(client: ObjectsClient, context: Context, *resources: str)
         review = await client.create(SubjectAccessReview, {"spec": spec})
         if not review.status.allowed or review.status.denied:
             raise Forbidden(
-                f'User "{identity.user}" cannot list resource "{each}" in the whole cluster'
+                f'User "{identity.user}" cannot list resource "{full_name}" in the whole cluster'
             )

@@ -208,7 +208,13 @@ class ObjectsClient(RawObjects):
         are preconditions. `force` applies only to server-side apply; see `apply`.
         """
         response = await self._patch(
-            kind.resource, name, patch, namespace, patch_type, subresource, force
+            kind.resource,
+            name,
+            patch,
+            namespace,
+            patch_type=patch_type,
+            subresource=subresource,
+            force=force,
         )
         return msgspec.json.decode(response, type=kind)
 

@@ -64,9 +64,12 @@ class ApiResource:
 def preferred(entries: Iterable[ApiResource]) -> list[ApiResource]:
     """Return each resource once, in its preferred version."""
     versions: dict[tuple[str, str], list[ApiResource]] = {}
-    for each in entries:
-        versions.setdefault((each.resource.group, each.resource.plural), []).append(each)
-    return [min(each, key=lambda it: rank(it.resource.version)) for each in versions.values()]
+    for entry in entries:
+        versions.setdefault((entry.resource.group, entry.resource.plural), []).append(entry)
+    return [
+        min(candidates, key=lambda entry: rank(entry.resource.version))
+        for candidates in versions.values()
+    ]
 
 
 class RawObjects:
@@ -207,9 +210,16 @@ class RawObjects:
         force: bool = False,
     ) -> Json:
         """Patch an object and return it as its JSON tree."""
-        return _json(
-            await self._patch(resource, name, patch, namespace, patch_type, subresource, force)
+        response = await self._patch(
+            resource,
+            name,
+            patch,
+            namespace,
+            patch_type=patch_type,
+            subresource=subresource,
+            force=force,
         )
+        return _json(response)
 
     async def delete_raw(
         self,
@@ -224,11 +234,8 @@ class RawObjects:
     ) -> Json:
         """Delete an object; return its final state, or a Status."""
         options = delete_options(uid, resource_version, grace_period_s, propagation)
-        return _json(
-            await self._calls.delete(
-                pb.DeleteRequest(ref=ref(resource, namespace, name), options=options)
-            )
-        )
+        request = pb.DeleteRequest(ref=ref(resource, namespace, name), options=options)
+        return _json(await self._calls.delete(request))
 
     async def delete_collection_raw(
         self,
@@ -245,7 +252,7 @@ class RawObjects:
             pb.DeleteCollectionRequest(
                 ref=ref(resource, namespace),
                 selection=selection_of(label_selector, field_selector),
-                options=delete_options(None, None, grace_period_s, propagation),
+                options=delete_options(grace_period_s=grace_period_s, propagation=propagation),
             )
         )
 
@@ -269,7 +276,7 @@ class RawObjects:
         but keeps APIServices if an aggregated API server is registered. This requires permission
         to list all resources there.
         """
-        return [(each.resource, each.verbs) for each in await self._discover(non_empty_in)]
+        return [(entry.resource, entry.verbs) for entry in await self._discover(non_empty_in)]
 
     async def api_resources(self) -> Sequence[ApiResource]:
         """Like `discover`, with short names."""
@@ -285,11 +292,11 @@ class RawObjects:
     async def _discover(self, non_empty_in: str) -> Sequence[ApiResource]:
         return [
             ApiResource(
-                Resource(r.group, r.version, r.kind, r.resource, r.namespaced),
-                tuple(r.verbs),
-                tuple(r.short_names),
+                Resource(entry.group, entry.version, entry.kind, entry.resource, entry.namespaced),
+                tuple(entry.verbs),
+                tuple(entry.short_names),
             )
-            for r in await self._calls.discover(non_empty_in)
+            for entry in await self._calls.discover(non_empty_in)
         ]
 
     async def _create(
@@ -336,18 +343,17 @@ def selection_of(label_selector: str, field_selector: str) -> pb.Selection:
 
 
 def delete_options(
-    uid: str | None,
-    resource_version: str | None,
-    grace_period_s: int | None,
-    propagation: str | None,
+    uid: str | None = None,
+    resource_version: str | None = None,
+    grace_period_s: int | None = None,
+    propagation: str | None = None,
 ) -> bytes:
     """Return a DeleteOptions with the given fields, as JSON."""
     options: Json = {"apiVersion": "v1", "kind": "DeleteOptions"}
     preconditions = {"uid": uid, "resourceVersion": resource_version}
-    if set_preconditions := {
-        key: value for key, value in preconditions.items() if value is not None
-    }:
-        options["preconditions"] = set_preconditions
+    preconditions = {key: value for key, value in preconditions.items() if value is not None}
+    if preconditions:
+        options["preconditions"] = preconditions
     if grace_period_s is not None:
         options["gracePeriodSeconds"] = grace_period_s
     if propagation is not None:

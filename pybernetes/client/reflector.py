@@ -48,6 +48,7 @@ class Cursor:
         self.revision = 0
         """The newest revision that was applied; never decreases, even if the server's does."""
         self._resume = ""
+        """The resourceVersion to watch from; "" if the next request must be a list."""
 
     def next_request(self) -> List | Watch:
         """Return the next request to make."""

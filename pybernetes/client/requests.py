@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
 LIMITS_S: Final = (0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0)
+"""The upper bounds of the latency histogram's buckets."""
 OK = 200
 CREATED = 201
 
@@ -37,7 +38,8 @@ class Requests:
     def answered(self, request: Any, took_s: float) -> None:
         """Count a successful call."""
         method = _METHODS.get(type(request), "GET")
-        self._codes[CREATED if method == "POST" else OK, method] += 1
+        code = CREATED if method == "POST" else OK
+        self._codes[code, method] += 1
         self._observe(method, took_s)
 
     def failed(self, request: Any, code: int, took_s: float) -> None:

@@ -17,6 +17,7 @@ class Resources:
     def __init__(self, client: RawObjects) -> None:
         self._client = client
         self._entries: dict[tuple[str, str], Resource] = {}
+        """The resources by (apiVersion or "", name), both in lower case."""
 
     async def resolve(self, name: str, api_version: str = "") -> Resource:
         """Return the resource for a name, in any case, with or without `.GROUP`.
@@ -36,21 +37,19 @@ class Resources:
         self._entries.clear()
 
     async def _discover(self) -> None:
-        readable_resources = [
-            each for each in await self._client.api_resources() if "get" in each.verbs
-        ]
-        readable_resources[:0] = preferred(readable_resources)  # for names without a version
-        names: list[tuple[Resource, tuple[str, ...]]]
-        names = [
-            (entry.resource, (entry.resource.kind, entry.resource.plural))
-            for entry in readable_resources
-        ]
-        # short names never hide a full name
-        names += [(entry.resource, entry.short_names) for entry in readable_resources]
+        readable = [entry for entry in await self._client.api_resources() if "get" in entry.verbs]
+        # The first resource to claim a name keeps it. So a name without a version finds the
+        # preferred version, and a short name never hides a full name.
+        by_priority = preferred(readable) + readable
         self._entries = {}
-        for resource, each in names:
-            for key in _keys(resource, each):
-                self._entries.setdefault(key, resource)
+        for entry in by_priority:
+            self._add_names(entry.resource, (entry.resource.kind, entry.resource.plural))
+        for entry in by_priority:
+            self._add_names(entry.resource, entry.short_names)
+
+    def _add_names(self, resource: Resource, names: tuple[str, ...]) -> None:
+        for key in _keys(resource, names):
+            self._entries.setdefault(key, resource)
 
 
 def _keys(resource: Resource, names: tuple[str, ...]) -> Iterator[tuple[str, str]]:

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 JSON = "application/json"
 ERROR_BYTES_SHOWN = 500
 _WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
+"""One warning of a Warning header: the code, the agent, and the quoted text."""
 
 Query = Mapping[str, str] | Sequence[tuple[str, str]]
 
@@ -51,9 +52,11 @@ def path_of(resource: Resource, namespace: str = "", name: str = "", subresource
     """Return the path of a collection or an object. Raises BadRequest for a name such as `..`."""
     parts = ["namespaces", namespace] if resource.namespaced and namespace else []
     parts += filter(None, (resource.plural, name, subresource))
-    for each in parts:
-        if each in (".", "..") or "/" in each:
-            raise errors.BadRequest(f"invalid name {each!r}: may not be '.' or '..' or contain '/'")
+    for segment in parts:
+        if segment in (".", "..") or "/" in segment:
+            raise errors.BadRequest(
+                f"invalid name {segment!r}: may not be '.' or '..' or contain '/'"
+            )
     root = "apis" if resource.group else "api"
     return f"/{root}/{resource.api_version}/" + "/".join(quote(part, safe="") for part in parts)
 
@@ -69,11 +72,9 @@ class Rest:
         self._access = access
         self._timeout_s = timeout_s
         self._sessions: list[aiohttp.ClientSession] = []
-        """HTTP sessions, with the current one last; earlier sessions may still have open
-        streams.
-        """
+        """The HTTP sessions, with the current one last. Earlier ones may have open streams."""
         self._context: ssl.SSLContext | None = None
-        self._version: object = None
+        self._certificate_version: object = None
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -98,12 +99,14 @@ class Rest:
         """Send a request and read the whole response."""
         import aiohttp
 
-        headers = {"Accept": accept} | ({} if body is None else {"Content-Type": content_type})
+        headers = {"Accept": accept}
+        if body is not None:
+            headers["Content-Type"] = content_type
         data = body if body is None or isinstance(body, bytes) else orjson.dumps(body)
         timeout = aiohttp.ClientTimeout(total=timeout_s or self._timeout_s)
         async with self._open(method, path, query, headers, data=data, timeout=timeout) as response:
             warning_texts = _WARNING.findall(",".join(response.headers.getall("Warning", ())))
-            warnings = tuple(re.sub(r"\\(.)", r"\1", each) for each in warning_texts)
+            warnings = tuple(re.sub(r"\\(.)", r"\1", text) for text in warning_texts)
             return Response(await response.read(), warnings)
 
     async def stream(
@@ -123,7 +126,7 @@ class Rest:
     ) -> AsyncIterator["aiohttp.ClientWebSocketResponse[Any]"]:
         """Open a stream such as `exec`."""
         with self._as_api_errors():
-            async with self._connected().ws_connect(
+            async with self._ensure_session().ws_connect(
                 self._access.url + path,
                 protocols=(protocol,),
                 max_msg_size=0,
@@ -139,7 +142,7 @@ class Rest:
             raise errors.BadRequest(f"the path {path!r} does not start with '/'")
         options |= self._options(query, headers)
         with self._as_api_errors():
-            async with self._connected().request(
+            async with self._ensure_session().request(
                 method, self._access.url + path, allow_redirects=False, **options
             ) as response:
                 if response.status >= 300:
@@ -155,7 +158,8 @@ class Rest:
             "server_hostname": name if name and self._access.tls else None,
         }
 
-    def _connected(self) -> "aiohttp.ClientSession":
+    def _ensure_session(self) -> "aiohttp.ClientSession":
+        """Return the HTTP session, opening a new one if the client certificate has changed."""
         import aiohttp
 
         if self._context is None and (tls := self._access.tls):
@@ -164,10 +168,10 @@ class Rest:
             )
         # An open connection keeps its certificate, and gets 401 once that has expired.
         version = self._context.version() if isinstance(self._context, ReloadingContext) else None
-        if not self._sessions or version != self._version:
+        if not self._sessions or version != self._certificate_version:
             connector = aiohttp.TCPConnector(ssl=self._context or False, limit=0)
             jar = aiohttp.DummyCookieJar()
-            self._version = version
+            self._certificate_version = version
             self._sessions.append(aiohttp.ClientSession(connector=connector, cookie_jar=jar))
         return self._sessions[-1]
 

@@ -106,8 +106,8 @@ class Components:
             }
         replies = {name: wait_task.result() for name, wait_task in waits.items()}
         return Round(
-            {name: reply.writes for name, reply in replies.items()},
-            {name: tuple(reply.left) for name, reply in replies.items() if reply.left},
+            writes={name: reply.writes for name, reply in replies.items()},
+            left={name: tuple(reply.left) for name, reply in replies.items() if reply.left},
         )
 
 

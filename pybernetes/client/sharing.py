@@ -3,6 +3,10 @@
 The pods of one workload differ in name, node and status, but their containers and volumes are the
 same bytes, which are decoded once for all of them. Half of an unshared pod is its managedFields.
 With sharing and without managedFields, a pod takes 2.5 KB instead of 25.
+
+Decoding has two steps. First, msgspec decodes the JSON into an intermediate TypedDict, in which
+each part (a field value that is likely to repeat) stays raw JSON. Then a converter builds the
+Struct, and looks each part up by its bytes, so that equal parts become one Python object.
 """
 
 from collections.abc import Callable, Mapping
@@ -26,11 +30,12 @@ REMEMBERED_BYTES_MAX: Final = 1 << 20
 PART_BYTES_MAX: Final = 16 << 10
 PART_OVERHEAD_BYTES: Final = 100
 
-_MANAGED: Final = "managed_fields"
+_MANAGED_FIELDS: Final = "managed_fields"
 _UNIQUE: Final = frozenset({"uid", "resource_version", "container_id", "pod_ip", "message"})
 """String fields that rarely repeat, so they are not interned."""
 
-Make = Callable[[Any], Any]
+Converter = Callable[[Any], Any]
+"""A function that turns an intermediate value into the value of a Struct's field."""
 
 
 class CacheDecoder(Generic[T]):
@@ -41,7 +46,7 @@ class CacheDecoder(Generic[T]):
         """The number of objects in the cache. Each decode adds one, until the cache corrects it."""
         self._kind = kind
         self._managed_fields = managed_fields
-        self._whole = msgspec.json.Decoder(kind)
+        self._plain_decoder = msgspec.json.Decoder(kind)
         self._shared: Callable[[bytes], T] | None = None
 
     def decode(self, raw: bytes) -> T:
@@ -55,47 +60,49 @@ class CacheDecoder(Generic[T]):
             self._shared = sharing(
                 self._kind, managed_fields=self._managed_fields, live=lambda: self.live
             )
-        obj = self._whole.decode(raw)
+        obj = self._plain_decoder.decode(raw)
         metadata: Any = obj.metadata
-        managed = getattr(metadata, _MANAGED, ())
+        managed = getattr(metadata, _MANAGED_FIELDS, ())
         if managed and not self._managed_fields:
-            force_setattr(metadata, _MANAGED, ())
+            force_setattr(metadata, _MANAGED_FIELDS, ())
         return obj
 
 
 def sharing(
     kind: type[T], *, managed_fields: bool, live: Callable[[], int]
 ) -> Callable[[bytes], T]:
-    """Return a decoder whose objects share equal parts."""
-    members, make = _inline(kind, _Parts("" if managed_fields else _MANAGED, live), is_whole=True)
+    """Return a decoder whose objects share equal parts. `live` counts the cached objects."""
+    parts = _PartCaches(left_out="" if managed_fields else _MANAGED_FIELDS, live=live)
+    members, convert = _plan_struct(kind, parts, is_top_level=True)
     decode = msgspec.json.Decoder(members).decode
-    return lambda raw: make(decode(raw))
+    return lambda raw: convert(decode(raw))
 
 
-class _Parts:
+class _PartCaches:
     """The caches of decoded parts, one per type, with a shared size limit."""
 
     def __init__(self, left_out: str, live: Callable[[], int]) -> None:
         self.left_out = left_out
         """The name of a field to omit when decoding."""
-        self._of: dict[Any, _Part] = {}
+        self._by_type: dict[Any, _PartCache] = {}
         self._live = live
         self._bytes = 0
 
-    def of(self, type_: Any) -> "_Part":
-        if type_ not in self._of:
-            self._of[type_] = _Part(type_, self._count)
-        return self._of[type_]
+    def of(self, type_: Any) -> "_PartCache":
+        if type_ not in self._by_type:
+            self._by_type[type_] = _PartCache(type_, self._count)
+        return self._by_type[type_]
 
     def _count(self, size: int) -> None:
+        """Count the bytes of a new entry, and age all caches when the limit is reached."""
         self._bytes += size
         if self._bytes > min(REMEMBERED_BYTES_PER_OBJECT * self._live(), REMEMBERED_BYTES_MAX):
             self._bytes = 0
-            for part in self._of.values():
+            for part in self._by_type.values():
                 part.age()
 
 
-class _Part:
+class _PartCache:
     """A two-generation cache from JSON bytes to decoded values of one type."""
 
     def __init__(self, type_: Any, count: Callable[[int], None]) -> None:
@@ -121,52 +128,56 @@ class _Part:
         return value
 
 
-def _inline(type_: Any, parts: _Parts, *, is_whole: bool = False) -> tuple[Any, Make]:
+def _plan_struct(
+    type_: Any, parts: _PartCaches, *, is_top_level: bool = False
+) -> tuple[Any, Converter]:
     """Return the intermediate type to decode a Struct into, and the converter to the Struct.
 
-    `is_whole` marks the top-level object, whose Struct fields are never shared as a whole.
+    The Struct fields of a top-level object, such as its spec, are never shared as a whole.
     """
-    fields = [each for each in msgspec.structs.fields(type_) if each.name != parts.left_out]
+    fields = [field for field in msgspec.structs.fields(type_) if field.name != parts.left_out]
     members: dict[str, Any] = {}
-    converters: dict[str, tuple[str, Make | None]] = {}
+    converters: dict[str, tuple[str, Converter | None]] = {}
     for field in fields:
-        members[field.encode_name], make = _member(field, parts, is_whole=is_whole)
-        converters[field.encode_name] = field.name, make
-    empty: dict[str, Any] = {each.name: {} for each in fields if each.default_factory is dict}
+        members[field.encode_name], convert = _plan_field(field, parts, is_top_level=is_top_level)
+        converters[field.encode_name] = field.name, convert
+    # Objects that lack a map all share one empty dict for it.
+    empty: dict[str, Any] = {field.name: {} for field in fields if field.default_factory is dict}
 
-    def build(found: Mapping[str, Any]) -> Any:
+    def build(decoded: Mapping[str, Any]) -> Any:
         arguments = {**empty}
-        for key, value in found.items():
-            name, make = converters[key]
-            arguments[name] = value if make is None else make(value)
+        for key, value in decoded.items():
+            name, convert = converters[key]
+            arguments[name] = value if convert is None else convert(value)
         return type_(**arguments)
 
     return TypedDict(type_.__name__, members, total=False), build  # type: ignore[operator]
 
 
-def _member(
-    field: msgspec.structs.FieldInfo, parts: _Parts, *, is_whole: bool
-) -> tuple[Any, Make | None]:
+def _plan_field(
+    field: msgspec.structs.FieldInfo, parts: _PartCaches, *, is_top_level: bool
+) -> tuple[Any, Converter | None]:
+    """Return a field's intermediate type and its converter; None if it needs no conversion."""
     type_ = field.type
     inner = _without_none(field.type)
     if inner in (int, bool, float):
         return type_, None
     if type_ is str:
         return str, None if field.name in _UNIQUE else intern
-    if _is_struct(inner) and (is_whole or _is_unique(inner)):
-        members, make = _inline(inner, parts)
+    if _is_struct(inner) and (is_top_level or _is_unique(inner)):
+        members, convert = _plan_struct(inner, parts)
         if inner is type_:
-            return members, make
-        return members | None, lambda found: None if found is None else make(found)
+            return members, convert
+        return members | None, lambda decoded: None if decoded is None else convert(decoded)
     if get_origin(type_) is tuple and _is_unique(item := get_args(type_)[0]):
-        members, make = _inline(item, parts)
-        return list[members], lambda found: tuple(map(make, found))  # type: ignore[valid-type]
+        members, convert = _plan_struct(item, parts)
+        return list[members], lambda decoded: tuple(map(convert, decoded))  # type: ignore[valid-type]
     return msgspec.Raw, parts.of(type_).value
 
 
 def _without_none(type_: Any) -> Any:
     """Return X for `X | None`."""
-    inner = [each for each in get_args(type_) if each is not type(None)]
+    inner = [option for option in get_args(type_) if option is not type(None)]
     return inner[0] if isinstance(type_, UnionType) and len(inner) == 1 else type_
 
 
@@ -174,12 +185,12 @@ def _is_struct(type_: Any) -> bool:
     return isinstance(type_, type) and issubclass(type_, msgspec.Struct)
 
 
-def _is_unique(type_: Any, within: tuple[Any, ...] = ()) -> bool:
+def _is_unique(type_: Any, ancestors: tuple[Any, ...] = ()) -> bool:
     """Whether values of this type rarely repeat across objects because they hold timestamps."""
-    if not _is_struct(type_) or type_ in within:
+    if not _is_struct(type_) or type_ in ancestors:
         return type_ is datetime
     return any(
-        _is_unique(_without_none(field.type), (*within, type_))
+        _is_unique(_without_none(field.type), (*ancestors, type_))
         for field in msgspec.structs.fields(type_)
         if field.name != "metadata"  # a template's metadata
     )

@@ -26,7 +26,10 @@ class ByClient:
         self._client = client
 
     async def sign(self, tree: Json) -> bytes:
-        """Create the CSR and watch it."""
+        """Create the CSR, wait until it is signed, and return the certificate (PEM).
+
+        Raises Refused, or TimeoutError after WAIT_S.
+        """
         name = tree["metadata"]["name"]
         with suppress(AlreadyExists):  # this client created it before a restart
             await self._client.create(CertificateSigningRequest, tree)
@@ -52,7 +55,7 @@ class ByClient:
 
 def answer(request: CertificateSigningRequest) -> bytes:
     """Return a CSR's certificate (PEM), or nothing while it is pending. Raises Refused."""
-    for each in request.status.conditions:
-        if each.type in ("Denied", "Failed") and each.status != "False":
-            raise Refused(f"{request.metadata.name} {each.type.lower()}: {each.message}")
+    for condition in request.status.conditions:
+        if condition.type in ("Denied", "Failed") and condition.status != "False":
+            raise Refused(f"{request.metadata.name} {condition.type.lower()}: {condition.message}")
     return base64.b64decode(request.status.certificate)

@@ -26,7 +26,8 @@ class Token:
 
     def _read(self) -> str:
         source = self._source
-        text = (source.read_text(errors="replace") if isinstance(source, Path) else source).strip()
+        text = source.read_text(errors="replace") if isinstance(source, Path) else source
+        text = text.strip()
         if not (text and text.isascii() and text.isprintable()):
             raise ValueError("a token must be one line of printable ASCII characters")
         return text

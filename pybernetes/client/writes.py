@@ -13,7 +13,10 @@ from .kinds import Kind
 K = TypeVar("K", bound=Hashable)
 
 SWEEP_KEYS_MIN: Final = 16
-"""Settled keys are swept at this many keys, or at twice as many as the last sweep left."""
+"""The keys whose writes were all seen are dropped once there are this many keys.
+
+After that sweep, the next is due at twice as many keys as it left.
+"""
 
 
 class Cache(Protocol):
@@ -40,6 +43,7 @@ class Writes(Generic[K]):
 
     def __init__(self) -> None:
         self._unseen: dict[K, list[Callable[[], bool]]] = {}
+        """For each key, one function per write, which returns whether the cache has seen it."""
         self._sweep_at = SWEEP_KEYS_MIN
 
     def wrote(self, key: K, cache: Cache, written: Kind) -> None:
@@ -80,7 +84,7 @@ class Writes(Generic[K]):
 
     def _record(self, key: K, is_observed: Callable[[], bool]) -> None:
         if len(self._unseen) >= self._sweep_at:  # a deleted object's key is never checked again
-            for each in [*self._unseen]:
-                self.settled(each)
+            for recorded_key in [*self._unseen]:
+                self.settled(recorded_key)  # drops the key if it is settled
             self._sweep_at = max(SWEEP_KEYS_MIN, 2 * len(self._unseen))
         self._unseen.setdefault(key, []).append(is_observed)

@@ -1,8 +1,11 @@
-"""Shared process infrastructure: configuration, logging, TLS, gRPC, clock and IDs.
+"""What the processes of all services share: flags, lifecycle, TLS, gRPC, metrics, clock and IDs.
 
-For `pyb.clock`, a context variable gives each in-process cluster its own clock (`clock.py`,
-`timers.py`). Objects' timestamps and delays follow it; credentials, heartbeats and timeouts do not.
+`run.py` starts and stops a service, and `config.py` reads its flags.
 
-Each component reports its queues and caches (`rpc/progress.py`). The client's `settle` polls them,
-after a watch bookmark, until a round passes without a write.
+A test can move a cluster's time forward with `pyb.clock`. For that, a context variable gives each
+in-process cluster its own clock (`clock.py`, `timers.py`). Objects' timestamps and delays follow
+it; credentials, heartbeats and timeouts do not.
+
+Each component reports its pending work (`rpc/progress.py`), so that the client's `settle` can wait
+until the whole cluster is idle.
 """

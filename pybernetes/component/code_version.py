@@ -28,6 +28,7 @@ def is_outdated() -> bool:
 
 
 def _sources(directory: str) -> Iterator[tuple[str, int, int]]:
+    """Yield the path, size and modification time of every Python file under a directory."""
     for entry in os.scandir(directory):
         if entry.name.endswith(".py"):
             stat = entry.stat()

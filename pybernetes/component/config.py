@@ -57,7 +57,13 @@ def environment_prefix(program: str) -> str:
 
 def flags_of(field: dataclasses.Field[Any]) -> list[str]:
     """Return the flag of a setting, then its alias if it has one."""
-    return list(filter(None, ("--" + field.name.replace("_", "-"), field.metadata["alias"])))
+    flag = _flag_of(field.name)
+    alias = field.metadata["alias"]
+    return [flag, alias] if alias else [flag]
+
+
+def _flag_of(field_name: str) -> str:
+    return "--" + field_name.replace("_", "-")
 
 
 def variable_of(prefix: str, flag: str) -> str:
@@ -74,15 +80,18 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
     declared: Any = config
     fields = dataclasses.fields(declared)
     prefix = environment_prefix(program)
-    variables = {each.name: [variable_of(prefix, x) for x in flags_of(each)] for each in fields}
-    _reject_unknown_environment(prefix, {x for each in variables.values() for x in each}, environ)
+    variables = {
+        field.name: [variable_of(prefix, flag) for flag in flags_of(field)] for field in fields
+    }
+    all_variables = {name for names in variables.values() for name in names}
+    _reject_unknown_environment(prefix, all_variables, environ)
     flag_values = _parse_simple_flags(argv, {field.name for field in fields})
     if flag_values is None:
         flag_values = vars(build_parser(declared, program).parse_args(argv))
     values: dict[str, Any] = {}
     for field in fields:
-        text = _combined(field.type, flag_values.get(field.name))
-        source = f"--{field.name.replace('_', '-')}"
+        text = _combine_repeats(field.type, flag_values.get(field.name))
+        source = _flag_of(field.name)
         set_variables = [name for name in variables[field.name] if name in environ]
         if text is None and set_variables:
             if len({environ[name] for name in set_variables}) > 1:
@@ -95,14 +104,14 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
             if field.name.endswith("listen"):
                 check_address(text, source)
         elif field.default is dataclasses.MISSING:
-            raise ConfigError(f"--{field.name.replace('_', '-')}: Required value")
+            raise ConfigError(f"{_flag_of(field.name)}: Required value")
     try:
         return config(**values)
     except ValueError as error:
         raise ConfigError(str(error)) from error
 
 
-def _combined(hint: Any, texts: Sequence[str] | None) -> str | None:
+def _combine_repeats(hint: Any, texts: Sequence[str] | None) -> str | None:
     """Return the value of a flag that may be repeated: lists accumulate, else the last one wins."""
     if not texts:
         return None
@@ -116,9 +125,9 @@ def _parse_simple_flags(argv: Sequence[str], names: Set[str]) -> dict[str, list[
     """
     flag_values: dict[str, list[str]] = {}
     for argument in argv:
-        flag, is_set, text = argument.partition("=")
+        flag, equals_sign, text = argument.partition("=")
         name = flag.removeprefix("--").replace("-", "_")
-        if not (is_set and name in names and flag == "--" + name.replace("_", "-")):
+        if not (equals_sign and name in names and flag == _flag_of(name)):
             return None
         flag_values.setdefault(name, []).append(text)
     return flag_values
@@ -130,12 +139,12 @@ def overlaid(config: C, program: str, overrides: Mapping[str, str]) -> C:
     `overrides` are flags without their dashes; those unknown to the program are ignored. Raises
     ConfigError.
     """
-    kind: Any = type(config)
+    config_class: Any = type(config)
     names = {name.replace("-", "_"): name for name in overrides}
-    shared_names = [field.name for field in dataclasses.fields(kind) if field.name in names]
+    shared_names = [field.name for field in dataclasses.fields(config_class) if field.name in names]
     flags = [f"--{names[name]}={overrides[names[name]]}" for name in shared_names]
-    parsed = parse(kind, program, flags, {})
-    defaults = kind()
+    parsed = parse(config_class, program, flags, {})
+    defaults = config_class()
     changes = {
         name: getattr(parsed, name)
         for name in shared_names
@@ -147,17 +156,20 @@ def overlaid(config: C, program: str, overrides: Mapping[str, str]) -> C:
 
 def describe(config: object) -> dict[str, str]:
     """Return the effective settings as strings for the first log line, with secrets hidden."""
-    return {
-        field.name: "<hidden>"
-        if field.metadata.get("secret")
-        else _text(getattr(config, field.name))
-        for field in dataclasses.fields(cast("Any", config))
-    }
+    settings = {}
+    for field in dataclasses.fields(cast("Any", config)):
+        is_secret = field.metadata.get("secret")
+        settings[field.name] = (
+            "<hidden>" if is_secret else _format_value(getattr(config, field.name))
+        )
+    return settings
 
 
-def _text(value: object) -> str:
-    if value is None or isinstance(value, bool):
-        return "" if value is None else str(value).lower()
+def _format_value(value: object) -> str:
+    if value is None:
+        return ""
+    if isinstance(value, bool):
+        return str(value).lower()
     return ",".join(map(str, value)) if isinstance(value, tuple) else str(value)
 
 
@@ -184,9 +196,9 @@ def build_parser(config: Hashable, program: str) -> argparse.ArgumentParser:
         " A LIST is comma-separated; repeating its flag adds to it.",
         allow_abbrev=False,
     )
-    for field in sorted(dataclasses.fields(cast("Any", config)), key=lambda each: each.name):
-        help = field.metadata["help"] + _default(field.default)
-        kind = next(iter(get_args(field.type)), field.type)
+    for field in sorted(dataclasses.fields(cast("Any", config)), key=lambda field: field.name):
+        help = field.metadata["help"] + _describe_default(field.default)
+        kind = next(iter(get_args(field.type)), field.type)  # X of `X | None` or `tuple[X, ...]`
         flag_options: dict[str, Any] = {"nargs": "?", "const": "true"} if kind is bool else {}
         parser.add_argument(
             *flags_of(field),
@@ -199,12 +211,12 @@ def build_parser(config: Hashable, program: str) -> argparse.ArgumentParser:
     return parser
 
 
-def _default(value: object) -> str:
+def _describe_default(value: object) -> str:
     if value is dataclasses.MISSING:
         return " (required)"
     if value in (None, "", ()):
         return ""
-    return f" (default {str(value).lower() if isinstance(value, bool) else _text(value)})"
+    return f" (default {_format_value(value)})"
 
 
 def check_address(text: str, source: str) -> None:
@@ -219,13 +231,17 @@ def _check_range(value: object, limits: tuple[float, float], source: str) -> Non
     minimum, maximum = limits
     if not isinstance(value, int | float) or minimum <= value <= maximum:
         return
-    rule = "a number"  # NaN
-    if value < minimum or value > maximum:
-        rule = f"at least {minimum}" if value < minimum else f"at most {maximum}"
+    if value < minimum:
+        rule = f"at least {minimum}"
+    elif value > maximum:
+        rule = f"at most {maximum}"
+    else:  # NaN
+        rule = "a number"
     raise ConfigError(f"{source}: Invalid value: {value}: must be {rule}")
 
 
 def _convert(hint: Any, text: str, source: str) -> Any:
+    """Convert text to the type `hint`. `source` is the flag or variable to name in an error."""
     if get_origin(hint) in (Union, types.UnionType):
         inner = [kind for kind in get_args(hint) if kind is not type(None)]
         return _convert(inner[0], text, source) if text else None

@@ -1,7 +1,8 @@
 """Crash reports, so that a test or a chaos run notices a crash although the service is restarted.
 
-A process that exits with a traceback appends it to the collectors' files. It creates no file:
-without a collector nothing is written.
+A collector is a process inside a `collecting` block, which owns a temporary file. A process that
+exits with a traceback appends it to the files of its collectors. It creates no file, so without a
+collector nothing is written.
 """
 
 import os
@@ -10,21 +11,18 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 VARIABLE = "PYBERNETES_CRASH_REPORTS"
-"""The environment variable that names the file of the collector that started this process or an
-ancestor.
-"""
+"""The environment variable through which processes inherit the path of their collector's file."""
 LINK = "crash-reports"
 """A symlink in a cluster's run directory to the file of a collector that started later."""
 END = "\0"
+"""The terminator of each report in the file."""
 
 links: list[Path] = []
 """The links through which this process reports."""
 
 
 class Fatal(Exception):
-    """An intentional fatal error: the service exits with status 1 and the message, without a crash
-    report.
-    """
+    """An intentional exit with status 1 and this message. It causes no crash report."""
 
 
 def report_through(link: Path) -> None:
@@ -39,8 +37,10 @@ def report(program: str, error: BaseException) -> None:
     text = f"{program} crashed (pid {os.getpid()}):\n{''.join(traceback.format_exception(error))}"
     for path in (os.environ.get(VARIABLE, ""), *map(str, links)):
         # Usually there is no collector. The traceback is in the process's log in any case.
-        with suppress(OSError), open(os.open(path, os.O_WRONLY | os.O_APPEND), "wb", 0) as file:
-            file.write((text + END).encode(errors="backslashreplace"))
+        with suppress(OSError):
+            descriptor = os.open(path, os.O_WRONLY | os.O_APPEND)
+            with open(descriptor, "wb", buffering=0) as file:
+                file.write((text + END).encode(errors="backslashreplace"))
 
 
 @contextmanager
@@ -62,4 +62,9 @@ def collecting(link: Path | None = None) -> Iterator[Callable[[], list[str]]]:
             link.unlink(missing_ok=True)
             link.symlink_to(file.name)
             stack.callback(link.unlink, missing_ok=True)
-        yield lambda: [each for each in file.read().decode(errors="replace").split(END) if each]
+
+        def read_new_reports() -> list[str]:
+            texts = file.read().decode(errors="replace").split(END)
+            return [text for text in texts if text]
+
+        yield read_new_reports

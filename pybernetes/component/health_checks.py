@@ -31,12 +31,16 @@ class HealthChecks:
         self._counts: Counter[tuple[str, str, str]] = Counter()
 
     def respond(self, endpoint: str, segments: list[str], query: Query) -> tuple[int, str] | None:
-        """Return the HTTP status and body for all checks, or the named one; None if unknown."""
+        """Return the HTTP status and body for a request to an endpoint such as `readyz`.
+
+        `segments` is the rest of the path, which may name one check. None means that there is no
+        such check.
+        """
         if segments:
             if len(segments) > 1 or segments[0] not in self._checks:
                 return None
             return format_check(self._run_checks()[segments[0]])
-        excluded = [each for each in query.all("exclude") if each]
+        excluded = [name for name in query.all("exclude") if name]
         return format_checks(endpoint, self._run_checks(), excluded, verbose="verbose" in query)
 
     def metrics(self) -> "Iterator[Metric]":

@@ -27,10 +27,12 @@ class HistogramFamily(Metric):
         name = self.name
         pairs = sorted(zip(self._labels, label_values, strict=True))
         texts = {label: f'{label}="{escape_label(value)}"' for label, value in pairs}
+        # Labels are sorted, so the bucket's bound, `le`, goes between the others.
         before = "".join(f"{text}," for label, text in texts.items() if label < "le")
         after = "".join(f",{text}" for label, text in texts.items() if label > "le")
-        self.lines += [f'{name}_bucket{{{before}le="{le}"{after}}} {n}\n' for le, n in buckets]
-        label_text = f"{{{','.join(texts.values())}}}" if texts else ""
-        self.lines.append(
-            f"{name}_count{label_text} {buckets[-1][1]}\n{name}_sum{label_text} {total}\n"
-        )
+        for bound, count in buckets:
+            self.lines.append(f'{name}_bucket{{{before}le="{bound}"{after}}} {count}\n')
+        label_text = "{" + ",".join(texts.values()) + "}" if texts else ""
+        _, observations = buckets[-1]
+        self.lines.append(f"{name}_count{label_text} {observations}\n")
+        self.lines.append(f"{name}_sum{label_text} {total}\n")

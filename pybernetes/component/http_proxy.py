@@ -26,18 +26,20 @@ def proxy_for(
     """Return the proxy's URL for a destination, None to connect directly. Raises ProxyError."""
     name = f"{scheme.upper()}_PROXY"
     setting = _variable(environment, name)
-    host, address = host.lower(), _address(host)
-    if not setting or host == "localhost" or (address is not None and address.is_loopback):
+    address = _address(host)
+    host = host.lower()
+    is_local = host == "localhost" or (address is not None and address.is_loopback)
+    if not setting or is_local:
         return None
     exceptions = _variable(environment, "NO_PROXY").lower().split(",")
-    if any(_matches(each.strip(), host, address, port) for each in exceptions):
+    if any(_matches(entry.strip(), host, address, port) for entry in exceptions):
         return None
     try:
         url = urlsplit(setting if "://" in setting else f"http://{setting}")
         is_valid = bool(url.hostname) and url.port != 0
     except ValueError:
         is_valid = False
-    if not is_valid:  # the value may hold a password
+    if not is_valid:  # the message omits the value, which may hold a password
         raise ProxyError(f"{name} is not a valid URL")
     if url.scheme not in DEFAULT_PORTS:
         raise ProxyError(f"{name}: only http and https proxies are supported, not {url.scheme}")

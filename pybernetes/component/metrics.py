@@ -63,9 +63,9 @@ class Timings:
 
     def add(self, labels: tuple[str, ...], duration_s: float) -> None:
         """Record one duration."""
-        histogram = self._series.get(labels) or self._series.setdefault(
-            labels, Histogram(self._limits_s)
-        )
+        histogram = self._series.get(labels)
+        if histogram is None:  # another thread may be adding it too
+            histogram = self._series.setdefault(labels, Histogram(self._limits_s))
         histogram.observe(duration_s)
 
     @contextmanager

@@ -32,7 +32,10 @@ class PeerTls:
         *,
         is_insecure: bool = False,
     ) -> None:
-        """Without `ca_pem`, the host's CAs are trusted. Raises OSError."""
+        """`key_pair` is our certificate and key. Without `ca_pem`, the host's CAs are trusted.
+
+        Raises OSError.
+        """
         self._key_pair = key_pair
         self._bundle: Sequence[bytes] = ()
         if is_insecure:
@@ -41,7 +44,9 @@ class PeerTls:
             context, self._bundle = trusting(ca_pem, only_cas=True)
         else:
             context = client_context()
-        self._openssl = self._preferred = self._prepared(context)
+        self._openssl_context = self._configure(context)
+        self._preferred = self._openssl_context
+        """The context that last accepted the server, which is tried first."""
 
     async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]]) -> T:
         """Call `attempt`, which opens a connection, with a context that accepts the server.
@@ -55,18 +60,24 @@ class PeerTls:
             if not self._bundle:
                 raise
             refusal = error
-        second = self._direct if first is self._openssl else self._openssl
+        second = self._own_context if first is self._openssl_context else self._openssl_context
         try:
             result = await attempt(second)
         except ssl.SSLCertVerificationError as error:
-            ours, openssls = (error, refusal) if first is self._openssl else (refusal, error)
-            cause: Any = getattr(ours, "certificate_error", ours)  # aiohttp wraps it
-            raise (openssls if cause.verify_code == UNKNOWN_ISSUER else ours) from None
+            is_openssl_first = first is self._openssl_context
+            openssl_error = refusal if is_openssl_first else error
+            own_error = error if is_openssl_first else refusal
+            cause: Any = getattr(own_error, "certificate_error", own_error)  # aiohttp wraps it
+            # Our own check sees no intermediate CAs, so OpenSSL knows more about the issuer.
+            if cause.verify_code == UNKNOWN_ISSUER:
+                raise openssl_error from None
+            raise own_error from None
         self._preferred = second
         return result
 
     @cached_property
-    def _direct(self) -> ssl.SSLContext:
+    def _own_context(self) -> ssl.SSLContext:
+        """A context in which OpenSSL verifies nothing, and the handshake ends with our check."""
         from .server_certificates import verify  # cryptography is slow to import
 
         bundle = self._bundle
@@ -78,7 +89,7 @@ class PeerTls:
                 host = self.server_hostname
                 verify(leaf or b"", bundle, host or "", SystemClock().now())
 
-        inner = self._prepared(insecure_context())
+        inner = self._configure(insecure_context())
         inner.sslobject_class = Connection
 
         class Context(ssl.SSLContext):
@@ -89,7 +100,7 @@ class PeerTls:
 
         return Context(ssl.PROTOCOL_TLS_CLIENT)
 
-    def _prepared(self, context: ssl.SSLContext) -> ssl.SSLContext:
+    def _configure(self, context: ssl.SSLContext) -> ssl.SSLContext:
         context.hostname_checks_common_name = False  # Go reads only subjectAltName
         context.set_alpn_protocols(_ALPN)
         if self._key_pair is not None:

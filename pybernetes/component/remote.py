@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     import aiohttp
 
 RESPONSE_BYTES_MAX: Final = 64 << 20
-"""An extender may return all nodes of a large cluster; other responses are much smaller."""
+"""The size limit of a response. An extender may return all nodes of a large cluster."""
+ERROR_BYTES_SHOWN: Final = 1000
 
 
 class RemoteError(Exception):
@@ -52,7 +53,7 @@ class Remote:
         self._session: aiohttp.ClientSession | None = None
 
     async def get(self, url: str, shape: Mapping[str, Any]) -> Json:
-        """GET a JSON object, and read it as encoding/json would. Raises RemoteError."""
+        """GET a JSON object, and check it against a shape of `go_json`. Raises RemoteError."""
         raw = await self._request("GET", url, None)
         try:
             document: Json = unmarshal(orjson.loads(raw), shape, folds_case=True)
@@ -103,7 +104,7 @@ class Remote:
             async with await self._tls.connect(attempt) as response:
                 raw = await _read(url, response.content)
                 if not 200 <= response.status < 300:
-                    text = raw[:1000].decode("utf-8", "replace")
+                    text = raw[:ERROR_BYTES_SHOWN].decode("utf-8", "replace")
                     raise RemoteError(
                         f"{response.status} {response.reason}: {text}", response.status
                     )

@@ -52,6 +52,7 @@ class Service:
 GC_THRESHOLDS = (50_000, 20, 100)
 
 Start = Callable[[C, asyncio.TaskGroup, AsyncExitStack], Awaitable[Service]]
+"""Starts a service, given its settings, the group for its tasks and the stack for its clean-up."""
 
 
 class _Stopped(Exception):
@@ -101,7 +102,9 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
     started = asyncio.Event()
     stop = asyncio.Event()
 
-    async def starting(config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
+    async def start_unless_stopped(
+        config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack
+    ) -> Service:
         abort_task = tasks.create_task(_abort_start(stop), name="abort-start")
         service = await _with_gc_tuning(start)(config, tasks, resources)
         abort_task.cancel()
@@ -113,14 +116,14 @@ def run_with(program: str, settings: C, start: Start[C]) -> int:
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stop.set)
         _send_heartbeats(loop)
-        await serve(starting, settings, stop)
+        await serve(start_unless_stopped, settings, stop)
 
     try:
         uvloop.run(main())
     except Exception as error:
         causes = leaves(error)
-        unexpected = [each for each in causes if not isinstance(each, crashes.Fatal)]
-        if any(started.is_set() or isinstance(each, BUGS) for each in unexpected):
+        unexpected = [cause for cause in causes if not isinstance(cause, crashes.Fatal)]
+        if any(started.is_set() or isinstance(cause, BUGS) for cause in unexpected):
             log.exception("crashed")
             crashes.report(program, error)
         for cause in causes:
@@ -145,7 +148,9 @@ def _send_heartbeats(loop: asyncio.AbstractEventLoop) -> None:
 def _with_gc_tuning(start: Start[C]) -> Start[C]:
     """Wrap `start` to freeze startup objects and raise the GC thresholds; cycles are rare."""
 
-    async def started(config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
+    async def start_and_tune(
+        config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack
+    ) -> Service:
         service = await start(config, tasks, resources)
         # A full collection would empty the free lists, which makes a fork copy shared pages.
         gc.collect(1)
@@ -154,11 +159,11 @@ def _with_gc_tuning(start: Start[C]) -> Start[C]:
         tasks.create_task(unused_memory.release_periodically(), name="unused-memory")
         return service
 
-    return started
+    return start_and_tune
 
 
 def _describe(error: BaseException) -> str:
-    """Return one line: the supervisor reports the last line of a log."""
+    """Describe an error in one line, because the supervisor reports the last line of a log."""
     text = " ".join(map(str.strip, str(error).splitlines()))
     hint = "; check the CA, certificate and key files" if isinstance(error, ssl.SSLError) else ""
     return f"{type(error).__name__}: {text}{hint}"

@@ -1,5 +1,6 @@
 """Go's rules for a server certificate that is in a CA bundle, or signed directly by one of its CAs.
 
+`peer_tls.py` applies them to a certificate that OpenSSL has refused.
 Source: Go crypto/x509/verify.go.
 """
 
@@ -64,29 +65,34 @@ def verify(der: bytes, bundle: Iterable[bytes], host: str, now: datetime) -> Non
 
 
 def _parse(pem: bytes) -> Certificate | None:
-    """Return None for a certificate that is malformed or weak, or that we cannot evaluate."""
+    """Parse a certificate; None if it is malformed or weak, or if we cannot evaluate it."""
     try:
         certificate = x509.load_pem_x509_certificate(pem)
         key = certificate.public_key()
         extensions = certificate.extensions
     except _MALFORMED:
         return None
-    is_strong = isinstance(key, ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey) or (
-        isinstance(key, rsa.RSAPublicKey) and key.key_size >= RSA_BITS_MIN
-    )
+    if isinstance(key, rsa.RSAPublicKey):
+        is_strong = key.key_size >= RSA_BITS_MIN
+    else:
+        is_strong = isinstance(key, ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey)
     is_unhandled = any(
-        each.oid in _CONSTRAINTS or (each.critical and each.oid not in _MAY_BE_CRITICAL)
-        for each in extensions
+        extension.oid in _CONSTRAINTS
+        or (extension.critical and extension.oid not in _MAY_BE_CRITICAL)
+        for extension in extensions
     )
     return certificate if is_strong and not is_unhandled else None
 
 
 def _anchors(leaf: Certificate, bundle: Iterable[bytes], now: datetime) -> Iterator[Certificate]:
+    """Yield the certificates of the bundle that vouch for the leaf: itself, or its issuers."""
     for anchor in filter(None, map(_parse, bundle)):
-        if anchor == leaf or (
-            _is_ca(anchor) and _is_current(anchor, now) and _signed(anchor, leaf)
-        ):
+        if anchor == leaf or _is_valid_issuer(anchor, leaf, now):
             yield anchor
+
+
+def _is_valid_issuer(issuer: Certificate, leaf: Certificate, now: datetime) -> bool:
+    return _is_ca(issuer) and _is_current(issuer, now) and _has_signed(issuer, leaf)
 
 
 def _is_ca(certificate: Certificate) -> bool:
@@ -96,7 +102,7 @@ def _is_ca(certificate: Certificate) -> bool:
     return is_ca and (usage is None or usage.key_cert_sign)
 
 
-def _signed(ca: Certificate, leaf: Certificate) -> bool:
+def _has_signed(ca: Certificate, leaf: Certificate) -> bool:
     """Compare the issuer's name and check the signature. Key identifiers do not count."""
     with suppress(InvalidSignature, TypeError, *_MALFORMED):
         leaf.verify_directly_issued_by(ca)
@@ -129,7 +135,7 @@ def _has_name(certificate: Certificate, host: str) -> bool:
 
 
 def _extension(certificate: Certificate, kind: type[E]) -> E | None:
-    values = (each.value for each in certificate.extensions)
+    values = (extension.value for extension in certificate.extensions)
     return next((value for value in values if isinstance(value, kind)), None)
 
 

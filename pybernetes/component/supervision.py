@@ -1,4 +1,8 @@
-"""When a supervised process counts as hung, and when it is restarted. Pure."""
+"""Decides when a supervised process counts as hung, and how soon it is restarted.
+
+A service sends a heartbeat each second. Its supervisor reports heartbeats, periodic liveness checks
+and exits to a `Supervised`, which does no I/O.
+"""
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -16,11 +20,13 @@ services look hung.
 UNRESPONSIVE_CHECKS = 3
 """After this many checks without a heartbeat, a process is unresponsive."""
 HUNG_IDLE_CHECKS = 5
-"""After this many checks without a heartbeat or activity, a process counts as frozen or
-deadlocked.
-"""
+"""After this many checks without a heartbeat or activity, a process counts as hung."""
 HUNG_BUSY_CHECKS = 120
 """The limit for a process that uses the CPU or the disk, as when it loads gigabytes."""
+
+# Thread states, as in /proc/PID/stat.
+_STOPPED_BY_DEBUGGER = "t"
+_BUSY_STATES = frozenset({"R", "D"})  # running, or waiting for the disk
 
 
 @dataclass(slots=True, kw_only=True)
@@ -57,9 +63,9 @@ class Supervised:
 
     def check(self, thread_states: set[str], *, is_held: bool = False) -> None:
         """Count one liveness check. `is_held` says that a user has stopped the process."""
-        self.is_paused = is_held or "t" in thread_states
+        self.is_paused = is_held or _STOPPED_BY_DEBUGGER in thread_states
         self.silent_checks = 0 if self.is_paused else self.silent_checks + 1
-        is_idle = self.silent_checks > 1 and not thread_states & {"R", "D"}
+        is_idle = self.silent_checks > 1 and not thread_states & _BUSY_STATES
         self.idle_checks = self.idle_checks + 1 if is_idle else 0
 
     def back_off(self, now_s: float, *, was_killed: bool) -> None:

@@ -31,7 +31,9 @@ class MovableClock(SystemClock):
     def __init__(self, offset: timedelta = timedelta()) -> None:
         self._moved_at: list[datetime] = []
         self._offsets = [offset]
+        """The initial offset, then the offset after each system time in `_moved_at`."""
         self._timers: dict[_MovableTimer, None] = {}
+        """The pending timers, as an ordered set."""
 
     @property
     def offset(self) -> timedelta:
@@ -49,7 +51,7 @@ class MovableClock(SystemClock):
         """Jump forward. The timers that are then due fire in the loop's next iteration."""
         self._moved_at.append(super().now())
         self._offsets.append(self.offset + duration)
-        for timer in sorted(self._timers, key=lambda each: each.due_s):
+        for timer in sorted(self._timers, key=lambda timer: timer.due_s):
             timer.schedule()
 
     def time(self) -> float:
@@ -62,6 +64,8 @@ class MovableClock(SystemClock):
 
 
 class _MovableTimer:
+    """A timer of the event loop that its clock reschedules after each jump."""
+
     def __init__(
         self,
         clock: MovableClock,
@@ -113,6 +117,7 @@ def timeout(delay_s: float | None) -> AbstractAsyncContextManager[object]:
 @asynccontextmanager
 async def _movable_timeout(clock: MovableClock, delay_s: float) -> AsyncIterator[None]:
     async with asyncio.timeout(None) as scope:
+        # Rescheduling the timeout to time 0 makes it expire at once.
         timer = clock.call_at(clock.time() + delay_s, scope.reschedule, 0)
         try:
             yield

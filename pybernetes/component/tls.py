@@ -80,7 +80,7 @@ def rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     Servers with the same files share one context, so do not modify it.
     """
-    return _shared(_rpc_server_ssl_context, files)
+    return _shared_context(_rpc_server_ssl_context, files)
 
 
 def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
@@ -88,7 +88,7 @@ def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     The context is shared, so do not modify it.
     """
-    return _shared(server_ssl_context, files)
+    return _shared_context(server_ssl_context, files)
 
 
 def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
@@ -98,35 +98,46 @@ def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
     """
     if isinstance(files, Path):
         return _anonymous_ssl_context(files.read_bytes())
-    return _shared(_rpc_client_ssl_context, files)
+    return _shared_context(_rpc_client_ssl_context, files)
 
 
-def _shared(create: Callable[[TlsFiles], ssl.SSLContext], files: TlsFiles) -> ssl.SSLContext:
+def _shared_context(
+    create: Callable[[TlsFiles], ssl.SSLContext], files: TlsFiles
+) -> ssl.SSLContext:
     """Return the same context for the same files, until their contents change.
 
     An added CA is no change: contexts load it themselves, and connections can stay open.
     """
-    directories = {os.path.dirname(each) or "." for each in (files.ca, files.cert, files.key)}
+    directories = {os.path.dirname(path) or "." for path in (files.ca, files.cert, files.key)}
     try:
-        found = frozenset((x.st_dev, x.st_ino, x.st_ctime_ns) for x in map(os.stat, directories))
-    except OSError:  # their last contents remain in use
-        files, pair, bundle = _resolved.__wrapped__(files, None)
+        directory_versions = frozenset(
+            (info.st_dev, info.st_ino, info.st_ctime_ns) for info in map(os.stat, directories)
+        )
+    except OSError:  # bypass the cache; the files' last contents remain in use
+        files, pair, bundle = _resolve_files.__wrapped__(files, None)
     else:
-        files, pair, bundle = _resolved(files, found)
-    return _by_content(create, files)((pair.newest(), bundle.removals()))
+        files, pair, bundle = _resolve_files(files, directory_versions)
+    context_for = _context_cache(create, files)
+    content = (pair.newest(), bundle.removals())
+    return context_for(content)
 
 
 @lru_cache(maxsize=100)
-def _resolved(files: TlsFiles, _directories: Hashable) -> tuple[TlsFiles, KeyPair, CaBundle]:
-    """Follow the links to the files' directories. Cached, since every client checks each second."""
+def _resolve_files(
+    files: TlsFiles, _directory_versions: Hashable
+) -> tuple[TlsFiles, KeyPair, CaBundle]:
+    """Resolve the symlinks in the files' directories; return the files and their readers.
+
+    Every client asks each second, so the result is cached until a directory changes.
+    """
     paths = (files.ca, files.cert, files.key)
-    real = {directory: directory.resolve() for directory in {each.parent for each in paths}}
-    files = TlsFiles(*(real[each.parent] / each.name for each in paths))
+    real = {directory: directory.resolve() for directory in {path.parent for path in paths}}
+    files = TlsFiles(*(real[path.parent] / path.name for path in paths))
     return files, key_pair(files.cert, files.key), ca_bundle(files.ca)
 
 
 @lru_cache(maxsize=300)
-def _by_content(
+def _context_cache(
     create: Callable[[TlsFiles], ssl.SSLContext], files: TlsFiles
 ) -> Callable[[Hashable], ssl.SSLContext]:
     """Return a cache that keeps only the newest context, so that rotation uses no memory."""

@@ -14,8 +14,13 @@ from pybernetes.formats.certificates import certificates_in
 from pybernetes.primitives.dataclass import dataclass
 
 VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
-EXPIRED, UNKNOWN_ISSUER, WRONG_USAGE, WRONG_NAME = 10, 20, 26, 62
-"""OpenSSL's verify codes."""
+
+# OpenSSL's verify codes.
+EXPIRED = 10
+UNKNOWN_ISSUER = 20
+WRONG_USAGE = 26
+WRONG_NAME = 62
+
 HOST_BUNDLES: Final = (
     "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Arch
     "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora, RHEL
@@ -24,8 +29,10 @@ HOST_BUNDLES: Final = (
     "/etc/ssl/cert.pem",  # Alpine
 )
 HOST_DIRECTORIES: Final = "/etc/ssl/certs:/etc/pki/tls/certs"
-_KEY_USAGE, _BASIC_CONSTRAINTS = b"\x06\x03\x55\x1d\x0f", b"\x06\x03\x55\x1d\x13"
-"""The extensions' object identifiers, in DER."""
+
+# The object identifiers of two certificate extensions, in DER.
+_KEY_USAGE = b"\x06\x03\x55\x1d\x0f"
+_BASIC_CONSTRAINTS = b"\x06\x03\x55\x1d\x13"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,8 +52,11 @@ class TlsFiles:
 
 def client_context(*, ca_file: str | Path | None = None) -> ssl.SSLContext:
     """Return a context that trusts the CAs in a file, or else the host's. Raises OSError."""
-    if not ca_file and certificates_in(pem := _host_cas()):
-        return trusting(pem)[0]
+    if not ca_file:
+        pem = _host_cas()
+        if certificates_in(pem):
+            context, _ = trusting(pem)
+            return context
     context = _verifying_context()
     if ca_file:
         context.load_verify_locations(ca_file)
@@ -67,7 +77,9 @@ def trusting(pem: bytes, *, only_cas: bool = False) -> tuple[ssl.SSLContext, lis
         with suppress(ssl.SSLError, ValueError):
             text = certificate.decode("ascii")
             is_left_out = only_cas and _has_only_key_usage(text)
-            (_verifying_context() if is_left_out else context).load_verify_locations(cadata=text)
+            # A throwaway context still checks that the certificate is well-formed.
+            target = _verifying_context() if is_left_out else context
+            target.load_verify_locations(cadata=text)
             loaded.append(certificate)
     if not loaded:
         text = "unable to load root certificates: unable to parse bytes as PEM block"
@@ -76,7 +88,10 @@ def trusting(pem: bytes, *, only_cas: bool = False) -> tuple[ssl.SSLContext, lis
 
 
 def _has_only_key_usage(pem: str) -> bool:
-    """Go requires basicConstraints of a CA; to OpenSSL, a key usage can stand in for them."""
+    """Whether a certificate has a key usage extension, but no basicConstraints.
+
+    Go requires basicConstraints of a CA; to OpenSSL, a key usage can stand in for them.
+    """
     der = ssl.PEM_cert_to_DER_cert(pem)
     return _KEY_USAGE in der and _BASIC_CONSTRAINTS not in der
 
@@ -97,7 +112,7 @@ def _host_cas() -> bytes:
     directories = (os.environ.get("SSL_CERT_DIR") or HOST_DIRECTORIES).split(":")
     files = [bundle, python.cafile or ""]
     contents = []
-    for directory in {os.path.realpath(each) for each in (*directories, python.capath) if each}:
+    for directory in {os.path.realpath(path) for path in (*directories, python.capath) if path}:
         with suppress(OSError):
             files += [os.path.join(directory, name) for name in os.listdir(directory)]
     for file in filter(os.path.isfile, dict.fromkeys(files)):

@@ -2,7 +2,12 @@
 
 Keys are processed in FIFO order. A key is queued at most once and held by at most one worker; a key
 that is added meanwhile is handed out again afterwards. The queue is bounded by the number of
-distinct keys. Source: client-go util/workqueue.
+distinct keys.
+
+Pending work is what the client's `settle` waits for: every key that is queued, held or due for a
+retry, but not one that is only due for a recheck.
+
+Source: client-go util/workqueue.
 """
 
 import asyncio
@@ -21,9 +26,7 @@ K = TypeVar("K", bound=Hashable)
 
 RETRY_INITIAL_S = 0.02
 RETRY_MAX_S = 30.0
-"""The maximum per-key retry backoff: conflicts are retried quickly, and persistent failures stay
-cheap.
-"""
+"""The bounds of a key's backoff: conflicts are retried quickly, and lasting failures stay cheap."""
 
 
 DURATIONS_S = tuple(10.0**exponent for exponent in range(-8, 2))
@@ -47,17 +50,18 @@ class WorkQueue(Generic[K]):
         self._retry_max_s = retry_max_s
         self._rng = rng or random.Random()
         self._ready: deque[K] = deque()
-        # Keys that are queued or will be when their worker is done, with the time they were added.
-        # `_working` has the time at which a worker took each key.
         self._waiting: dict[K, float] = {}
+        """When each key was added that is queued, or will be once its worker is done."""
         self._working: dict[K, float] = {}
+        """When a worker took each key that it holds."""
         self._attempts: dict[K, int] = {}
         self._failures: dict[K, Exception] = {}
-        # each timer with its due time: under 1 ms, uvloop returns a handle that has no `when`
         self._timers: dict[K, tuple[float, timers.Timer]] = {}
-        # keys whose timer counts as pending work, unlike a recheck
+        """Each due time and its timer. Under 1 ms, uvloop returns a handle that has no `when`."""
         self._delayed_work: set[K] = set()
+        """The keys whose timer counts as pending work, unlike a recheck."""
         self._held_back: dict[K, asyncio.TimerHandle] = {}
+        """The keys that `rest` keeps from the workers, with the timers that release them."""
         self._added = asyncio.Event()
         self.adds = 0
         self.retried = 0
@@ -120,8 +124,8 @@ class WorkQueue(Generic[K]):
 
         Only the worker that holds the key may call this.
         """
-        if before := self._held_back.pop(key, None):
-            before.cancel()
+        if earlier_timer := self._held_back.pop(key, None):
+            earlier_timer.cancel()
         self._held_back[key] = asyncio.get_running_loop().call_later(delay_s, self._release, key)
 
     def retry(self, key: K, failure: Exception | None = None) -> None:
@@ -131,12 +135,10 @@ class WorkQueue(Generic[K]):
         attempt = self._attempts.get(key, 0)
         self._attempts[key] = attempt + 1
         self.retried += 1
-        self.add_after(
-            key,
-            delay_s(
-                attempt, initial_s=self._retry_initial_s, max_s=self._retry_max_s, rng=self._rng
-            ),
+        backoff_s = delay_s(
+            attempt, initial_s=self._retry_initial_s, max_s=self._retry_max_s, rng=self._rng
         )
+        self.add_after(key, backoff_s)
 
     def retries(self, key: K) -> int:
         """Return how often `key` was retried since `forget`."""
@@ -175,7 +177,8 @@ class WorkQueue(Generic[K]):
         self.waited_s.observe(now_s - self._waiting.pop(key))
         self._delayed_work.discard(key)
         if key in self._timers:
-            self._timers.pop(key)[1].cancel()
+            _, timer = self._timers.pop(key)
+            timer.cancel()
         self._working[key] = now_s
         return key
 

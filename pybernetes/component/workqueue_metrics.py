@@ -19,33 +19,34 @@ def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Met
     labeled_queues = [((name,), queue) for name, queue in queues]
     now_s = monotonic()
     running_s = [
-        (name, [now_s - since for since in q.working_since_s()]) for name, q in labeled_queues
+        (name, [now_s - since for since in queue.working_since_s()])
+        for name, queue in labeled_queues
     ]
     for suffix, help, values in (
         (
             "depth",
             "Current depth of the work queue.",
-            [(name, len(q)) for name, q in labeled_queues],
+            [(name, len(queue)) for name, queue in labeled_queues],
         ),
         (
             "adds_total",
             "Keys added to the work queue.",
-            [(name, q.adds) for name, q in labeled_queues],
+            [(name, queue.adds) for name, queue in labeled_queues],
         ),
         (
             "retries_total",
             "Retries handled by the work queue.",
-            [(name, q.retried) for name, q in labeled_queues],
+            [(name, queue.retried) for name, queue in labeled_queues],
         ),
         (
             "unfinished_work_seconds",
             "Total seconds of work in progress.",
-            [(name, sum(each)) for name, each in running_s],
+            [(name, sum(durations_s)) for name, durations_s in running_s],
         ),
         (
             "longest_running_processor_seconds",
             "Duration of the longest-running work item.",
-            [(name, max(each, default=0)) for name, each in running_s],
+            [(name, max(durations_s, default=0)) for name, durations_s in running_s],
         ),
     ):
         yield labelled(f"workqueue_{suffix}", help, ("name",), values)
@@ -53,11 +54,11 @@ def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Met
         "workqueue_queue_duration_seconds",
         "Time that a key waits in the work queue.",
         ("name",),
-        [(name, q.waited_s) for name, q in labeled_queues],
+        [(name, queue.waited_s) for name, queue in labeled_queues],
     )
     yield labelled_histogram(
         "workqueue_work_duration_seconds",
         "Time to process a key.",
         ("name",),
-        [(name, q.worked_s) for name, q in labeled_queues],
+        [(name, queue.worked_s) for name, queue in labeled_queues],
     )

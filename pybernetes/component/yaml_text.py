@@ -22,11 +22,17 @@ def parse(text: str | bytes, *, strict: bool = True) -> Any:
     """
     try:
         raw = yaml_values.utf8(text)
-        documents = [each for each in yaml_values.documents(raw) if each[1] is not None]
+        documents = [
+            (line, value) for line, value in yaml_values.documents(raw) if value is not None
+        ]
     except yaml_values.YamlError as error:
         raise ValueError(f"not YAML: {str(error).removeprefix('yaml: ')}") from None
     if len(documents) > 1:
-        raise ValueError(f"line {documents[1][0]}: expected a single document, but found another")
+        line, _ = documents[1]
+        raise ValueError(f"line {line}: expected a single document, but found another")
     if strict and (repeated := yaml_values.duplicates(raw)):
         raise ValueError(repeated.splitlines()[1].strip())
-    return documents[0][1] if documents else None
+    if not documents:
+        return None
+    _, value = documents[0]
+    return value

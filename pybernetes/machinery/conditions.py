@@ -9,7 +9,7 @@ from .resource import Json
 
 
 def get(conditions: Iterable[Mapping[str, Any]] | None, type_: str) -> Mapping[str, Any] | None:
-    """Return the condition of that type."""
+    """Return the condition of that type; None if there is none."""
     return next(
         (condition for condition in conditions or () if condition.get("type") == type_), None
     )
@@ -23,7 +23,10 @@ def is_true(conditions: Iterable[Mapping[str, Any]] | None, type_: str) -> bool:
 
 def is_ready(obj: Any) -> bool:
     """Return whether the Ready condition of a typed object, such as a Node or a Pod, is True."""
-    return any(each.type == "Ready" and each.status == "True" for each in obj.status.conditions)
+    return any(
+        condition.type == "Ready" and condition.status == "True"
+        for condition in obj.status.conditions
+    )
 
 
 def put(
@@ -43,8 +46,9 @@ def put(
     """
     existing = list(conditions or ())
     old = get(existing, type_)
-    is_same = old is not None and old.get("status") == status
-    since = old.get("lastTransitionTime") if old is not None and is_same else None
+    since = None
+    if old is not None and old.get("status") == status:
+        since = old.get("lastTransitionTime")
     new: Json = {
         "type": type_,
         "status": status,

@@ -58,10 +58,13 @@ class ApiError(Exception):
             "metadata": self.metadata,
             "status": "Failure",
             "message": self.message,
-            **({"reason": self.reason} if self.reason else {}),
-            **({"details": self.details} if self.details or self.http_code in (405, 422) else {}),
-            "code": self.http_code,
         }
+        if self.reason:
+            status["reason"] = self.reason
+        always_has_details = self.http_code in (MethodNotAllowed.http_code, Invalid.http_code)
+        if self.details or always_has_details:
+            status["details"] = self.details
+        status["code"] = self.http_code
         return status
 
 
@@ -261,6 +264,7 @@ _CLASSES: tuple[type[ApiError], ...] = (
 )
 _BY_REASON = {cls.reason: cls for cls in _CLASSES} | {"Gone": Gone}
 _BY_CODE = {cls.http_code: cls for cls in reversed(_CLASSES)} | {409: Conflict}
+"""The class for each HTTP code. Of classes that share a code, the first wins, except for 409."""
 
 
 def from_status(status: Mapping[str, Any]) -> ApiError:
@@ -277,8 +281,8 @@ def _error_for(status: Mapping[str, Any]) -> ApiError:
     details = dict(status.get("details") or {})
     if issubclass(cls, Invalid):
         causes = [
-            Cause(c.get("field", ""), c.get("reason", ""), c.get("message", ""))
-            for c in details.pop("causes", None) or ()
+            Cause(cause.get("field", ""), cause.get("reason", ""), cause.get("message", ""))
+            for cause in details.pop("causes", None) or ()
         ]
         return cls(message, causes, details=details)
     if issubclass(cls, TooManyRequests):

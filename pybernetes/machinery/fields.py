@@ -9,7 +9,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .errors import BadRequest
 
-_ESCAPES = {"\\": "\\", ",": ",", "=": "="}
+_ESCAPABLE = frozenset("\\,=")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,46 +50,48 @@ EVERYTHING = FieldSelector()
 
 def parse(text: str) -> FieldSelector:
     """Return the selector. Raises BadRequest if it is malformed."""
-    return FieldSelector(tuple(_term(part, text) for part in _split(text) if part))
+    return FieldSelector(tuple(_parse_term(part, text) for part in _split_terms(text) if part))
 
 
-def _split(text: str) -> list[str]:
+def _split_terms(text: str) -> list[str]:
+    """Split a selector at the commas that are not escaped."""
     parts = []
     start = 0
-    at = 0
-    while at < len(text):
-        if text[at] == "\\":
-            at += 1
-        elif text[at] == ",":
-            parts.append(text[start:at])
-            start = at + 1
-        at += 1
+    position = 0
+    while position < len(text):
+        if text[position] == "\\":
+            position += 1
+        elif text[position] == ",":
+            parts.append(text[start:position])
+            start = position + 1
+        position += 1
     return [*parts, text[start:]]
 
 
-def _term(part: str, text: str) -> Term:
-    for at in range(len(part)):
+def _parse_term(part: str, text: str) -> Term:
+    """Parse one term at its first operator. `text` is the whole selector, for the error message."""
+    for position in range(len(part)):
         for operator, is_negated in (("!=", True), ("==", False), ("=", False)):
-            if part.startswith(operator, at):
-                value = _unescape(part[at + len(operator) :])
-                return Term(part[:at], value, is_negated)
+            if part.startswith(operator, position):
+                value = _unescape(part[position + len(operator) :])
+                return Term(part[:position], value, is_negated)
     raise BadRequest(f"invalid selector: '{text}'; can't understand '{part}'")
 
 
 def _unescape(value: str) -> str:
-    out = []
+    unescaped = []
     characters = iter(value)
     for character in characters:
         if character == "\\":
             escaped = next(characters, "")
-            if escaped not in _ESCAPES or not escaped:
+            if escaped not in _ESCAPABLE:
                 raise BadRequest(f"invalid field selector: invalid escape sequence: \\{escaped}")
-            out.append(escaped)
+            unescaped.append(escaped)
         elif character in ",=":
             raise BadRequest(f"invalid field selector: unescaped character in value: {character}")
         else:
-            out.append(character)
-    return "".join(out)
+            unescaped.append(character)
+    return "".join(unescaped)
 
 
 def _escape(value: str) -> str:

@@ -1,27 +1,35 @@
-"""Host restrictions and their fixes, as events, `up`, `why` and `doctor` report them."""
+"""The settings of a host that keep a feature from working, each with its fix.
+
+An example of such a restriction is a kernel that forbids user namespaces. Events, container
+statuses and the commands `up`, `why` and `doctor` all use these texts. An event or a status has
+only a message to carry a restriction in, so the `parse_` functions recover it from there.
+"""
 
 import re
 from typing import Final, NamedTuple
 
 FIREWALL_REPORT: Final = "firewall.json"
-"""In the proxy's data directory: the restrictions of the host's firewall that it cannot lift.
+"""The file in the proxy's data directory that lists firewall restrictions it cannot lift.
 
 The proxy writes it before it becomes ready, and after each change of the host's firewall.
 """
 RESTART: Final = "pybernetes down && pybernetes up"
 USE_FULL: Final = f"{RESTART} --full"
 FULL_PATH: Final = '"$(command -v pybernetes)"'
-"""For sudo, whose PATH has no virtualenv."""
+"""The `pybernetes` command as sudo needs it: sudo's PATH lacks the virtualenv."""
 WITHOUT_PRIVILEGES: Final = (
     "Without privileges, `up --images never` runs the host's programs without volumes, and"
     " `up --runtime fake` runs no containers"
 )
 THEN_RESTART: Final = " && echo Now restart the cluster"
-"""Ends a fix in an event, which cannot name the cluster."""
+"""The end of a fix in an event, which cannot name the cluster to restart."""
 _USE_ROOT: Final = f"sudo {FULL_PATH} up --name root"
-"""A second cluster: a rootless one cannot become root's."""
+"""The fix that starts a second cluster as root, because a rootless one cannot be converted."""
 _PERSIST: Final = " | sudo tee -a /etc/sysctl.d/60-pybernetes.conf"
-"""Follows a `sysctl`: after a reboot without namespaces, files of subordinate IDs are unusable."""
+"""The suffix that makes a `sysctl` command permanent.
+
+After a reboot without user namespaces, the files that subordinate IDs own would be unusable.
+"""
 
 
 class Restriction(NamedTuple):
@@ -41,18 +49,19 @@ APPARMOR: Final = Restriction(
     "AppArmor restricts unprivileged user namespaces",
     f"sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0{_PERSIST}",
 )
-"""The fix that holds for any program. On the host itself, a profile replaces it if possible."""
+"""This fix works for any program.
+
+A command that runs on the host itself suggests an AppArmor profile instead, if it can.
+"""
 USER_NAMESPACES_OFF: Final = Restriction(
     "unprivileged user namespaces are disabled",
     f"sudo sysctl kernel.unprivileged_userns_clone=1{_PERSIST}",
 )
+_NAMESPACE_KINDS: Final = ("user", "net", "mnt", "pid", "ipc", "uts")
+_RAISED_LIMITS: Final = " ".join(f"user.max_{kind}_namespaces=65536" for kind in _NAMESPACE_KINDS)
 NAMESPACE_LIMIT: Final = Restriction(
     "a limit on namespaces in /proc/sys/user is reached",
-    "sudo sysctl "
-    + " ".join(
-        f"user.max_{each}_namespaces=65536" for each in ("user", "net", "mnt", "pid", "ipc", "uts")
-    )
-    + _PERSIST,
+    f"sudo sysctl {_RAISED_LIMITS}{_PERSIST}",
 )
 UNPRIVILEGED_CONTAINER: Final = Restriction(
     "Pybernetes runs in an unprivileged container, which forbids namespaces and mounts",
@@ -73,12 +82,16 @@ NAMESPACES: Final = (
     SANDBOX,
     NAMESPACES_DENIED,
 )
+"""Every restriction that keeps containers from getting namespaces."""
 LIFTABLE: Final = (APPARMOR.cause, USER_NAMESPACES_OFF.cause, NAMESPACE_LIMIT.cause)
 """The causes whose fix is a command, after which the same cluster only needs a restart."""
 
 # File systems.
 NOEXEC_MOUNT: Final = "mounted with noexec"
-"""Also ends the start error of a container whose program is on such a file system."""
+"""The words for a noexec file system.
+
+They also end the start error of a container whose program is on such a file system.
+"""
 
 # Kernel modules.
 NO_BRIDGE_FILTER: Final = Restriction(
@@ -118,7 +131,9 @@ NEEDS_ROOT: Final = {
     "mountPropagation: Bidirectional": Restriction("only root may mount on the host", _USE_ROOT),
 }
 
-_WAITING: Final = re.compile(r"the container needs namespaces for \w+, but (.*?)\. Fix: .*")
+_WAITING: Final = re.compile(
+    r"the container needs namespaces for \w+, but (?P<cause>.*?)\. Fix: .*"
+)
 
 
 def format_needs_root(field: str) -> str:
@@ -128,7 +143,10 @@ def format_needs_root(field: str) -> str:
 
 def parse_needs_root(message: str) -> tuple[str, Restriction] | None:
     """Return the field and the restriction of a message that ends with `format_needs_root`."""
-    return next((x for x in NEEDS_ROOT.items() if message.endswith(format_needs_root(x[0]))), None)
+    for field, restriction in NEEDS_ROOT.items():
+        if message.endswith(format_needs_root(field)):
+            return field, restriction
+    return None
 
 
 def format_waiting(feature: str, restriction: Restriction) -> str:
@@ -137,15 +155,32 @@ def format_waiting(feature: str, restriction: Restriction) -> str:
 
 
 def parse_waiting(message: str) -> Restriction | None:
-    """Undo `format_waiting`. The whole message must match: others can quote a pod's own text.
+    """Return the restriction in a message of `format_waiting`; None for any other message.
 
-    The fix is always this release's, not the message's.
+    The whole message must match, because other messages can quote a pod's own text. The returned
+    fix always comes from this module, never from the message.
     """
     match = _WAITING.fullmatch(message)
-    return next((each for each in NAMESPACES if match and match[1] == each.cause), None)
+    if match is None:
+        return None
+    for restriction in NAMESPACES:
+        if restriction.cause == match["cause"]:
+            return restriction
+    return None
 
 
 def parse_traced(message: str) -> tuple[str, Restriction] | None:
-    """Split the event "TEXT, because RESTRICTION" of a traced container; the fix is as above."""
-    parts = ((message.rpartition(f", because {each.cause}. Fix: ")[0], each) for each in NAMESPACES)
-    return max((each for each in parts if each[0]), key=lambda each: len(each[0]), default=None)
+    """Split an event message "TEXT, because RESTRICTION"; return None for any other message.
+
+    A container gets such an event when it runs under the system call tracer for lack of namespaces.
+    The last restriction in the message counts, and its fix comes from this module.
+    """
+    restriction_by_text = {}
+    for restriction in NAMESPACES:
+        text, _, _ = message.rpartition(f", because {restriction.cause}. Fix: ")
+        if text:
+            restriction_by_text[text] = restriction
+    if not restriction_by_text:
+        return None
+    longest = max(restriction_by_text, key=len)
+    return longest, restriction_by_text[longest]

@@ -1,4 +1,7 @@
-"""JSON values: nulls and equality. Python's `==` takes `true` for `1` and `false` for `0`."""
+"""Compares JSON values and removes their nulls.
+
+Python's `==` is not enough for JSON, because it takes `true` for `1` and `false` for `0`.
+"""
 
 from typing import Any, Final
 
@@ -7,21 +10,23 @@ import orjson
 _NUMBER_CHARACTERS: Final = b"0123456789+-.e"
 
 
-def equal(one: Any, other: Any) -> bool:
+def equal(left: Any, right: Any) -> bool:
     """Like `==`, but a boolean never equals a number, at any depth. `1` still equals `1.0`."""
-    if one is other:
+    if left is right:
         return True
-    if one != other:
+    if left != right:
         return False
-    if one.__class__ is not dict and one.__class__ is not list:
-        return (one.__class__ is bool) is (other.__class__ is bool)
-    # Encoding is many times faster than a walk. The texts can differ only in numbers and booleans.
+    if left.__class__ is not dict and left.__class__ is not list:
+        return (left.__class__ is bool) is (right.__class__ is bool)
+    # The values are `==`, so their JSON can differ only as `1`, `1.0` and `true` do. With the
+    # numbers removed, only a boolean in place of a number still shows. Encoding is many times
+    # faster than walking both trees.
     try:
-        text = orjson.dumps(one, option=orjson.OPT_SORT_KEYS)
-        other_text = orjson.dumps(other, option=orjson.OPT_SORT_KEYS)
+        left_text = orjson.dumps(left, option=orjson.OPT_SORT_KEYS)
+        right_text = orjson.dumps(right, option=orjson.OPT_SORT_KEYS)
     except orjson.JSONEncodeError:  # nested too deeply to be stored; its write fails later
         return True
-    return text == other_text or _without_numbers(text) == _without_numbers(other_text)
+    return left_text == right_text or _without_numbers(left_text) == _without_numbers(right_text)
 
 
 def _without_numbers(text: bytes) -> bytes:
@@ -29,7 +34,7 @@ def _without_numbers(text: bytes) -> bytes:
 
 
 def without_nulls(tree: Any) -> Any:
-    """Return a tree as Go decodes it into a struct, where null is the default."""
+    """Return a copy without null members, which Go treats as unset when it decodes a struct."""
     if isinstance(tree, dict):
         return {key: without_nulls(value) for key, value in tree.items() if value is not None}
     return [*map(without_nulls, tree)] if isinstance(tree, list) else tree

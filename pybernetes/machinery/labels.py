@@ -38,9 +38,9 @@ class Requirement:
             case "!":
                 return label_value is None
             case _:
-                return label_value is not None and self._compares(label_value)
+                return label_value is not None and self._is_within_bound(label_value)
 
-    def _compares(self, label_value: str) -> bool:
+    def _is_within_bound(self, label_value: str) -> bool:
         try:
             number = int(label_value)
         except ValueError:
@@ -96,7 +96,9 @@ def parse(text: str) -> Selector:
     """
     if not text.strip():
         return EVERYTHING
-    return Selector(tuple(sorted(_Parser(text).requirements(), key=lambda found: found.key)))
+    return Selector(
+        tuple(sorted(_Parser(text).requirements(), key=lambda requirement: requirement.key))
+    )
 
 
 def from_label_selector(selector: Any) -> Selector:
@@ -122,8 +124,10 @@ def from_label_selector(selector: Any) -> Selector:
             (expression.key, expression.operator, expression.values or ())
             for expression in selector.match_expressions
         )
-    expression = [*from_map(labels).requirements, *(_expression(*parts) for parts in expressions)]
-    return Selector(tuple(sorted(expression, key=lambda requirement: requirement.key)))
+    requirements = list(from_map(labels).requirements)
+    for key, operator, values in expressions:
+        requirements.append(_from_expression(key, operator, values))
+    return Selector(tuple(sorted(requirements, key=lambda requirement: requirement.key)))
 
 
 def from_map(labels: Mapping[str, str]) -> Selector:
@@ -131,7 +135,7 @@ def from_map(labels: Mapping[str, str]) -> Selector:
     return Selector(tuple(Requirement(key, "=", (labels[key],)) for key in sorted(labels)))
 
 
-def _expression(key: str, operator: str, values: Iterable[str]) -> Requirement:
+def _from_expression(key: str, operator: str, values: Iterable[str]) -> Requirement:
     try:
         return Requirement(key, _OPERATORS[operator], tuple(values))
     except KeyError:
@@ -142,9 +146,8 @@ class _Parser:
     """A recursive-descent parser of one level: requirements separated by commas."""
 
     def __init__(self, text: str) -> None:
-        self._text = text
         self._tokens = _tokens(text)
-        self._at = 0
+        self._position = 0
 
     def requirements(self) -> Iterator[Requirement]:
         while True:
@@ -193,6 +196,7 @@ class _Parser:
         return token
 
     def _values(self, key: str) -> tuple[str, ...]:
+        """Parse `(a,b)`. An omitted value, as in `()` or `(a,)`, is the empty string."""
         self._expect("(")
         values = []
         while self._peek() != ")":
@@ -216,11 +220,11 @@ class _Parser:
         return token
 
     def _peek(self) -> str:
-        return self._tokens[self._at]
+        return self._tokens[self._position]
 
     def _next(self) -> str:
-        token = self._tokens[self._at]
-        self._at = min(self._at + 1, len(self._tokens) - 1)
+        token = self._tokens[self._position]
+        self._position = min(self._position + 1, len(self._tokens) - 1)
         return token
 
     def _expect(self, token: str) -> None:

@@ -78,7 +78,7 @@ def dns1123_label(value: str) -> Messages:
     """Check a DNS label, such as a namespace or container name."""
     messages = _check(value, DNS1123_LABEL_LENGTH_MAX, _LABEL, _LABEL_RULE, "my-name", "123-abc")
     if "." in value and re.fullmatch(_SUBDOMAIN, value):
-        return (*messages[:-1], "must not contain dots")
+        return (*messages[:-1], "must not contain dots")  # in place of the regex's message
     return messages
 
 
@@ -143,7 +143,7 @@ def label_value(value: str) -> Messages:
 
 def config_key(value: str) -> Messages:
     """Check a key of a ConfigMap's or a Secret's data, which becomes a file's name."""
-    if _compiled(_USUAL_CONFIG_KEY).fullmatch(value):
+    if _compiled(_USUAL_CONFIG_KEY).fullmatch(value):  # the fast path
         return ()
     messages = _check(
         value,
@@ -239,6 +239,7 @@ _compiled = cache(re.compile)
 
 
 def _check(value: str, length_max: int, regex: str, rule: str, *examples: str) -> Messages:
+    """Check a value's length and pattern. `rule` and `examples` go into the error message."""
     messages = (_too_long(length_max),) if len(value) > length_max else ()
     if _compiled(regex).fullmatch(value):
         return messages

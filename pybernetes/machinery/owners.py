@@ -17,11 +17,9 @@ def reference(resource: Resource, name: str, uid: str, *, controller: bool = Tru
         "name": name,
         "uid": uid,
     }
-    return (
-        owner_reference | {"controller": True, "blockOwnerDeletion": True}
-        if controller
-        else owner_reference
-    )
+    if controller:
+        owner_reference |= {"controller": True, "blockOwnerDeletion": True}
+    return owner_reference
 
 
 def references(obj: Mapping[str, Any]) -> list[Json]:

@@ -70,7 +70,8 @@ def apply_json_patch(target: Any, operations: Any) -> Any:
         if not isinstance(operation, Mapping):
             raise BadRequest("an operation of a JSON patch must be an object")
         if operation.get("op") == "copy":
-            copied_bytes += len(_encode(_get(target, _pointer(operation, "from"))))
+            copied = _get(target, _pointer(operation, "from"))
+            copied_bytes += len(_encode(copied))
             if copied_bytes > COPIED_BYTES_MAX:
                 raise not_applicable()
         target = _apply(target, operation)
@@ -143,8 +144,8 @@ def _edit(node: Any, path: Sequence[str], op: str, value: Any) -> Any:
         raise not_applicable()
     items = list(node)
     if rest:
-        at = _index(key, len(node))
-        items[at] = _edit(node[at], rest, op, value)
+        index = _index(key, len(node))
+        items[index] = _edit(node[index], rest, op, value)
     elif op == "add":
         items.insert(len(node) if key == "-" else _index(key, len(node) + 1), value)
     elif op == "remove":
@@ -156,23 +157,25 @@ def _edit(node: Any, path: Sequence[str], op: str, value: Any) -> Any:
 
 def _index(key: str, size: int) -> int:
     """Resolve an index into a list of `size` items; negative ones count from the end."""
-    at = int(key) if _INTEGER.fullmatch(key) else size
-    if not -size <= at < size:
+    if not _INTEGER.fullmatch(key):
         raise not_applicable()
-    return at % size
+    index = int(key)
+    if not -size <= index < size:
+        raise not_applicable()
+    return index % size
 
 
 def _get(node: Any, path: Sequence[str]) -> Any:
     """Return the value at a path; None if only the last member is missing."""
     *parents, last = path
     for key in parents:
-        node = _step(node, key)
+        node = _child(node, key)
         if node is None:
             raise not_applicable()
-    return _step(node, last)
+    return _child(node, last)
 
 
-def _step(node: Any, key: str) -> Any:
+def _child(node: Any, key: str) -> Any:
     if isinstance(node, Mapping):
         return node.get(key)
     if isinstance(node, list):

@@ -1,4 +1,7 @@
-"""Quantities: `1500m`, `2Gi`, `1e3`.
+"""Parses and formats resource quantities, such as `1500m`, `2Gi` and `1e3`.
+
+A quantity has an amount and a form, which is its notation: a binary suffix, a decimal suffix or an
+exponent. Formatting keeps the form.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/resource/quantity.go.
 """
@@ -11,7 +14,9 @@ from typing import Any
 from pybernetes.primitives.memo import memoized
 
 _BINARY = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
+"""The power of two that each binary suffix stands for."""
 _DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
+"""The power of ten that each decimal suffix stands for."""
 _SUFFIX_OF_EXPONENT = {exponent: suffix for suffix, exponent in _DECIMAL.items()}
 _SYNTAX = re.compile(
     r"(?P<sign>[+-]?)0*(?P<whole>[0-9]*)(?:\.(?P<fraction>[0-9]*))?"
@@ -30,16 +35,19 @@ _TEXT_LENGTH_MAX = 100
 
 _FORM_BINARY, _FORM_DECIMAL, _FORM_EXPONENT = range(3)
 
-_PLAIN_MIN, _PLAIN_MAX = 1e-6, 1e21
+_PLAIN_MIN = 1e-6
+_PLAIN_MAX = 1e21
 """The range in which Go formats a float without an exponent."""
 
 _DIGITS_MAX = 18
 _BINARY_DIGITS_MAX = 14
+"""The most digits that Kubernetes parses straight into an int64, in decimal and binary form."""
 
 
 def parse(value: str | int | float) -> Decimal:
     """Return the exact amount, rounded away from zero at nano. Raises ValueError if malformed."""
-    return _parse(value if isinstance(value, str) else _text(value))[0]
+    amount, _ = _parse(value if isinstance(value, str) else _text(value))
+    return amount
 
 
 def canonical(value: str | int | float) -> str:
@@ -48,12 +56,12 @@ def canonical(value: str | int | float) -> str:
 
 
 def milli(value: str | int | float) -> int:
-    """Return thousandths, rounded up: CPU."""
+    """Return the amount in thousandths, rounded up, as for millicores. Kubernetes: `MilliValue`."""
     return int((parse(value) * 1000).to_integral_value(ROUND_CEILING))
 
 
 def value(quantity: str | int | float) -> int:
-    """Return whole units, rounded up: bytes."""
+    """Return the amount in whole units, rounded up, as for bytes."""
     return int(parse(quantity).to_integral_value(ROUND_CEILING))
 
 
@@ -64,15 +72,16 @@ def is_whole(quantity: str) -> bool:
     """
     _, whole, fraction, suffix = _split(quantity)
     if suffix in _BINARY:
-        return not fraction and len(whole or "0") <= _BINARY_DIGITS_MAX - _BINARY[suffix] * 3 // 10
-    exponent = _DECIMAL[suffix] if suffix in _DECIMAL else int(suffix[1:])
+        return not fraction and len(whole or "0") <= _binary_digits_max(suffix)
+    exponent = _decimal_exponent(suffix)
     digits = len(whole or "0") + len(fraction)
     return digits <= _DIGITS_MAX and exponent >= len(fraction) and abs(parse(quantity)) < 2**63
 
 
 def format_like(amount: Decimal, other: str | int | float) -> str:
     """Format an amount canonically in the notation of `other`: `4Mi` if that is `1Gi`."""
-    return _format(amount, _parse(_text(other))[1])
+    _, form = _parse(_text(other))
+    return _format(amount, form)
 
 
 @memoized
@@ -94,6 +103,7 @@ def _text(value: str | int | float) -> str:
 
 @memoized
 def _parse(text: str) -> tuple[Decimal, int]:
+    """Return a quantity's amount and its form. Kubernetes: `ParseQuantity`."""
     sign, whole, fraction, suffix = _split(text)
     number = Decimal(f"{sign}{whole or 0}.{fraction}")
     if suffix in _BINARY:
@@ -122,6 +132,16 @@ def _split(text: str) -> tuple[str, str, str, str]:
     return match["sign"], match["whole"], match["fraction"] or "", suffix
 
 
+def _binary_digits_max(suffix: str) -> int:
+    """Return how many digits surely fit an int64 before a suffix: ten bits take three digits."""
+    return _BINARY_DIGITS_MAX - _BINARY[suffix] * 3 // 10
+
+
+def _decimal_exponent(suffix: str) -> int:
+    """Return the power of ten of a suffix such as `k` or `e3`."""
+    return _DECIMAL[suffix] if suffix in _DECIMAL else int(suffix[1:])
+
+
 @memoized
 def _canonical(text: str) -> str:
     return text if _passes_as_canonical(text) else _format(*_parse(text))
@@ -134,9 +154,9 @@ def _passes_as_canonical(text: str) -> bool:
     """
     _, whole, fraction, suffix = _split(text)
     if suffix in _BINARY:
-        digits_max = _BINARY_DIGITS_MAX - _BINARY[suffix] * 3 // 10
+        digits_max = _binary_digits_max(suffix)
         return not fraction and len(whole) <= digits_max and int(whole or 0) % 8 != 0
-    exponent = _DECIMAL[suffix] if suffix in _DECIMAL else int(suffix[1:])
+    exponent = _decimal_exponent(suffix)
     digits = whole + fraction
     scale = exponent - len(fraction)
     return (
@@ -149,37 +169,44 @@ def _passes_as_canonical(text: str) -> bool:
 
 
 def _format(amount: Decimal, form: int) -> str:
+    """Format an amount as an integer with the largest suffix of its form that allows it.
+
+    A binary amount that is below 1Ki or has a fraction gets a decimal suffix.
+    """
     if not amount:
         return "0"
     if form == _FORM_BINARY and abs(amount) >= 1024 and amount == amount.to_integral_value():
-        return _binary(int(amount))
+        return _format_binary(int(amount))
     sign, digits, exponent = amount.as_tuple()
     assert isinstance(exponent, int)
     mantissa = int("".join(map(str, digits)))
     while mantissa % 10 == 0:
         mantissa //= 10
         exponent += 1
-    shift = exponent % 3
-    mantissa = mantissa * 10**shift
-    exponent = exponent - shift
+    shift = exponent % 3  # suffixes exist only for multiples of three
+    mantissa *= 10**shift
+    exponent -= shift
     if form == _FORM_EXPONENT:
         suffix = f"e{exponent}" if exponent else ""
     else:
-        excess = max(0, exponent - _DECIMAL["E"])
+        excess = max(0, exponent - _DECIMAL["E"])  # E is the largest suffix
         mantissa *= 10**excess
         suffix = _SUFFIX_OF_EXPONENT[exponent - excess]
     return f"{'-' if sign else ''}{mantissa}{suffix}"
 
 
-def _binary(amount: int) -> str:
+def _format_binary(amount: int) -> str:
     suffix = ""
     for candidate, bits in _BINARY.items():
         if amount % (1 << bits):
             break
         suffix = candidate
-    return f"{amount >> _BINARY[suffix] if suffix else amount}{suffix}"
+    mantissa = amount >> _BINARY.get(suffix, 0)
+    return f"{mantissa}{suffix}"
 
 
-def are_equal(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+def are_equal(left: Mapping[str, Any], right: Mapping[str, Any]) -> bool:
     """Return whether two resource lists have the same amounts, however they are written."""
-    return one.keys() == other.keys() and all(parse(one[key]) == parse(other[key]) for key in one)
+    return left.keys() == right.keys() and all(
+        parse(left[key]) == parse(right[key]) for key in left
+    )

@@ -1,4 +1,7 @@
-"""Reads `releases.toml`, whose header explains the keys."""
+"""Loads `releases.toml`, the table of what differs between the Kubernetes releases we emulate.
+
+The header of that file explains its keys. `releases.py` answers questions from the table.
+"""
 
 import tomllib
 from collections.abc import Mapping
@@ -16,10 +19,11 @@ class Feature:
     """What a release or a feature gate adds to the API."""
 
     name: str
+    """The name of the gate, or a release such as `1.33`."""
     history: str
-    """Such as `31- 33+ 35!`: off from 1.31, on from 1.33, locked from 1.35."""
+    """The states by release. `31- 33+ 35!` is off from 1.31, on from 1.33, locked from 1.35."""
     lists: Mapping[str, list[str]]
-    """The entry's other keys."""
+    """The parts of the API that belong to the feature, under keys such as `fields`."""
 
     @property
     def is_gate(self) -> bool:
@@ -27,9 +31,13 @@ class Feature:
         return not self.name[0].isdigit()
 
     def state(self, minor: int) -> str:
-        """Return `-`, `+` or `!`; empty before the feature existed."""
-        steps = [step for step in self.history.split() if int(step[:-1]) <= minor]
-        return steps[-1][-1] if steps else ""
+        """Return the state in a release: `-` (off), `+` (on), `!` (locked on), "" (absent)."""
+        state = ""
+        for step in self.history.split():
+            since_minor = int(step[:-1])
+            if since_minor <= minor:
+                state = step[-1]
+        return state
 
     def is_on(self, minor: int) -> bool:
         """Whether the feature is on by default in a release."""
@@ -38,14 +46,16 @@ class Feature:
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """All features."""
+    """The contents of `releases.toml`."""
 
     releases: tuple[Feature, ...]
     """What arrived, or was removed, without a gate."""
     gates: Mapping[str, Feature]
+    """The feature gates that a user can switch, by name."""
     fixed: Mapping[str, Feature]
     """The gates that cannot be switched."""
     unimplemented: frozenset[str]
+    """The gates whose feature Pybernetes lacks."""
 
 
 @cache
@@ -56,14 +66,20 @@ def load() -> Table:
     for minor, lists in tree["since"].items():
         releases.append(Feature(f"1.{minor}", f"{minor}!", lists))
         if removed := lists.pop("removed", None):
+            # Removed fields are a feature that is on until this release.
             releases.append(Feature(f"1.{minor} removed", f"0+ {minor}-", {"fields": removed}))
+    gates = {}
+    for name, entry in tree["gates"].items():
+        history = entry.pop("history")
+        gates[name] = Feature(name, history, lists=entry)
+    fixed = {
+        name: Feature(name, history, lists={})
+        for history, names in tree["fixed"].items()
+        for name in names.split()
+    }
     return Table(
-        tuple(releases),
-        {name: Feature(name, entry.pop("history"), entry) for name, entry in tree["gates"].items()},
-        {
-            name: Feature(name, history, {})
-            for history, names in tree["fixed"].items()
-            for name in names.split()
-        },
-        frozenset(tree["unimplemented"].split()),
+        releases=tuple(releases),
+        gates=gates,
+        fixed=fixed,
+        unimplemented=frozenset(tree["unimplemented"].split()),
     )

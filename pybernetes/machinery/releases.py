@@ -1,6 +1,8 @@
 """The Kubernetes release whose API a cluster emulates, and its feature gates.
 
-The differences between releases are in `releases.toml`.
+Our API is that of the latest release. An older one is emulated by leaving out its missing features.
+A feature is what a feature gate or a release adds; the table in `releases.toml` lists them all. A
+release is identified by its minor version: 31 is Kubernetes 1.31.
 """
 
 import re
@@ -26,15 +28,16 @@ class Release:
 
     minor: int = 36
     switched: tuple[tuple[str, bool], ...] = ()
+    """The name and the value of each gate that differs from its default."""
 
     @property
     def name(self) -> str:
-        """Such as `1.31`."""
+        """The version without a patch level, such as `1.31`."""
         return f"1.{self.minor}"
 
     @property
     def git_version(self) -> str:
-        """Such as `v1.31.0`."""
+        """The full version, such as `v1.31.0`."""
         return f"v{self.name}.0"
 
     @property
@@ -48,20 +51,29 @@ class Release:
 
     @cached_property
     def missing(self) -> "tuple[Feature, ...]":
-        """The features that are off or have not yet arrived."""
+        """The features that are off, have not yet arrived, or need another such feature."""
         table = _table()
         switched = dict(self.switched)
         features = (*table.releases, *table.gates.values())
-        off = {one.name for one in features if not switched.get(one.name, one.is_on(self.minor))}
+        off = {
+            feature.name
+            for feature in features
+            if not switched.get(feature.name, feature.is_on(self.minor))
+        }
         return tuple(
-            one for one in features if not off.isdisjoint([one.name, *one.lists.get("needs", ())])
+            feature
+            for feature in features
+            if not off.isdisjoint([feature.name, *feature.lists.get("needs", ())])
         )
 
     @cached_property
     def _is_missing(self) -> dict[str, bool]:
         table = _table()
         missing = {feature.name for feature in self.missing}
-        return {one.name: one.name in missing for one in (*table.releases, *table.gates.values())}
+        return {
+            feature.name: feature.name in missing
+            for feature in (*table.releases, *table.gates.values())
+        }
 
     def without(self, key: str) -> list[str]:
         """Return what the missing features list under a key of the table, such as `fields`."""
@@ -73,12 +85,15 @@ class Release:
 
     def serves(self, group: str, plural: str, version: str = "") -> bool:
         """Whether the API has a built-in resource, such as `pods` or `pods/resize`."""
+        # The table names a whole group, one version of a group, or one resource.
         names = {f"{group}/", f"{group}/{version}/", f"{group}/{plural}"} if group else {plural}
         return names.isdisjoint(self.without("resources"))
 
     def warnings(self, texts: Sequence[str]) -> list[str]:
         """Return the API warnings of the latest release as this one sends them."""
-        for pattern in self.without("warnings") if texts else ():
+        if not texts:
+            return []
+        for pattern in self.without("warnings"):
             texts = [re.sub(pattern, "", text, flags=re.DOTALL) for text in texts]
         return [text for text in texts if text]
 
@@ -100,24 +115,24 @@ def nearest(version: str) -> tuple[int, bool]:
     """Return the nearest supported minor version, and whether it is exact. Raises ValueError."""
     if version == "latest":
         return LATEST, True
-    found = re.fullmatch(r"v?1\.([0-9]{1,3})(\.([0-9]+|x))?", version or DEFAULT.name)
-    if not found:
+    match = re.fullmatch(r"v?1\.(?P<minor>[0-9]{1,3})(\.([0-9]+|x))?", version or DEFAULT.name)
+    if not match:
         raise ValueError(_UNSUPPORTED.format(version))
-    minor = min(max(int(found[1]), OLDEST), LATEST)
-    return minor, minor == int(found[1])
+    requested = int(match["minor"])
+    minor = min(max(requested, OLDEST), LATEST)
+    return minor, minor == requested
 
 
 def gate_problem(minor: int, gate: str, enabled: bool) -> str:
-    """Why a feature gate cannot have this value in a release; empty if it can."""
+    """Return why a feature gate cannot have this value in a release; "" if it can."""
     table = _table()
     subject = f"feature gate {gate}"
     if gate in table.unimplemented and enabled:
         return f"{subject} is not implemented"
     if fixed := table.fixed.get(gate):
-        if (
-            enabled in (fixed.is_on(minor), fixed.is_on(max(minor, DEFAULT.minor)))
-            or gate in table.unimplemented
-        ):
+        # A fixed gate may only be set to its default, in this release or in a later DEFAULT.
+        defaults = (fixed.is_on(minor), fixed.is_on(max(minor, DEFAULT.minor)))
+        if enabled in defaults or gate in table.unimplemented:
             return ""
         return f"{subject} is not implemented" if enabled else f"{subject} cannot be disabled"
     feature = table.gates.get(gate)
@@ -129,9 +144,11 @@ def gate_problem(minor: int, gate: str, enabled: bool) -> str:
         return f"{subject} does not exist in Kubernetes 1.{minor}"
     if feature.state(minor) == "!":
         return f"{subject} is locked to true in Kubernetes 1.{minor}"
-    release = Release(minor, ((gate, enabled),))
-    resources = feature.lists.get("resources", ())
-    if enabled and (release.disables(gate) or {*release.without("resources")} & {*resources}):
+    if not enabled:
+        return ""
+    release = Release(minor, switched=((gate, enabled),))
+    resources = set(feature.lists.get("resources", ()))
+    if release.disables(gate) or resources.intersection(release.without("resources")):
         return f"{subject} needs an alpha or beta API in Kubernetes 1.{minor}, which is not served"
     return ""
 

@@ -11,6 +11,7 @@ from typing import Final, NoReturn
 _COMMON_FORMAT: Final = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}T(?:[01][0-9]|2[0-3]):[0-9]{2}:[0-9]{2}(\.[0-9]{6})?Z"
 )
+"""The form that nearly all timestamps have. Its group is the microseconds."""
 _DATE_AND_TIME: Final = (
     ("2006", re.compile("[0-9]{4}"), "year", 1, 9999),
     ("-", re.compile("-"), "", 0, 0),
@@ -24,13 +25,18 @@ _DATE_AND_TIME: Final = (
     (":", re.compile(":"), "", 0, 0),
     ("05", re.compile("[0-9]{2}"), "second", 0, 59),
 )
-"""Each element of Go's layout, with its pattern, its name and the bounds of its value."""
+"""The elements of a timestamp: (text in Go's layout, pattern, name, minimum, maximum).
+
+A Go layout describes a format by how it writes 2006-01-02T15:04:05. An element without a name has
+no range to check.
+"""
 
 _ANY_FRACTION: Final = ("", re.compile("(?:[.,][0-9]+)?"))
 _MICROSECONDS: Final = (".000000", re.compile("[.,][0-9]{6}"))
 _ZONE: Final = ("Z07:00", re.compile("Z|[+-][0-9]{2}:[0-9]{2}"))
+"""The elements after the seconds: (text in Go's layout, pattern)."""
 
-
+_DATE_AND_TIME_LENGTH: Final = len("2006-01-02T15:04:05")
 SPAN_MAX_S: Final = 100 * 365 * 86_400
 
 
@@ -41,12 +47,12 @@ def span(seconds: int) -> timedelta:
 
 def format(timestamp: datetime) -> str:
     """Format as a meta/v1 Time, `2006-01-02T15:04:05Z`, truncating the fraction."""
-    return timestamp.astimezone(UTC).isoformat()[:19] + "Z"
+    return timestamp.astimezone(UTC).isoformat()[:_DATE_AND_TIME_LENGTH] + "Z"
 
 
 def format_micro(timestamp: datetime) -> str:
     """Return meta/v1 MicroTime: `2006-01-02T15:04:05.000000Z`."""
-    return timestamp.astimezone(UTC).isoformat(timespec="microseconds")[:-6] + "Z"
+    return timestamp.astimezone(UTC).isoformat(timespec="microseconds").removesuffix("+00:00") + "Z"
 
 
 def format_http(timestamp: datetime) -> str:
@@ -65,21 +71,22 @@ def parse(text: str) -> datetime:
             return datetime.fromisoformat(text)
         except ValueError:
             pass  # the slow path produces Go's error message
-    return _read(text, _ANY_FRACTION)
+    return _parse_by_elements(text, _ANY_FRACTION)
 
 
 def parse_micro(text: str) -> datetime:
     """Parse a meta/v1 MicroTime: like `parse`, but six decimals are required."""
     common = _COMMON_FORMAT.fullmatch(text)
-    return parse(text) if common and common[1] else _read(text, _MICROSECONDS)
+    has_microseconds = common and common[1]
+    return parse(text) if has_microseconds else _parse_by_elements(text, _MICROSECONDS)
 
 
 def quoted(text: str) -> str:
     """Quote a text as the errors of Go's time package do."""
-    return '"' + "".join(map(_escaped, text)) + '"'
+    return '"' + "".join(map(_escape, text)) + '"'
 
 
-def _escaped(character: str) -> str:
+def _escape(character: str) -> str:
     if character in '"\\':
         return "\\" + character
     if " " <= character <= "\x7f":
@@ -87,37 +94,40 @@ def _escaped(character: str) -> str:
     return "".join(f"\\x{byte:02x}" for byte in character.encode(errors="replace"))
 
 
-def _read(text: str, fraction: tuple[str, re.Pattern[str]]) -> datetime:
+def _parse_by_elements(text: str, fraction: tuple[str, re.Pattern[str]]) -> datetime:
     """Parse a timestamp element by element, as Go does."""
-    layout = f"2006-01-02T15:04:05{fraction[0]}Z07:00"
+    fraction_layout, _ = fraction
+    layout = f"2006-01-02T15:04:05{fraction_layout}Z07:00"
 
     def refuse(why: str) -> NoReturn:
         raise ValueError(f"parsing time {quoted(text)}{why}")
 
-    def take(at: int, element: str, pattern: re.Pattern[str]) -> str:
-        match = pattern.match(text, at)
+    def take(position: int, element: str, pattern: re.Pattern[str]) -> str:
+        match = pattern.match(text, position)
         if match is None:
-            rest = f"cannot parse {quoted(text[at:])} as {quoted(element)}"
+            rest = f"cannot parse {quoted(text[position:])} as {quoted(element)}"
             refuse(f" as {quoted(layout)}: {rest}")
         return match[0]
 
-    at = 0
+    position = 0
     numbers = []
     for element, pattern, name, low, high in _DATE_AND_TIME:
-        token = take(at, element, pattern)
-        at += len(token)
+        token = take(position, element, pattern)
+        position += len(token)
         if token.isdigit():
             numbers.append(int(token))
             if name and not low <= numbers[-1] <= high:
                 refuse(f": {name} out of range")
-    decimals = take(at, *fraction)
-    at += len(decimals)
-    zone = take(at, *_ZONE)
-    hours, minutes = (int(zone[1:3]), int(zone[4:])) if zone != "Z" else (0, 0)
+    decimals = take(position, *fraction)
+    position += len(decimals)
+    zone = take(position, *_ZONE)
+    hours = minutes = 0
+    if zone != "Z":
+        hours, minutes = map(int, zone[1:].split(":"))
     for name, number, maximum in (("hour", hours, 24), ("minute", minutes, 60)):
         if number > maximum:
             refuse(f": time zone offset {name} out of range")
-    if rest := text[at + len(zone) :]:
+    if rest := text[position + len(zone) :]:
         refuse(f": extra text: {quoted(rest)}")
     year, month, day, hour, minute, second = numbers
     offset = timedelta(hours=hours, minutes=minutes)

@@ -25,7 +25,8 @@ MISSING = dataclasses.MISSING
 def _build(
     cls: type, *, frozen: bool = False, eq: bool = True, slots: bool = False, kw_only: bool = False
 ) -> type:
-    # otherwise dataclasses derives one from the signature, which is slow
+    """Let the standard library collect the fields, then add the methods that the class lacks."""
+    # Without a docstring, `dataclasses` derives one from the signature, which is slow.
     cls.__doc__ = cls.__doc__ or cls.__name__
     define: Any = dataclasses.dataclass(
         init=False, repr=False, eq=False, slots=slots, kw_only=kw_only
@@ -33,8 +34,8 @@ def _build(
     new_cls: type = define(cls)
     methods: dict[str, Any] = {"__init__": _LazyInit(new_cls, frozen), "__repr__": _repr}
     if eq:
-        methods["__eq__"], by_value = _by_value(new_cls)
-        methods["__hash__"] = by_value if frozen else None
+        methods["__eq__"], hash_by_value = _make_eq_and_hash(new_cls)
+        methods["__hash__"] = hash_by_value if frozen else None
     if frozen:
         methods |= {
             "__setattr__": _raise_frozen,
@@ -59,36 +60,38 @@ class _LazyInit:
         self._frozen = frozen
 
     def __get__(self, instance: object, owner: type | None = None) -> Any:
-        init = self._cls.__init__ = _init(self._cls, frozen=self._frozen)
+        init = self._cls.__init__ = _compile_init(self._cls, frozen=self._frozen)
         return init.__get__(instance, owner)
 
 
-def _init(cls: Any, *, frozen: bool) -> Callable[..., None]:
-    """Generate and compile `__init__`."""
+def _compile_init(cls: Any, *, frozen: bool) -> Callable[..., None]:
+    """Generate and compile `__init__`: each field adds a parameter and an assignment."""
     namespace: dict[str, Any] = {"_set": object.__setattr__, "_MISSING": MISSING}
     positional: list[str] = ["self"]
     keyword_only: list[str] = []
     body: list[str] = []
-    for each in dataclasses.fields(cls):
-        name = parameter = value = each.name
-        if each.default is not MISSING:
-            namespace[f"_default_{name}"] = each.default
+    for field in dataclasses.fields(cls):
+        name = parameter = value = field.name
+        if field.default is not MISSING:
+            namespace[f"_default_{name}"] = field.default
             parameter = f"{name}=_default_{name}"
-            value = name if each.init else f"_default_{name}"
-        elif each.default_factory is not MISSING:
-            namespace[f"_make_{name}"] = each.default_factory
+            value = name if field.init else f"_default_{name}"
+        elif field.default_factory is not MISSING:
+            namespace[f"_make_{name}"] = field.default_factory
             parameter = f"{name}=_MISSING"
             value = f"_make_{name}()"
-            if each.init:
+            if field.init:
                 value += f" if {name} is _MISSING else {name}"
-        elif not each.init:
+        elif not field.init:
             continue  # set later by the code that creates the object
-        if each.init:
-            (keyword_only if each.kw_only else positional).append(parameter)
+        if field.init:
+            (keyword_only if field.kw_only else positional).append(parameter)
         body.append(f"_set(self, {name!r}, {value})" if frozen else f"self.{name} = {value}")
     if hasattr(cls, "__post_init__"):
         body.append("self.__post_init__()")
-    parameters = ", ".join([*positional, *(["*", *keyword_only] if keyword_only else [])])
+    if keyword_only:
+        keyword_only.insert(0, "*")
+    parameters = ", ".join([*positional, *keyword_only])
     exec(f"def __init__({parameters}):\n " + "\n ".join(body or ["pass"]), namespace)
     init: Callable[..., None] = namespace["__init__"]
     init.__qualname__ = f"{cls.__qualname__}.__init__"
@@ -96,16 +99,20 @@ def _init(cls: Any, *, frozen: bool) -> Callable[..., None]:
     return init
 
 
-def _by_value(cls: Any) -> tuple[Callable[[Any, object], bool], Callable[[Any], int]]:
+def _make_eq_and_hash(cls: Any) -> tuple[Callable[[Any, object], bool], Callable[[Any], int]]:
     """Return `__eq__` and `__hash__` based on field values."""
     fields = dataclasses.fields(cls)
-    values = _getter([each.name for each in fields if each.compare])
+    compared_values = _getter([field.name for field in fields if field.compare])
     hashed = _getter(
-        [each.name for each in fields if (each.compare if each.hash is None else each.hash)]
+        [field.name for field in fields if (field.compare if field.hash is None else field.hash)]
     )
 
     def __eq__(self: Any, other: object) -> bool:
-        return values(self) == values(other) if type(other) is type(self) else NotImplemented
+        return (
+            compared_values(self) == compared_values(other)
+            if type(other) is type(self)
+            else NotImplemented
+        )
 
     def __hash__(self: Any) -> int:
         return hash(hashed(self))
@@ -119,7 +126,7 @@ def _getter(names: list[str]) -> Callable[[Any], Any]:
 
 @recursive_repr()
 def _repr(self: Any) -> str:
-    names = (each.name for each in dataclasses.fields(self) if each.repr)
+    names = (field.name for field in dataclasses.fields(self) if field.repr)
     values = (f"{name}={getattr(self, name)!r}" for name in names)
     return f"{type(self).__qualname__}({', '.join(values)})"
 

@@ -8,7 +8,7 @@ no order of use, so a hit runs no Python code.
 import sys
 from collections.abc import Callable, Iterable
 from functools import cache, wraps
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Final, TypeVar, cast
 
 K = TypeVar("K")
@@ -34,6 +34,7 @@ def size_of(*values: object) -> int:
     """
     size = 0
     parts: list[Any] = list(values)
+    # The list grows while it is iterated, so nested values are visited without recursion.
     for part in parts:
         kind: type = type(part)
         if kind is str:  # several times faster than getsizeof
@@ -49,6 +50,7 @@ def size_of(*values: object) -> int:
 
 @cache
 def _contents_of(kind: type) -> Callable[[Any], Iterable[Any]] | None:
+    """Return a function that lists the values inside an instance; None for a scalar type."""
     if issubclass(kind, tuple | list | set | frozenset):
         return iter
     if issubclass(kind, dict):
@@ -86,10 +88,11 @@ class BoundedCache(dict[K, V]):
 
 
 class _Budget:
-    """The bytes that each memoized function holds, by the callback that empties its cache."""
+    """Keeps the caches of all memoized functions together under MEMOIZED_BYTES_MAX."""
 
     def __init__(self) -> None:
         self.held: dict[Callable[[], None], int] = {}
+        """The bytes in each function's cache, keyed by the callback that empties that cache."""
         self.total = 0
 
     def charge(self, clear: Callable[[], None], size: int) -> None:
@@ -100,7 +103,8 @@ class _Budget:
         self.total += size
 
     def shrink_to(self, bytes_max: int) -> None:
-        largest_first = sorted(self.held.copy().items(), key=lambda each: -each[1])
+        """Empty the largest caches until the rest hold at most `bytes_max` bytes."""
+        largest_first = sorted(self.held.copy().items(), key=itemgetter(1), reverse=True)
         self.total = sum(size for _, size in largest_first)  # threads may have lost an update
         for clear, size in largest_first:
             if self.total <= bytes_max:
@@ -121,13 +125,15 @@ def memoized(function: F, hidden_bytes: Callable[..., int] | None = None) -> F:
     """
 
     @wraps(function)
-    def miss(*args: Any, **kwargs: Any) -> Any:
+    def compute_and_charge(*args: Any, **kwargs: Any) -> Any:
         result = function(*args, **kwargs)
         size = _SLOT_BYTES + size_of(args, result, *kwargs.values())
-        _budget.charge(clear, size + hidden_bytes(*args, **kwargs) if hidden_bytes else size)
+        if hidden_bytes:
+            size += hidden_bytes(*args, **kwargs)
+        _budget.charge(clear, size)
         return result
 
-    cached = cache(miss)
+    cached = cache(compute_and_charge)
     clear = cached.cache_clear
     _budget.held[clear] = 0
     return cast(F, cached)

@@ -1,4 +1,8 @@
-"""gRPC channels to other services: TLS, keepalive, message sizes, fast reconnection."""
+"""gRPC channels to other services: TLS, keepalive, message sizes, fast reconnection.
+
+A channel comes from one of two implementations, each called a `Pair`: h2, which is our own
+`pybernetes.transport`, or grpcio. Both have the interface of `grpc.aio.Channel`.
+"""
 
 import ssl
 from collections.abc import Callable
@@ -76,12 +80,13 @@ def fail_over(channel: grpc.aio.Channel) -> None:
 
 def _context_loader(tls: TlsFiles | Path) -> Callable[[], ssl.SSLContext]:
     """Return a function that reloads the TLS files, keeping the last good context on errors."""
-    latest = [rpc_client_ssl_context(tls)]
+    latest = rpc_client_ssl_context(tls)
 
     def read() -> ssl.SSLContext:
+        nonlocal latest
         with suppress(OSError):  # includes ssl.SSLError
-            latest[0] = rpc_client_ssl_context(tls)
-        return latest[0]
+            latest = rpc_client_ssl_context(tls)
+        return latest
 
     return read
 
@@ -108,10 +113,14 @@ def _dial_grpcio(
     from .grpcio_channel import RenewingChannel
 
     bundle = CaBundle(tls if isinstance(tls, Path) else tls.ca)
-    pair = None if isinstance(tls, Path) else key_pair(tls.cert, tls.key)
+    client_key_pair = None if isinstance(tls, Path) else key_pair(tls.cert, tls.key)
 
     def read() -> tuple[bytes, ...]:
-        return (bundle.newest(), *reversed(pair.newest() if pair else ()))  # CA, key, certificate
+        ca = bundle.newest()
+        if client_key_pair is None:
+            return (ca,)
+        certificate, key = client_key_pair.newest()
+        return ca, key, certificate
 
     def open_channel(pem: tuple[bytes, ...]) -> grpc.aio.Channel:
         return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(*pem), options)

@@ -8,6 +8,7 @@ from typing import Any, Self
 import grpc
 
 KINDS = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
+"""The methods of a channel with which a generated stub creates its four kinds of calls."""
 
 Pem = tuple[bytes, ...]
 """The content of the TLS files."""
@@ -30,7 +31,9 @@ class RenewingChannel:
 
     def __getattr__(self, name: str) -> Any:
         """Return a method factory for generated stubs, or the current channel's attribute."""
-        return partial(self._method, name) if name in KINDS else getattr(self._channel(), name)
+        return (
+            partial(self._method, name) if name in KINDS else getattr(self._refresh_channel(), name)
+        )
 
     async def __aenter__(self) -> Self:
         return self
@@ -47,21 +50,27 @@ class RenewingChannel:
             await asyncio.wait(self._closing)
 
     def _method(self, kind: str, *method: Any, **codecs: Any) -> Callable[..., Any]:
+        """Return a stub's method, which makes each call on the channel that is current then."""
+
         @lru_cache(maxsize=1)
         def method_on(channel: grpc.aio.Channel) -> Any:
             return getattr(channel, kind)(*method, **codecs)
 
         def call(*arguments: Any, **options: Any) -> Any:
-            channel = self._channel()
+            channel = self._refresh_channel()
             started_call = method_on(channel)(*arguments, **options)
             self._calls[channel] += 1
-            started_call.add_done_callback(lambda _: self._finished(channel))
+            started_call.add_done_callback(lambda _: self._on_call_done(channel))
             return started_call
 
         return call
 
-    def _channel(self) -> grpc.aio.Channel:
-        if not self._is_closed and (pem := self._read_pem()) != self._pem:
+    def _refresh_channel(self) -> grpc.aio.Channel:
+        """Return the current channel, after replacing it if a TLS file has changed."""
+        if self._is_closed:
+            return self._current
+        pem = self._read_pem()
+        if pem != self._pem:
             old = self._current
             self._current = self._open(pem)
             self._pem = pem
@@ -69,7 +78,7 @@ class RenewingChannel:
             self._close_if_unused(old)
         return self._current
 
-    def _finished(self, channel: grpc.aio.Channel) -> None:
+    def _on_call_done(self, channel: grpc.aio.Channel) -> None:
         self._calls[channel] -= 1
         self._close_if_unused(channel)
 

@@ -37,6 +37,7 @@ class FailoverChannel:
         self._open = open_channel
         self._channels: dict[str, grpc.aio.Channel] = {}
         self._address: str | None = None
+        """The server in use; None until one is chosen."""
         self._choosing = asyncio.Lock()
         self._starting: set[asyncio.Task[Any]] = set()
 
@@ -71,7 +72,8 @@ class FailoverChannel:
             self._targets.failed(self._address)
             self._address = None
 
-    def _ready(self) -> grpc.aio.Channel | None:
+    def _connected_channel(self) -> grpc.aio.Channel | None:
+        """Return the channel of the server in use. If it is not connected, drop that choice."""
         if self._address is not None:
             channel = self._channels[self._address]
             if channel.get_state() is State.READY:
@@ -80,20 +82,24 @@ class FailoverChannel:
         return None
 
     async def _choose(self) -> grpc.aio.Channel:
+        """Wait until a server is connected, and return its channel."""
         async with self._choosing:
             loop = asyncio.get_running_loop()
-            while (channel := self._ready()) is None:
+            while (channel := self._connected_channel()) is None:
                 addresses = self._targets.in_order()
                 started_s = loop.time()
-                while self._address is None and loop.time() < started_s + STAGGER_S * (
-                    len(addresses) + 1
-                ):
+                round_ends_s = started_s + STAGGER_S * (len(addresses) + 1)
+                while self._address is None and loop.time() < round_ends_s:
                     self._address = self._first_ready(addresses, loop.time() - started_s)
                     if self._address is None:
                         await asyncio.sleep(POLL_S)
             return channel
 
     def _first_ready(self, addresses: list[str], waited_s: float) -> str | None:
+        """Start connecting, and return the first address that is connected, or None.
+
+        An address gets a head start of STAGGER_S over the next one, unless it has failed.
+        """
         for address in addresses:
             if address not in self._channels:
                 self._channels[address] = self._open(address)
@@ -101,25 +107,26 @@ class FailoverChannel:
             if state is State.READY:
                 self._targets.connected()
                 return address
-            if state is not State.TRANSIENT_FAILURE and (waited_s := waited_s - STAGGER_S) < 0:
-                break
+            if state is not State.TRANSIENT_FAILURE:
+                waited_s -= STAGGER_S
+                if waited_s < 0:
+                    break
         return None
 
     def _call(self, kind: str, method: Any, codecs: Any, *request: Any, **options: Any) -> Any:
-        # not forwarded: the chosen server may never recover
+        """Make a call on the server in use, or return one that first waits for a server."""
+        # The plain channel must not wait for its server, which may never recover.
         wait_for_ready = options.pop("wait_for_ready", None)
-        if (channel := self._ready()) is not None:
+        if (channel := self._connected_channel()) is not None:
             return getattr(channel, kind)(*method, **codecs)(*request, **options)
         loop = asyncio.get_running_loop()
         timeout_s = options.get("timeout")
         started_s = loop.time()
 
         async def start() -> Any:
-            limits_s = [
-                each
-                for each in (timeout_s, None if wait_for_ready else FAIL_AFTER_S)
-                if each is not None
-            ]
+            limits_s = [] if wait_for_ready else [FAIL_AFTER_S]
+            if timeout_s is not None:
+                limits_s.append(timeout_s)
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(limits_s, default=None)):
                     endpoint = await self._choose()

@@ -1,6 +1,7 @@
-"""A grpc.aio server with the built-in server's errors, client identities, limits and counters.
+"""A grpc.aio server with the same errors, client identities, limits and counters as our own.
 
-grpc.aio listens only on the relay's private socket; see `transport/relay.py` for the reasons.
+Clients connect to a relay in this process, which terminates TLS and forwards their bytes. grpc.aio
+listens only on the relay's private socket; see `transport/relay.py` for the reasons.
 """
 
 import asyncio
@@ -32,7 +33,7 @@ _HANDLER_FACTORIES: dict[tuple[bool, bool], Any] = {
     (False, True): grpc.unary_stream_rpc_method_handler,
     (True, True): grpc.stream_stream_rpc_method_handler,
 }
-"""By whether a method streams its requests, and its responses."""
+"""The factory for each kind of method, by (streams_requests, streams_responses)."""
 
 
 class GrpcioServer(grpc.GenericRpcHandler):

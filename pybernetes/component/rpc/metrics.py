@@ -19,6 +19,7 @@ _KINDS = {
     (False, True): "server_stream",
     (True, True): "bidi_stream",
 }
+"""The `grpc_type` label, by (streams_requests, streams_responses)."""
 _LABELS = ("grpc_type", "grpc_service", "grpc_method")
 
 
@@ -38,7 +39,7 @@ def call_metrics(methods: Iterable[Method]) -> "Iterator[Metric]":
         [
             ((*labels, code), count)
             for labels, method in labeled_methods
-            for code, count in (("OK", method.succeeded), *_failed(method))
+            for code, count in (("OK", method.succeeded), *_failure_counts(method))
         ],
     )
 
@@ -48,7 +49,7 @@ def _labels(method: Method) -> tuple[str, str, str]:
     return _KINDS[method.streams_requests, method.streams_responses], service, name
 
 
-def _failed(method: Method) -> Iterator[tuple[str, int]]:
+def _failure_counts(method: Method) -> Iterator[tuple[str, int]]:
     for code, count in method.failed.items():
         words = "".join(word.title() for word in code.name.split("_"))
         yield words.replace("Cancelled", "Canceled"), count  # Go's spelling

@@ -1,7 +1,10 @@
 """The Progress gRPC service: a component's pending work and the revision that it has seen.
 
-Each service has one Progress. Caches report the revision that they reflect, and parts with a work
-queue list its pending items. There is no polling: a part calls `moved` when it makes progress.
+The client's `settle` calls it on every component, to wait until the cluster is idle.
+
+Each service has one Progress. Its caches report the revision that they reflect, and its parts (the
+sources of work, such as controllers) list their pending items. There is no polling: a part calls
+`moved` when it makes progress.
 """
 
 import asyncio
@@ -65,7 +68,10 @@ class Progress:
 
     def __init__(self) -> None:
         self.writes = random.getrandbits(48)
-        """A counter of writes to the API server, excluding heartbeats."""
+        """A counter of writes to the API server, excluding heartbeats.
+
+        It starts at a random value, so that a restart also shows as a change.
+        """
         self._stands_by = False
         self._parts: weakref.WeakSet[Part] = weakref.WeakSet()
         self._caches: weakref.WeakSet[Cache] = weakref.WeakSet()

@@ -58,10 +58,9 @@ def _pool(services: Sequence[str], files: Iterable[Any], v1alpha: Any) -> Any:
     for file in files:
         add(file)
     # grpcio-reflection has only v1alpha, of which v1 is a renamed copy.
-    text = text_format.MessageToString(
-        descriptor_pb2.FileDescriptorProto.FromString(v1alpha.serialized_pb)
-    )
-    pool.Add(text_format.Parse(text.replace("v1alpha", "v1"), descriptor_pb2.FileDescriptorProto()))
+    v1alpha_file = descriptor_pb2.FileDescriptorProto.FromString(v1alpha.serialized_pb)
+    v1_text = text_format.MessageToString(v1alpha_file).replace("v1alpha", "v1")
+    pool.Add(text_format.Parse(v1_text, descriptor_pb2.FileDescriptorProto()))
     for service in services:
         try:
             pool.FindServiceByName(service)

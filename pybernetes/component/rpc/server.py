@@ -1,7 +1,9 @@
 """The gRPC server of every service: health, reflection, identity and errors.
 
-A port that serves only gRPC uses the process's transport. A port that also serves HTTP uses our own
-HTTP/2, since grpc.aio cannot share a connection with REST. See ADR 47.
+There are two implementations, each called a `Pair`: h2, which is our own, and grpcio. A port that
+serves only gRPC uses the one that the process has selected. A port that also serves HTTP belongs to
+a front end (`transport/http/front.py`), which hands its gRPC calls to h2, since grpc.aio cannot
+share a connection with REST. See ADR 47.
 """
 
 import socket
@@ -80,7 +82,11 @@ class RpcServer:
         on_error: "Failure | None" = None,
         reflected_files: Files = tuple,
     ) -> None:
-        """`on_error` replaces `failure`; `reflected_files` describes services without a module."""
+        """Prepare a server for the address `listen`; `start` binds it.
+
+        `on_error` maps a handler's exception to a status, in place of `failure`. `reflected_files`
+        returns the descriptors of services that have no generated module.
+        """
         self._on_error = on_error or failure
         self._reflected_files = reflected_files
         self.listen = listen
@@ -157,9 +163,7 @@ class RpcServer:
         self.health.set(serving=is_serving, services=("", *self._services))
 
     async def drain(self, grace_s: float) -> None:
-        """Report NOT_SERVING, let calls in flight finish for `grace_s` seconds, then cancel
-        them.
-        """
+        """Report NOT_SERVING, give calls in flight `grace_s` to finish, then cancel them."""
         self.health.end()
         async with TaskGroup() as tasks:
             for server in self._servers_in_use:

@@ -34,6 +34,11 @@ Admit = Callable[[Request], Awaitable[None]]
 log = get_logger("http")
 
 
+def _check_ping() -> str:
+    """Return no failure: a process that responds is alive."""
+    return ""
+
+
 class StatusServer:
     """One listener of HTTPS and gRPC; on a Unix socket, of gRPC only."""
 
@@ -49,9 +54,8 @@ class StatusServer:
         self._rpc = rpc
         self._admit = None if tls is None else admit
         self._metrics = Metrics(collect)
-        alive: Callable[[], str] = lambda: ""  # noqa: E731
-        self._live = HealthChecks({"ping": alive})
-        self._ready = HealthChecks({"ping": alive, "serving": self._check_serving})
+        self._live = HealthChecks({"ping": _check_ping})
+        self._ready = HealthChecks({"ping": _check_ping, "serving": self._check_serving})
         self._checks = {"healthz": self._ready, "readyz": self._ready, "livez": self._live}
         self._handlers: dict[str, Handler] = {}
         self._front: Front | None = None
@@ -99,7 +103,9 @@ class StatusServer:
             status, content_type, body = self._build_response(request)
         except ApiError as error:
             log.info("request rejected", path=request.path, why=error.message)
-            status, content_type, body = error.http_code, TEXT_TYPE, f"{error.message}\n".encode()
+            status = error.http_code
+            content_type = TEXT_TYPE
+            body = f"{error.message}\n".encode()
         headers = (("Content-Type", content_type), ("X-Content-Type-Options", "nosniff"))
         await reply.respond(status, headers, body)
 
@@ -115,8 +121,11 @@ class StatusServer:
         """Return the status, content type and body. Raises ApiError."""
         first, *rest = request.path.strip("/").split("/")
         checks = self._checks.get(first)
-        if checks is not None and (result := checks.respond(first, rest, Query(request.query))):
-            return result[0], TEXT_TYPE, result[1].encode()
+        if checks is not None:
+            result = checks.respond(first, rest, Query(request.query))
+            if result is not None:
+                status, text = result
+                return status, TEXT_TYPE, text.encode()
         match first, *rest:
             case ["metrics"]:
                 return 200, CONTENT_TYPE, self._metrics.text()

@@ -1,6 +1,7 @@
-"""Selects this process's gRPC implementation: our own on HTTP/2, or grpc.aio.
+"""Selects this process's gRPC implementation: h2, which is our own, or grpcio.
 
-A cluster's services use its `spec.transport`: the supervisor sets the variable for them. Every
+An implementation is a pair of a server and a channel. The variable PYBERNETES_TRANSPORT selects
+one; the supervisor sets it for a cluster's services, from the cluster's `spec.transport`. Every
 other process prefers h2, because grpcio's threads make `fork` unsafe, and its core writes to the
 terminal.
 """
@@ -24,7 +25,7 @@ class Pair(StrEnum):
 
 @cache
 def has_ngh2() -> bool:
-    """Return whether ngh2, which our HTTP/2 needs, can be imported."""
+    """Return whether ngh2, the HTTP/2 library beneath h2, can be imported."""
     try:
         import_module("ngh2")
     except ImportError:
@@ -55,7 +56,7 @@ def requested_pair() -> Pair | None:
 
 
 def pair_for(*, is_third_party: bool) -> Pair:
-    """Return the implementation for a peer.
+    """Return the implementation for a peer: for a third party, always the default one.
 
     The choice is about calls between our own services. Plugins, runtimes, probed containers and
     etcd must work alike in every cluster, and grpcio differs in its headers, its error messages and

@@ -1,7 +1,8 @@
-"""The client's side: makes calls on the stream while it is open, and plain calls otherwise.
+"""The client of the Batches service, which carries many small unary calls on one gRPC stream.
 
-So a server without the service needs no special case, and no call waits for the stream. A call
-asks `run` to open it. When it breaks, its calls fail as they would on a broken connection:
+A call uses the stream while it is open. Otherwise it is made as a plain gRPC call, and asks
+`Batcher.run` to open the stream. So no call waits for the stream, and a server without the service
+needs no special case. When the stream breaks, its calls fail as they would on a broken connection:
 they may have taken effect.
 
 A stream stays on one connection, which the server closes when the CA of its client certificate is
@@ -107,8 +108,9 @@ class _Stream:
         """The server's clock minus ours. It is too large by at most the duration of a call."""
 
     async def call(self, method: str, request: bytes, timeout_s: float) -> bytes:
+        """Make one call and return its encoded response. Raises AioRpcError."""
         started_s = self._loop.time()
-        deadline_s = started_s + timeout_s + self._clock_offset_s
+        deadline_s = started_s + timeout_s + self._clock_offset_s  # by the server's clock
         call_id = next(self._ids)
         future: asyncio.Future[pb.Result] = self._loop.create_future()
         self._waiting[call_id] = future
@@ -122,7 +124,7 @@ class _Stream:
         finally:
             del self._waiting[call_id]
             if future.cancelled():
-                self._outbox.put(pb.Call(id=call_id, is_cancellation=True), 0)
+                self._outbox.put(pb.Call(id=call_id, is_cancellation=True), size_bytes=0)
         self._clock_offset_s = self._server_time_s - started_s
         if result.code:
             raise _rpc_error(CODES[result.code], result.details)
@@ -177,7 +179,7 @@ class _Stream:
     def _fail_calls(self, details: str) -> None:
         self.is_open = False
         # Never the stream's own status: a caller could take it for the refusal of its request.
-        unavailable = grpc.StatusCode.UNAVAILABLE.value[0]
+        unavailable, _ = grpc.StatusCode.UNAVAILABLE.value
         for call_id in self._waiting:
             self._deliver(pb.Result(id=call_id, code=unavailable, details=details))
 

@@ -1,4 +1,4 @@
-"""The calls or results that wait for the next message of a stream."""
+"""Collects the calls, or the results, that go into the next message of a Batches stream."""
 
 import asyncio
 from collections import deque
@@ -45,8 +45,8 @@ class Outbox(Generic[Item]):
         A request that has reached a socket takes two iterations of the event loop to get here: one
         reads it, and the next runs its task. In an idle process, they take microseconds.
         """
-        count = 0
-        while count < len(self._waiting) < ENOUGH_ITEMS:
-            count = len(self._waiting)
+        previous_count = 0
+        while previous_count < len(self._waiting) < ENOUGH_ITEMS:
+            previous_count = len(self._waiting)
             await asyncio.sleep(0)
             await asyncio.sleep(0)

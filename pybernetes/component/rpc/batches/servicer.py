@@ -1,4 +1,7 @@
-"""The server's side: runs batched calls with the handlers and counters of plain ones."""
+"""The server of the Batches service, which carries many small unary calls on one gRPC stream.
+
+Each call runs in its own task, with the same handler and counters as a plain gRPC call.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection
@@ -58,6 +61,7 @@ class _Exchange:
 
     async def serve(self, batches: AsyncIterator[pb.Calls]) -> None:
         """Serve until the client has half-closed the stream and has all results."""
+        # This greeting tells the client that the stream is open, and the time for its deadlines.
         await self._context.write(pb.Results(now_s=self._now_s()))
         async with TaskGroup() as tasks:
             sender = tasks.create_task(self._send_results())
@@ -86,7 +90,7 @@ class _Exchange:
 
     async def _run(self, call: pb.Call) -> None:
         try:
-            response = await self._counted(self._method_of(call), call)
+            response = await self._respond_and_count(self._method_of(call), call)
         except RpcStatus as status:
             result = pb.Result(id=call.id, code=status.code.value[0], details=status.details)
             self._outbox.put(result, len(status.details))
@@ -94,7 +98,7 @@ class _Exchange:
             self._outbox.put(pb.Result(id=call.id, response=response), len(response))
         self._running.pop(call.id, None)
 
-    async def _counted(self, method: Method, call: pb.Call) -> bytes:
+    async def _respond_and_count(self, method: Method, call: pb.Call) -> bytes:
         method.started += 1
         code = grpc.StatusCode.CANCELLED
         try:
@@ -110,9 +114,11 @@ class _Exchange:
     async def _respond(self, method: Method, call: pb.Call) -> bytes:
         """Run a call's handler. Raises RpcStatus."""
         try:
-            if 0 < call.deadline_s <= self._now_s():  # a timeout would let the handler start
+            deadline_s = call.deadline_s if call.deadline_s > 0 else None
+            # `timeout_at` alone would let the handler of an expired call start.
+            if deadline_s is not None and deadline_s <= self._now_s():
                 raise TimeoutError
-            async with asyncio.timeout_at(call.deadline_s if call.deadline_s > 0 else None):
+            async with asyncio.timeout_at(deadline_s):
                 response = await method.behaviour(method.parse(call.request), self._call_context)
             return cast("bytes", method.format(response))
         except TimeoutError:
