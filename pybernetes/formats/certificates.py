@@ -1,22 +1,22 @@
-"""Splits PEM files, and builds and reads subjects. `cryptography` is imported on first use."""
+"""Finds the certificates and keys in PEM files, and builds and reads certificate subjects.
+
+`cryptography` is slow to load, so it is imported on first use.
+"""
 
 import re
-from typing import TYPE_CHECKING, Any, Final
-
-if TYPE_CHECKING:
-    from cryptography import x509
-
-
 import warnings
 from collections.abc import Sequence
 from contextlib import nullcontext
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from cryptography import x509
 
 _CERTIFICATE: Final = re.compile(
     rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----\r?\n?", re.DOTALL
+)
+_KEY: Final = re.compile(
+    rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----.+?-----END \1-----\r?\n?", re.DOTALL
 )
 
 
@@ -34,7 +34,7 @@ def subject_of(common: str, organizations: Sequence[str] = ()) -> "x509.Name":
     is_long = len(common) > 64
     with warnings.catch_warnings(action="ignore") if is_long else nullcontext():
         user = x509.NameAttribute(NameOID.COMMON_NAME, common, _validate=not is_long)
-    groups = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, each) for each in organizations]
+    groups = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, name) for name in organizations]
     return x509.Name([*groups, user])
 
 
@@ -42,11 +42,6 @@ def subject_in(signed: "x509.Certificate | x509.CertificateSigningRequest") -> "
     """Return a subject, without cryptography's warning about a long common name."""
     with warnings.catch_warnings(action="ignore"):
         return signed.subject
-
-
-_KEY: Final = re.compile(
-    rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----.+?-----END \1-----\r?\n?", re.DOTALL
-)
 
 
 def keys_in(pem: bytes) -> list[bytes]:
@@ -62,8 +57,8 @@ def key_of(certificate: "x509.Certificate", pem: bytes) -> Any:
     """
     from cryptography.hazmat.primitives import serialization
 
-    for each in keys_in(pem):
-        key = serialization.load_pem_private_key(each, None)
+    for key_pem in keys_in(pem):
+        key = serialization.load_pem_private_key(key_pem, password=None)
         if key.public_key() == certificate.public_key():
             return key
     raise ValueError("no private key matches the CA certificate")

@@ -39,13 +39,15 @@ SIZE_MAX = 1 << 16
 """Exclusive upper bound on a terminal's rows and columns."""
 
 PAYLOAD_BYTES_MAX = 32 << 10
-"""The maximum payload size, as in the kubelet. httpx-ws, which kr8s and lightkube use, rejects
-messages above 64 KiB.
+"""The maximum payload size, as in the kubelet.
+
+httpx-ws, which kr8s and lightkube use, rejects messages above 64 KiB.
 """
 
 MESSAGE_BYTES_MAX = 32 << 20
-"""The limit of a client's message, channel number included, as in Kubernetes. The official Python
-and JavaScript clients send each write as one message, even a whole archive.
+"""The limit of a client's message, channel number included, as in Kubernetes.
+
+The official Python and JavaScript clients send each write as one message, even a whole archive.
 """
 
 
@@ -76,10 +78,11 @@ class Framing:
             if message[0] == CLOSE and not self.can_close:
                 return None
             return message[0], message[1:]
-        if not 0x30 <= message[0] <= 0x39:
+        channel_digit = message[:1]
+        if not channel_digit.isdigit():
             return None
         try:
-            return message[0] - 0x30, base64.b64decode(message[1:], validate=True)
+            return int(channel_digit), base64.b64decode(message[1:], validate=True)
         except binascii.Error:
             return None
 

@@ -21,7 +21,10 @@ from .corefile import Directive
 
 CHARACTERS_MAX: Final = 128 << 10
 PLUGINS_MAX: Final = 500
-"""Each counts once for every zone of its block. An uncached query may have to pass them all."""
+"""The most plugins in a ConfigMap, because an uncached query may have to pass them all.
+
+A plugin counts once for every zone of its block.
+"""
 REGEXP_BYTES_MAX: Final = 32 << 10
 SERVERS_MAX: Final = 3
 WARNINGS_MAX: Final = 20
@@ -32,11 +35,13 @@ DNS_PORT: Final = 53
 Server = tuple[str, int]
 
 _BUILT_IN: Final = ("errors", "loadbalance", "loop", "reload")
+"""The plugins that are ignored without a warning."""
 _ITSELF: Final = ("127.0.0.1", DNS_PORT)
-"""In the pod of CoreDNS, this is CoreDNS."""
+"""The address at which CoreDNS reaches itself in its pod. Forwarding to it is ignored."""
 _NAME: Final = re.compile(r"\.|(?=.{,254}$)(?:[a-z0-9_-]{1,63}\.)+")
-_WITH_PORT: Final = re.compile(r"(?:\[(.+)\]|([^:]+)):([0-9]{1,5})")
+_WITH_PORT: Final = re.compile(r"(?:\[(?P<ipv6>.+)\]|(?P<ipv4>[^:]+)):(?P<port>[0-9]{1,5})")
 _GROUP: Final = re.compile(r"\{([0-9]{1,3})\}")
+"""A reference to a regular expression's group, such as `{1}`."""
 
 
 class Rewrite(NamedTuple):
@@ -45,6 +50,7 @@ class Rewrite(NamedTuple):
     apply: Callable[[str], str | None]
     """Returns the new name, or None if the rule does not match."""
     is_last: bool
+    """Whether a match ends the rewriting."""
 
 
 @dataclass(slots=True)
@@ -54,7 +60,7 @@ class Block:
     rewrites: list[Rewrite] = field(default_factory=list)
     hosts: dict[str, list[str]] = field(default_factory=dict)
     forwards: dict[str, tuple[Server, ...]] = field(default_factory=dict)
-    """Servers by domain; none stands for the host's."""
+    """The upstream servers by domain. An empty tuple stands for the host's resolvers."""
 
 
 class Settings(NamedTuple):
@@ -81,8 +87,11 @@ def parse(data: Mapping[str, str]) -> Settings:
 
 def parse_server(text: str) -> Server:
     """Parse `IP` or `IP:PORT`. Raises ValueError."""
-    match = _WITH_PORT.fullmatch(text)
-    host, port = (match[1] or match[2], int(match[3])) if match else (text, DNS_PORT)
+    host = text
+    port = DNS_PORT
+    if match := _WITH_PORT.fullmatch(text):
+        host = match["ipv6"] or match["ipv4"]
+        port = int(match["port"])
     try:
         address = ipaddress.ip_address(host)
     except ValueError:
@@ -93,11 +102,13 @@ def parse_server(text: str) -> Server:
 
 
 class _Reader:
+    """Collects the blocks and the warnings from the keys of one ConfigMap."""
+
     def __init__(self) -> None:
         self.blocks: list[tuple[str, Block]] = []
         self.warnings: list[str] = []
         self._key = ""
-        self._plugins = 0
+        self._plugin_count = 0
 
     def read(self, key: str, text: str) -> None:
         self._key = key
@@ -107,60 +118,64 @@ class _Reader:
         try:
             directives = corefile.parse(text)
             if key.endswith(".override") and directives:
-                directives = [Directive(1, [ROOT], directives)]
+                # Such a key has bare plugins, which apply to all names.
+                directives = [Directive(line=1, words=[ROOT], block=directives)]
             for server in directives:
-                self._server(server)
+                self._read_server(server)
         except ValueError as error:
             raise ValueError(f"data[{key}]: {error}") from error
 
-    def _server(self, server: Directive) -> None:
+    def _read_server(self, server: Directive) -> None:
         if _is_custom_import(server):
             return
         try:
             if not server.block:
                 raise ValueError("expected `ZONE {` and plugins; a plugin alone goes in *.override")
-            zones = [_zone(each) for each in " ".join(server.words).replace(",", " ").split()]
+            zone_texts = " ".join(server.words).replace(",", " ").split()
+            zones = [_parse_zone(text) for text in zone_texts]
         except ValueError as error:
             self._warn(server, str(error))
             return
         block = Block()
         self.blocks += ((zone, block) for zone in dict.fromkeys(zones))
-        self._plugins += max(1, len(zones)) * len(server.block)
-        if self._plugins > PLUGINS_MAX:
+        self._plugin_count += max(1, len(zones)) * len(server.block)
+        if self._plugin_count > PLUGINS_MAX:
             raise ValueError(f"the ConfigMap must have at most {PLUGINS_MAX} plugins")
         for plugin in server.block:
             try:
-                self._plugin(plugin, block)
-            except regexps.RegexpError as error:  # each one that is too large takes long to compile
+                self._read_plugin(plugin, block)
+            except regexps.RegexpError as error:
+                # Stop at the first, because every pattern that is too large takes long to compile.
                 raise ValueError(f"line {plugin.line}: {error}") from error
             except ValueError as error:
                 self._warn(plugin, str(error))
 
-    def _plugin(self, plugin: Directive, block: Block) -> None:
+    def _read_plugin(self, plugin: Directive, block: Block) -> None:
         match plugin.words:
             case ["rewrite", *words]:
-                words += (word for each in plugin.block for word in each.words)
-                block.rewrites.append(_rewrite(words))
+                words += (word for option in plugin.block for word in option.words)
+                block.rewrites.append(_parse_rewrite(words))
                 if "answer" in words and "value" in words[words.index("answer") :]:
                     self._warn(plugin._replace(words=["answer value"]), "it is not supported")
             case ["hosts", *words]:
-                self._hosts(plugin, words, block)
+                self._read_hosts(plugin, words, block)
             case ["forward", *words]:
-                self._options(plugin)
-                block.forwards |= _forward(words)
+                self._warn_of_options(plugin)
+                block.forwards |= _parse_forward(words)
             case ["kubernetes", *zones]:
-                if sum(not each.rstrip(".").endswith(".arpa") for each in zones) > 1:
+                domains = [zone for zone in zones if not zone.rstrip(".").endswith(".arpa")]
+                if len(domains) > 1:
                     raise ValueError("the cluster has one domain; use `rewrite name suffix`")
-                self._options(plugin, "pods insecure", "fallthrough in-addr.arpa ip6.arpa")
+                self._warn_of_options(plugin, "pods insecure", "fallthrough in-addr.arpa ip6.arpa")
             case [name, *_] if name not in _BUILT_IN and not _is_custom_import(plugin):
                 raise ValueError("cluster DNS supports only rewrite, hosts and forward")
 
-    def _options(self, plugin: Directive, *built_in: str) -> None:
+    def _warn_of_options(self, plugin: Directive, *built_in: str) -> None:
         for option in plugin.block:
             if " ".join(option.words) not in built_in:
                 self._warn(option, f"this option of {plugin.words[0]} is not supported")
 
-    def _hosts(self, plugin: Directive, words: list[str], block: Block) -> None:
+    def _read_hosts(self, plugin: Directive, words: list[str], block: Block) -> None:
         if words:
             self._warn(plugin._replace(words=[" ".join(words)]), "hosts takes no file or zones")
         for entry in plugin.block:
@@ -172,7 +187,10 @@ class _Reader:
                     address = str(ipaddress.ip_address(address))
                     if not hosts:
                         raise ValueError("expected `ADDRESS NAME...`")
-                    for name in [*map(_name, hosts)]:
+                    names = [
+                        _parse_name(host) for host in hosts
+                    ]  # one bad name rejects the whole line
+                    for name in names:
                         block.hosts.setdefault(name, []).append(address)
             except ValueError as error:
                 self._warn(entry, str(error))
@@ -191,31 +209,41 @@ def _absolute(text: str) -> str:
     return f"{text.lower().removesuffix('.')}."
 
 
-def _name(text: str) -> str:
-    if not _NAME.fullmatch(name := _absolute(text)):
+def _parse_name(text: str) -> str:
+    name = _absolute(text)
+    if not _NAME.fullmatch(name):
         raise ValueError(f"{text!r} is not a domain name")
     return name
 
 
-def _zone(text: str) -> str:
-    if ":" in (name := text.removeprefix("dns://").removesuffix(f":{DNS_PORT}")):
+def _parse_zone(text: str) -> str:
+    name = text.removeprefix("dns://").removesuffix(f":{DNS_PORT}")
+    if ":" in name:
         raise ValueError(f"only plain DNS on port {DNS_PORT} is served")
-    return _name(name)
+    return _parse_name(name)
 
 
-def _forward(words: list[str]) -> dict[str, tuple[Server, ...]]:
-    if not 1 <= len(words) - 1 <= SERVERS_MAX:
+def _parse_forward(words: list[str]) -> dict[str, tuple[Server, ...]]:
+    """Parse the arguments of `forward` into an entry of `Block.forwards`."""
+    targets = words[1:]
+    if not 1 <= len(targets) <= SERVERS_MAX:
         raise ValueError(f"expected a domain and 1 to {SERVERS_MAX} servers")
-    if words[1:] == ["/etc/resolv.conf"]:
-        return {_name(words[0]): ()}
-    servers = tuple(parse_server(each.removeprefix("dns://")) for each in words[1:])
-    return {} if _ITSELF in servers else {_name(words[0]): servers}
+    domain = words[0]
+    if targets == ["/etc/resolv.conf"]:
+        return {_parse_name(domain): ()}
+    servers = tuple(parse_server(target.removeprefix("dns://")) for target in targets)
+    return {} if _ITSELF in servers else {_parse_name(domain): servers}
 
 
-def _rewrite(words: list[str]) -> Rewrite:
-    """Answers always get the question's name, which is what `answer name` is written for."""
+def _parse_rewrite(words: list[str]) -> Rewrite:
+    """Parse the arguments of `rewrite`.
+
+    `answer name` needs no handling: our answers always carry the name of the question.
+    """
     is_last = words[:1] != ["continue"]
-    match words[1:] if words[:1] in (["stop"], ["continue"]) else words:
+    if words[:1] in (["stop"], ["continue"]):
+        words = words[1:]
+    match words:
         case ["name", old, new]:
             return Rewrite(_renamer("exact", old, new), is_last)
         case ["name", kind, old, new, *answer] if answer[:1] in ([], ["answer"]):
@@ -225,7 +253,7 @@ def _rewrite(words: list[str]) -> Rewrite:
 
 def _renamer(kind: str, old: str, new: str) -> Callable[[str], str | None]:
     if kind == "exact":
-        return {_name(old): _name(new)}.get
+        return {_parse_name(old): _parse_name(new)}.get
     if kind == "regex":
         return _regex_renamer(old, _absolute(new))
     old = _absolute(old)
@@ -245,8 +273,8 @@ def _regex_renamer(pattern: str, template: str) -> Callable[[str], str | None]:
     regexp = regexps.compile(pattern)
     if not regexps.fits(pattern, REGEXP_BYTES_MAX):
         raise regexps.RegexpError("the regular expression is too large")
-    _name(_GROUP.sub("x", template))
-    if any(int(each) > regexp.groups for each in _GROUP.findall(template)):
+    _parse_name(_GROUP.sub("x", template))  # raises unless the template gives a domain name
+    if any(int(number) > regexp.groups for number in _GROUP.findall(template)):
         raise ValueError(f"{template!r} refers to a group that the regular expression lacks")
 
     def rename(name: str) -> str | None:

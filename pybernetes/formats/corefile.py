@@ -5,8 +5,9 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 DEPTH_MAX: Final = 3
-"""A server block, a plugin's block, and an option's."""
+"""How deep blocks may nest: a server's block, a plugin's block, and an option's block."""
 _TOKEN: Final = re.compile(r'#.*|\n|"(?:[^"\\\n]|\\.)*"|[^\s#]+')
+"""A comment, a line break, a quoted word or a bare word."""
 
 
 class Directive(NamedTuple):
@@ -19,35 +20,48 @@ class Directive(NamedTuple):
 
 def parse(text: str) -> list[Directive]:
     """Return the top-level directives. Raises ValueError, which names the line."""
-    levels: list[list[Directive]] = [[]]
-    is_continued = False
+    top_level: list[Directive] = []
+    open_blocks = [top_level]
+    unfinished: Directive | None = None  # the directive that the next word belongs to
     for line, token in _tokens(text):
-        level = levels[-1]
+        block = open_blocks[-1]
         if token == "{":
-            if not level or level[-1].block or len(levels) > DEPTH_MAX:
+            if not block or block[-1].block or len(open_blocks) > DEPTH_MAX:
                 raise ValueError(f"line {line}: unexpected {{")
-            levels.append(level[-1].block)
+            open_blocks.append(block[-1].block)
+            unfinished = None
         elif token == "}":
-            if len(levels) == 1:
+            if block is top_level:
                 raise ValueError(f"line {line}: unexpected }}")
-            levels.pop()
-        elif token != "\n":
-            if not is_continued:
-                level.append(Directive(line, [], []))
-            level[-1].words.append(token[1:-1].replace('\\"', '"') if token[0] == '"' else token)
-        is_continued = token not in ("{", "}", "\n") or (
-            token == "\n" and is_continued and level[-1].words[-1].endswith(",")
-        )
-    if len(levels) > 1:
-        raise ValueError(f"line {levels[-2][-1].line}: the {{ is not closed")
-    return levels[0]
+            open_blocks.pop()
+            unfinished = None
+        elif token == "\n":
+            # After a comma, a directive continues on the next line.
+            if unfinished is not None and not unfinished.words[-1].endswith(","):
+                unfinished = None
+        else:
+            if unfinished is None:
+                unfinished = Directive(line, words=[], block=[])
+                block.append(unfinished)
+            unfinished.words.append(_unquote(token))
+    if len(open_blocks) > 1:
+        unclosed = open_blocks[-2][-1]
+        raise ValueError(f"line {unclosed.line}: the {{ is not closed")
+    return top_level
+
+
+def _unquote(token: str) -> str:
+    return token[1:-1].replace('\\"', '"') if token.startswith('"') else token
 
 
 def _tokens(text: str) -> Iterator[tuple[int, str]]:
+    """Yield each token but comments, with its line number."""
     line = 1
-    for token in _TOKEN.findall("\n".join(text.removeprefix("\ufeff").splitlines())):
+    lines = text.removeprefix("\ufeff").splitlines()
+    for token in _TOKEN.findall("\n".join(lines)):
         if token[0] == '"' and not token[1:].endswith('"'):
             raise ValueError(f"line {line}: the quote is not closed")
         if token[0] != "#":
             yield line, token
-        line += token == "\n"
+        if token == "\n":
+            line += 1

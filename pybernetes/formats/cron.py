@@ -1,4 +1,4 @@
-"""Cron schedules: parsing, and matching of minute, hour, day and month.
+"""Parses cron schedules; `cron_times.py` computes when they fire.
 
 Source: github.com/robfig/cron v3, parser.go, ParseStandard, whose errors Kubernetes passes on.
 """
@@ -24,9 +24,9 @@ def _numbered(names: str, first: int) -> dict[str, int]:
 _MONTHS: Final = _numbered("jan feb mar apr may jun jul aug sep oct nov dec", 1)
 _DAYS: Final = _numbered("sun mon tue wed thu fri sat", 0)
 _BOUNDS: Final = (
-    _Bounds(0, 59),
-    _Bounds(0, 23),
-    _Bounds(1, 31),
+    _Bounds(0, 59),  # minute
+    _Bounds(0, 23),  # hour
+    _Bounds(1, 31),  # day of the month
     _Bounds(1, 12, _MONTHS),
     _Bounds(0, 6, _DAYS),
 )
@@ -77,7 +77,8 @@ def parse(text: str) -> Schedule:
     minutes, hours, days, months, weekdays = (
         _values(part, bounds) for part, bounds in zip(parts, _BOUNDS, strict=True)
     )
-    is_any_day = _has_star(parts[2]) or _has_star(parts[4])
+    _, _, days_text, _, weekdays_text = parts
+    is_any_day = _has_star(days_text) or _has_star(weekdays_text)
     return Schedule(minutes, hours, days, months, weekdays, is_any_day)
 
 
@@ -107,6 +108,7 @@ def _values(part: str, bounds: _Bounds) -> frozenset[int]:
 
 
 def _range(text: str, bounds: _Bounds) -> range:
+    """Parse `*`, `N` or `N-M`, each with an optional `/STEP`. `N/STEP` runs to the maximum."""
     ends, *steps = text.split("/")
     first, *last = ends.split("-")
     if first in ("*", "?"):

@@ -24,8 +24,8 @@ def next_time(schedule: Schedule, after: datetime, zone: tzinfo = UTC) -> dateti
     last_year = candidate.astimezone(zone).year + YEARS_MAX
     while (local := candidate.astimezone(zone)).year <= last_year:
         if local.month not in schedule.months:
-            months = 12 * local.year + local.month
-            candidate = _start_of_day(date(months // 12, months % 12 + 1, 1), zone)
+            next_month = date(local.year + local.month // 12, local.month % 12 + 1, 1)
+            candidate = _start_of_day(next_month, zone)
         elif not _matches_day(schedule, local.date()):
             candidate = _start_of_day(local.date() + timedelta(days=1), zone)
         elif local.hour not in schedule.hours:
@@ -44,5 +44,6 @@ def _start_of_day(day: date, zone: tzinfo) -> datetime:
 
 def _matches_day(schedule: Schedule, day: date) -> bool:
     """Whether a date matches both day fields, or either if both are restricted."""
-    matches = (day.day in schedule.days, day.isoweekday() % 7 in schedule.weekdays)
+    weekday = day.isoweekday() % 7  # Sunday is 0 in cron
+    matches = (day.day in schedule.days, weekday in schedule.weekdays)
     return all(matches) if schedule.is_any_day else any(matches)

@@ -14,8 +14,9 @@ from typing import Any
 def unmarshal(value: Any, shape: Any, *, folds_case: bool = False, path: str = "") -> Any:
     """Return a parsed JSON value in a shape. Raises ValueError for a value of another type.
 
-    Unknown and null fields are dropped, and any other null becomes the zero value. Kubernetes'
-    decoder matches field names exactly; encoding/json `folds_case`.
+    Unknown and null fields are dropped, and any other null becomes the zero value. Field names
+    must match exactly, as in Kubernetes' decoder. With `folds_case`, their case is ignored, as in
+    encoding/json. `path` is the value's position, for error messages.
     """
 
     def inner(item: Any, item_shape: Any, name: str = "") -> Any:
@@ -40,11 +41,13 @@ def unmarshal(value: Any, shape: Any, *, folds_case: bool = False, path: str = "
         return {key: inner(item, shape[str]) for key, item in value.items()}
     fold = str.lower if folds_case else str
     names = {fold(name): name for name in shape}
-    return {
-        name: inner(item, shape[name], name)
-        for key, item in value.items()
-        if item is not None and (name := names.get(fold(key)))
-    }
+    struct = {}
+    for key, item in value.items():
+        if item is None:
+            continue
+        if name := names.get(fold(key)):
+            struct[name] = inner(item, shape[name], name)
+    return struct
 
 
 def _bytes(value: str | list[Any]) -> bytes:
@@ -71,10 +74,15 @@ def go_type(value: Any) -> str:
 
 
 def first_value(data: bytes) -> Any:
-    """Parse like a json.Decoder, which ignores what follows. Raises ValueError, quoting nothing."""
+    """Parse the first JSON value and ignore what follows, as Go's json.Decoder does.
+
+    Raises ValueError, whose message quotes nothing of the data.
+    """
     text = data.decode(json.detect_encoding(data), "replace")
+    start = len(text) - len(text.lstrip())
     try:
-        return json.JSONDecoder().raw_decode(text, len(text) - len(text.lstrip()))[0]
+        value, _ = json.JSONDecoder().raw_decode(text, start)
+        return value
     except json.JSONDecodeError as error:
         raise ValueError(f"invalid JSON: {error}") from None
     except RecursionError:

@@ -3,6 +3,11 @@
 llhttp (httptools) parses heads and chunks. It is never given bytes beyond the end of the current
 message, so pipelined requests stay unparsed, and an upgrade leaves the other protocol's bytes
 intact. Framing that could be read in two ways is an error (RFC 9112, section 11.2).
+
+The caller appends received bytes to a reader's `pending`. It calls `read_head` until that succeeds,
+then `read_body` until `is_complete`. A head is the start line with the headers. Consumed headers
+are those that the caller interprets itself; the reader keeps them apart from the rest. The methods
+named `on_...` are llhttp's callbacks.
 """
 
 import re
@@ -14,7 +19,7 @@ import httptools
 Fields = list[tuple[bytes, bytes]]
 
 HEAD_BYTES_MAX: Final = 64 << 10
-"""Maximum size of the start line and headers, and of the chunk framing that no data outweighs."""
+"""Maximum size of a head, and of a body's chunk framing beyond FRAMING_PER_BYTE_MAX."""
 FRAMING_PER_BYTE_MAX: Final = 16
 """Framing bytes allowed for each byte of a chunked body: five, plus room for extensions."""
 HEADERS_MAX: Final = 256
@@ -29,6 +34,9 @@ _KEEP_ALIVE: Final = frozenset((b"keep-alive",))
 _NO_OPTIONS: Final = frozenset[bytes]()
 CHUNKED: Final = b"Transfer-Encoding: chunked\r\n"
 _BLANK_LINE: Final = b"\r\n\r\n"
+_BLANK_LINE_BYTES: Final = len(_BLANK_LINE)
+_TAIL_BYTES: Final = _BLANK_LINE_BYTES - 1
+"""How much of a blank line an earlier read can have ended with."""
 _UNTIL_CLOSED: Final = 1 << 64
 """The length of a body that ends with its connection."""
 _COMMON_METHODS: Final = (b"GET ", b"POST ", b"PUT ", b"HEAD ", b"DELETE ", b"PATCH ", b"OPTIONS ")
@@ -52,15 +60,17 @@ def tokens(value: bytes) -> list[bytes]:
     return [token.strip() for token in value.lower().split(b",")]
 
 
-def _cut(tail: bytes, data: bytes, start: int) -> int:
+def _end_of_blank_line(tail: bytes, data: bytes, start: int) -> int:
     """Return the end of the next blank line, which may begin in `tail`, or the end of `data`.
 
-    Both a head and a chunked body end with one.
+    Both a head and a chunked body end with a blank line. `tail` is the last bytes before `start`.
     """
-    if tail and (position := (tail + data[start : start + 3]).find(_BLANK_LINE)) >= 0:
-        return start + position + 4 - len(tail)
+    if tail:
+        position = (tail + data[start : start + _TAIL_BYTES]).find(_BLANK_LINE)
+        if position >= 0:
+            return start + position + _BLANK_LINE_BYTES - len(tail)
     position = data.find(_BLANK_LINE, start)
-    return len(data) if position < 0 else position + 4
+    return len(data) if position < 0 else position + _BLANK_LINE_BYTES
 
 
 class _Chunks:
@@ -75,22 +85,24 @@ class _Chunks:
         self._framing_bytes = 0
         self.on_body = self._pieces.append
         self._parser: Any = httptools.HttpRequestParser(self)
+        # llhttp reads chunks only after a head that announces them.
         self._parser.feed_data(b"POST / HTTP/1.1\r\n%b\r\n" % CHUNKED)
 
     def decode(self, data: bytes) -> tuple[bytes, bytes]:
         """Return the body bytes in `data`, and what follows the body. Raises HttpError."""
         start = 0
         while start < len(data) and not self.is_complete:
-            end = _cut(self._tail, data, start)
+            end = _end_of_blank_line(self._tail, data, start)
             chunks_before = len(self._pieces)
             chunk = data[start:end]
             start = end
-            self._tail = (self._tail + chunk[-3:])[-3:]
+            self._tail = (self._tail + chunk[-_TAIL_BYTES:])[-_TAIL_BYTES:]
             try:
                 self._parser.feed_data(chunk)
             except (httptools.HttpParserError, httptools.HttpParserUpgrade):
                 raise HttpError(400, "malformed chunked encoding") from None
-            allowed = sum(map(len, self._pieces[chunks_before:])) * (1 + FRAMING_PER_BYTE_MAX)
+            body_bytes = sum(map(len, self._pieces[chunks_before:]))
+            allowed = body_bytes * (1 + FRAMING_PER_BYTE_MAX)
             self._framing_bytes = max(0, self._framing_bytes + len(chunk) - allowed)
             if self._framing_bytes > self._framing_bytes_max or len(self.trailers) > HEADERS_MAX:
                 raise HttpError(400, "chunk extensions or trailers are too large")
@@ -127,11 +139,11 @@ class Reader:
         self.headers: Fields = []
         """The headers of the last head, except for the consumed ones."""
         self.consumed: dict[bytes, bytes] = {}
-        """Its consumed headers, by lower-case name. Repeated ones are joined with commas."""
+        """The consumed headers of the last head, by lower-case name; repeats joined by commas."""
         self.options = _NO_OPTIONS
-        """The tokens of its Connection header."""
+        """The tokens of the last head's Connection header."""
         self.length: int | None = None
-        """Its Content-Length."""
+        """The last head's Content-Length; None if it has none."""
         self.is_http_10 = False
         self.trailers: Fields = []
         self._parser: Any = None
@@ -140,9 +152,10 @@ class Reader:
         self._headers_max = headers_max
         self._has_head = False
         self._tail = b""
+        # The headers of the head that is being parsed.
         self._headers: Fields = []
         self._consumed: dict[bytes, bytes] = {}
-        self._left = 0
+        self._body_bytes_left = 0
         self._chunks: _Chunks | None = None
 
     def end_to_end(self) -> Fields:
@@ -162,12 +175,12 @@ class Reader:
                 self._chunks = None
                 self.trailers = chunks.trailers
             return data
-        left = self._left
+        left = self._body_bytes_left
         if len(data) < left:
-            self._left = left - len(data)
+            self._body_bytes_left = left - len(data)
             self.pending = b""
             return data
-        self._left = 0
+        self._body_bytes_left = 0
         self.is_complete = True
         self.pending = data[left:]
         return data[:left]
@@ -177,11 +190,12 @@ class Reader:
         if self._parser is None:
             self._parser = self._new_parser(self)
         while data := self.pending:
-            end = _cut(self._tail, data, 0)
+            end = _end_of_blank_line(self._tail, data, 0)
             self.head_bytes += end
             if self.head_bytes > self._head_bytes_max:
                 raise HttpError(431, "headers are too large")
-            data, self.pending = data[:end], data[end:]
+            self.pending = data[end:]
+            data = data[:end]
             try:
                 self._parser.feed_data(data)
             except httptools.HttpParserUpgrade:
@@ -193,7 +207,7 @@ class Reader:
                 self.head_bytes = 0
                 self._tail = b""
                 return True
-            self._tail = (self._tail + data[-3:])[-3:]
+            self._tail = (self._tail + data[-_TAIL_BYTES:])[-_TAIL_BYTES:]
         return False
 
     def _take_headers(self) -> bool:
@@ -218,9 +232,8 @@ class Reader:
             self.keeps_alive = True
         else:
             self.options = options = frozenset(tokens(connection))
-            self.keeps_alive = b"close" not in options and (
-                version == "1.1" or b"keep-alive" in options
-            )
+            is_persistent = version == "1.1" or b"keep-alive" in options
+            self.keeps_alive = is_persistent and b"close" not in options
         length = consumed.get(b"content-length")
         try:
             self.length = None if length is None else int(length)
@@ -269,10 +282,8 @@ class RequestReader(Reader):
 
     def read_head(self) -> bool:
         """Return whether the next request's head is complete. Raises HttpError."""
-        if (
-            self._incomplete_method
-            or not (self.head_bytes or self.pending.startswith(_COMMON_METHODS))
-        ) and not self._replace_method():
+        starts_rare_method = not self.head_bytes and not self.pending.startswith(_COMMON_METHODS)
+        if (self._incomplete_method or starts_rare_method) and not self._replace_method():
             return False
         if not self._parse_head():
             return False
@@ -280,12 +291,13 @@ class RequestReader(Reader):
         self._target = b""
         self.method = self._method or self._parser.get_method()
         self._method = b""
-        if self._take_headers():
+        is_chunked = self._take_headers()
+        if is_chunked:
             self._chunks = _Chunks(self._head_bytes_max)
         if b"host" not in self.consumed and not self.is_http_10:
             raise HttpError(400, "missing Host header")
-        self._left = self.length or 0
-        self.is_complete = not self._left and self._chunks is None
+        self._body_bytes_left = self.length or 0
+        self.is_complete = not self._body_bytes_left and self._chunks is None
         if not self.is_complete or not self.keeps_alive or b"upgrade" in self.consumed:
             self._parser = None  # it does not expect a head next
         return True
@@ -302,10 +314,14 @@ class RequestReader(Reader):
         if match.end() > METHOD_BYTES_MAX:
             raise HttpError(400, "the method is too long")
         if match.end() == len(data):
-            self._incomplete_method, self.pending, self.head_bytes = data, b"", len(data)
+            self._incomplete_method = data
+            self.pending = b""
+            self.head_bytes = len(data)
             return False
-        if match[1] and match[1] not in _SPECIAL_METHODS:
-            self._method, data = match[1], b"GET" + data[match.end() :]
+        method = match[1]
+        if method and method not in _SPECIAL_METHODS:
+            self._method = method
+            data = b"GET" + data[match.end() :]
         self._incomplete_method = b""
         self.pending = data
         self.head_bytes = 0
@@ -324,7 +340,8 @@ class ResponseReader(Reader):
     @property
     def ends_with_connection(self) -> bool:
         """Whether the end of the connection is the regular end of the current body."""
-        return self._left > _UNTIL_CLOSED // 2
+        # The count falls from _UNTIL_CLOSED as bytes arrive, but never by half.
+        return self._body_bytes_left > _UNTIL_CLOSED // 2
 
     def read_head(self, method: bytes) -> int:
         """Return the next response's status, or 0 if its head is incomplete. Raises HttpError."""
@@ -338,11 +355,11 @@ class ResponseReader(Reader):
         if status < 200 or status in BODILESS or method == b"HEAD":
             return status
         if self.length is not None:
-            self._left = self.length
+            self._body_bytes_left = self.length
         elif is_chunked:
             self._chunks = _Chunks(self._head_bytes_max)
         else:
-            self._left = _UNTIL_CLOSED
+            self._body_bytes_left = _UNTIL_CLOSED
             self.keeps_alive = False
         self.is_complete = self.length == 0
         return status

@@ -18,15 +18,21 @@ _ALIASES: Final[Mapping[str, tuple[str, str]]] = {
     "i386": ("386", ""),
     "i686": ("386", ""),
 }
+"""The architecture and the variant that each other name stands for."""
 _BASELINES: Final = {"amd64": ("v1",), "arm64": ("v8", "v8.0")}
 """The default variants, which are equivalent to no variant."""
 
 
 def normalise(architecture: str, variant: str = "") -> tuple[str, str]:
     """Return the canonical architecture and variant for an image platform or `uname -m` output."""
-    architecture, implied = _ALIASES.get(architecture.lower(), (architecture.lower(), ""))
-    variant = f"v{variant}" if variant.isdigit() else variant.lower() or implied
-    return architecture, "" if variant in _BASELINES.get(architecture, ()) else variant
+    architecture = architecture.lower()
+    architecture, implied_variant = _ALIASES.get(architecture, (architecture, ""))
+    if variant.isdigit():
+        variant = f"v{variant}"
+    variant = variant.lower() or implied_variant
+    if variant in _BASELINES.get(architecture, ()):
+        variant = ""
+    return architecture, variant
 
 
 def go_architecture(machine: str) -> str:
@@ -35,7 +41,7 @@ def go_architecture(machine: str) -> str:
 
 
 def architecture_mismatch(architecture: str) -> str:
-    """Return what follows an image's name in a warning; empty if it may be for this machine."""
+    """Return "is for X, but this machine is Y" for an image of another architecture, else ""."""
     own = go_architecture(platform.machine())
     if not architecture or go_architecture(architecture) == own:
         return ""

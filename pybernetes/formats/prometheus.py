@@ -3,7 +3,8 @@
 import re
 from typing import Final
 
-_SAMPLE: Final = re.compile(rb"^(\w+)(?:(\{)| )", re.MULTILINE)
+_SAMPLE: Final = re.compile(rb"^(?P<metric>\w+)(?:(?P<labels>\{)| )", re.MULTILINE)
+"""The start of a sample's line, up to its labels or its value."""
 
 
 def escape_label(value: str) -> str:
@@ -14,10 +15,15 @@ def escape_label(value: str) -> str:
 def with_worker_label(text: bytes, number: int) -> bytes:
     """Add the label `worker` to every sample.
 
-    A sum would fall when one worker restarts, and Prometheus would take all of it for new counts.
+    Summing the workers' samples would not do: the sum falls when one worker restarts, and
+    Prometheus would take that for a reset, and all that remains for new counts.
     """
     label = b'{worker="%d"' % number
-    return _SAMPLE.sub(lambda match: match[1] + label + (b"," if match[2] else b"} "), text)
+
+    def add_label(sample: re.Match[bytes]) -> bytes:
+        return sample["metric"] + label + (b"," if sample["labels"] else b"} ")
+
+    return _SAMPLE.sub(add_label, text)
 
 
 def merged(text: bytes) -> bytes:

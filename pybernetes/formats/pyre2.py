@@ -1,4 +1,4 @@
-"""RE2 through pyre2, even where another package hides its module.
+"""Compiles regular expressions with RE2, through the package pyre2.
 
 google-re2 installs a package `re2`, which Python prefers to pyre2's extension module of that name.
 The pytest plugin shares the user's environment, so both must keep working.

@@ -21,13 +21,21 @@ _PROGRAM_BYTES: Final = (8 << 10, 64 << 10, 1 << 20, 8 << 20)
 """Size classes of compiled patterns, up to RE2's limit."""
 
 _ESCAPE: Final = re.compile(
-    r"\\(?:x\{(?P<hex>[0-9A-Fa-f]+)\}|(?P<octal>0[0-7]{0,2}|[1-7][0-7]{1,2})"
-    r"|Q(?P<quoted>.*?)(?:\\E|\Z)|(?P<refused>[1-9CZ])|.|(?P<end>\Z))",
+    r"\\(?:"
+    r"x\{(?P<hex>[0-9A-Fa-f]+)\}"
+    r"|(?P<octal>0[0-7]{0,2}|[1-7][0-7]{1,2})"
+    r"|Q(?P<quoted>.*?)(?:\\E|\Z)"  # literal text, up to \E
+    r"|(?P<refused>[1-9CZ])"  # back references and other escapes that Go lacks
+    r"|."  # an escape that needs no translation
+    r"|(?P<end>\Z)"  # a trailing backslash
+    r")",
     re.DOTALL,
 )
 _CLASS_MEMBER: Final = r"\[:\^?[a-z]++:\]|\\Q.*?(?:\\E|\Z)|\\.|[^\]]"
 _CLASS: Final = rf"(?P<class>\[\^?+\]?+(?:{_CLASS_MEMBER})*+)(?P<closed>\])?"
+"""A character class, whose closing bracket may be missing."""
 _GROUP: Final = r"\(\?(?:P?<(?P<name>\w++)>|(?P<behind><[=!]))"
+"""The start of a named group or of a look-behind."""
 _TOKEN: Final = re.compile(f"{_ESCAPE.pattern}|{_CLASS}|{_GROUP}", re.DOTALL)
 """The syntax that Go and pyre2 do not treat alike."""
 _GO_MESSAGES: Final = {
@@ -62,6 +70,8 @@ class Regexp(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class _CompileError:
+    """A rejection as a value, so that it is cached too."""
+
     why: str
 
 
@@ -87,7 +97,7 @@ def fits(pattern: str, bytes_max: int) -> bool:
     The time to match one character grows with the size of the compiled program.
     """
     try:
-        pyre2.compile(_TOKEN.sub(_translated, pattern), bytes_max)
+        pyre2.compile(_TOKEN.sub(_translate_token, pattern), bytes_max)
     except Re2Error:
         return False
     return True
@@ -95,7 +105,7 @@ def fits(pattern: str, bytes_max: int) -> bool:
 
 def _compile(pattern: str) -> Regexp | _CompileError:
     try:
-        translated = _TOKEN.sub(_translated, pattern)
+        translated = _TOKEN.sub(_translate_token, pattern)
     except RegexpError as error:
         return _CompileError(str(error))
     try:
@@ -117,27 +127,28 @@ def _program_bytes(pattern: str) -> int:
 _compile_cached = memoized(_compile, _program_bytes)
 
 
-def _translated(token: re.Match[str]) -> str:
+def _translate_token(token: re.Match[str]) -> str:
+    """Rewrite one token from Go's syntax to pyre2's. Raises RegexpError if Go rejects it."""
     if token["class"]:
         if not token["closed"]:
             raise RegexpError(_message("missing closing ]", token[0]))
-        return _ESCAPE.sub(_translated_in_class, token[0])
+        return _ESCAPE.sub(_translate_escape_in_class, token[0])
     if token["behind"]:
         raise RegexpError(_message("invalid or unsupported Perl syntax", "(?<"))
     if name := token["name"]:
         if not name.isascii():
             raise RegexpError(_message("invalid named capture", token[0]))
         return f"(?P<{name}>"
-    return _translated_escape(token)
+    return _translate_escape(token)
 
 
-def _translated_in_class(match: re.Match[str]) -> str:
+def _translate_escape_in_class(match: re.Match[str]) -> str:
     if match[0] == r"\b":  # Go refuses it, but a stored CRD may have it
         return r"\x08"
-    return _translated_escape(match)
+    return _translate_escape(match)
 
 
-def _translated_escape(match: re.Match[str]) -> str:
+def _translate_escape(match: re.Match[str]) -> str:
     if match["refused"]:
         raise RegexpError(_message("invalid escape sequence", match[0]))
     if match["end"] is not None:
@@ -171,7 +182,7 @@ def _go_message(message: str, pattern: str) -> str:
 def _closes_no_group(pattern: str) -> bool:
     """Return whether some ")" has no "(" before it."""
     structure = _TOKEN.sub(lambda token: "(" if token["name"] else "", pattern)
-    steps = (1 if each == "(" else -1 for each in re.findall("[()]", structure))
+    steps = (1 if bracket == "(" else -1 for bracket in re.findall("[()]", structure))
     return any(depth < 0 for depth in accumulate(steps))
 
 

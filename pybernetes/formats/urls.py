@@ -1,4 +1,4 @@
-"""Splits URLs that clients choose."""
+"""A `urlsplit` for URLs that clients send, which must not stay in memory."""
 
 import urllib.parse
 from collections.abc import Callable

@@ -15,6 +15,7 @@ from pybernetes.primitives.memo import memoized
 
 _LENGTH_BYTES_MAX: Final = 4
 
+# DER tags.
 _OCTET_STRING: Final = 0x04
 _OBJECT_IDENTIFIER: Final = 0x06
 _SEQUENCE: Final = 0x30
@@ -34,12 +35,14 @@ _ENCODINGS: Final = {
     0x1E: "utf-16-be",  # BMPString
 }
 
+# Object identifiers (OIDs), in DER.
 _COMMON_NAME: Final = bytes.fromhex("550403")
 _ORGANIZATION: Final = bytes.fromhex("55040a")
 _USER_ID: Final = bytes.fromhex("2b0601040183c25302")
 """The OID of Kubernetes' user UID attribute, 1.3.6.1.4.1.57683.2."""
 _ALTERNATIVE_NAME: Final = bytes.fromhex("551d11")
 
+# The tags of alternative names.
 _TEXTS: Final = (0x81, 0x82, 0x86)  # an e-mail address, a host, a URI
 _IP_ADDRESS: Final = 0x87
 
@@ -51,9 +54,7 @@ class Names:
     common_names: tuple[str, ...] = ()
     organizations: tuple[str, ...] = ()
     alternatives: tuple[str, ...] = ()
-    """Subject alternative names: hosts, addresses, URIs and e-mail addresses; others are
-    omitted.
-    """
+    """The subject alternative names that are hosts, addresses, URIs or e-mail addresses."""
     user_ids: tuple[str, ...] = ()
     """The UID of the user, as Kubernetes writes it into certificates."""
 
@@ -78,11 +79,11 @@ class _Value:
 
     def parts(self) -> Iterator["_Value"]:
         """Yield the values nested in this one. Raises ValueError."""
-        at = self.start
-        while at < self.end:
-            element = _value(self.data, at, self.end)
+        offset = self.start
+        while offset < self.end:
+            element = _parse_value(self.data, offset, self.end)
             yield element
-            at = element.end
+            offset = element.end
 
 
 @memoized
@@ -95,15 +96,20 @@ def names_of(certificate: bytes) -> Names:
     for kind, value in _attributes(subject):
         if kind in names_by_oid:
             names_by_oid[kind].append(_text(value))
-    extensions = next((each for each in fields if each.tag == _EXTENSIONS), None)
+    extensions = next((field for field in fields if field.tag == _EXTENSIONS), None)
     alternatives = () if extensions is None else tuple(_alternatives(extensions))
-    common_names, organizations, user_ids = map(tuple, names_by_oid.values())
-    return Names(common_names, organizations, alternatives, user_ids)
+    return Names(
+        common_names=tuple(names_by_oid[_COMMON_NAME]),
+        organizations=tuple(names_by_oid[_ORGANIZATION]),
+        alternatives=alternatives,
+        user_ids=tuple(names_by_oid[_USER_ID]),
+    )
 
 
 def end_of(certificate: bytes) -> datetime:
     """Return a certificate's (DER) notAfter time. Raises ValueError if it is malformed."""
-    return validity_of(certificate)[1]
+    _, not_after = validity_of(certificate)
+    return not_after
 
 
 def validity_of(certificate: bytes) -> tuple[datetime, datetime]:
@@ -115,7 +121,7 @@ def validity_of(certificate: bytes) -> tuple[datetime, datetime]:
 
 
 def _parse_time(value: _Value, verb: str) -> datetime:
-    text = _decoded(value.content, "ascii")
+    text = _decode(value.content, "ascii")
     if value.tag == _UTC_TIME:  # two digits of a year from 1950 to 2049
         text = ("19" if text >= "50" else "20") + text
     with suppress(ValueError):
@@ -125,11 +131,13 @@ def _parse_time(value: _Value, verb: str) -> datetime:
 
 
 def _tbs_fields(certificate: bytes) -> Iterator[_Value]:
-    """Return the fields of the TBSCertificate, from the validity on."""
-    outer_sequence = _expect(_value(certificate, 0, len(certificate)), _SEQUENCE, "certificate")
+    """Return the fields of the signed part (the TBSCertificate), from the validity on."""
+    outer_sequence = _expect(
+        _parse_value(certificate, 0, len(certificate)), _SEQUENCE, "certificate"
+    )
     signed = _expect(_next(outer_sequence.parts(), "signed part"), _SEQUENCE, "signed part")
     fields = signed.parts()
-    if _next(fields, "serial number").tag == _VERSION:
+    if _next(fields, "serial number").tag == _VERSION:  # an optional version comes first
         _next(fields, "serial number")
     for field_name in ("signature algorithm", "issuer"):
         _expect(_next(fields, field_name), _SEQUENCE, field_name)
@@ -156,7 +164,7 @@ def _alternatives(extensions: _Value) -> Iterator[str]:
         names = _expect(_next(value.parts(), "alternative name"), _SEQUENCE, "alternative names")
         for name in names.parts():
             if name.tag in _TEXTS:
-                yield _decoded(name.content, "ascii")
+                yield _decode(name.content, "ascii")
             elif name.tag == _IP_ADDRESS:
                 yield _address(name.content)
 
@@ -166,10 +174,10 @@ def _text(value: _Value) -> str:
     encoding = _ENCODINGS.get(value.tag)
     if encoding is None:
         raise ValueError(f"malformed certificate: a name of type 0x{value.tag:02x} is not a string")
-    return _decoded(value.content, encoding)
+    return _decode(value.content, encoding)
 
 
-def _decoded(content: bytes, encoding: str) -> str:
+def _decode(content: bytes, encoding: str) -> str:
     try:
         return content.decode(encoding)
     except UnicodeDecodeError as error:
@@ -197,19 +205,21 @@ def _expect(value: _Value, tag: int, field_name: str) -> _Value:
     return value
 
 
-def _value(data: bytes, at: int, end: int) -> _Value:
-    """Parse the DER value at offset `at`, which must not extend past `end`. Raises ValueError."""
-    if at + 2 > end:
+def _parse_value(data: bytes, offset: int, end: int) -> _Value:
+    """Parse the DER value at `offset`, which must not extend past `end`. Raises ValueError."""
+    if offset + 2 > end:
         raise ValueError(f"malformed certificate: truncated at byte {end}")
-    tag = data[at]
-    length = data[at + 1]
-    start = at + 2
-    if length & 0x80:
+    tag = data[offset]
+    length = data[offset + 1]
+    start = offset + 2
+    if length & 0x80:  # the long form: the other bits count the bytes of the length
         count = length & 0x7F
         if not 0 < count <= _LENGTH_BYTES_MAX or start + count > end:
-            raise ValueError(f"malformed certificate: invalid length at byte {at + 1}")
+            raise ValueError(f"malformed certificate: invalid length at byte {offset + 1}")
         length = int.from_bytes(data[start : start + count], "big")
         start = start + count
     if start + length > end:
-        raise ValueError(f"malformed certificate: the value at byte {at} is longer than the rest")
+        raise ValueError(
+            f"malformed certificate: the value at byte {offset} is longer than the rest"
+        )
     return _Value(data, tag, start, start + length)

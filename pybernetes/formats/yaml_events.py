@@ -1,4 +1,4 @@
-"""Builds values from the events of a YAML parser.
+"""Builds JSON values from the events of a YAML parser, and writes YAML, for `yaml_values.py`.
 
 The parser is libyaml. Values are built and counted here in one pass: PyYAML's own constructor is
 several times slower and limits neither depth nor alias expansion.
@@ -52,6 +52,9 @@ _PLAIN: Final = {
         r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?$|[-+]?\.(inf|Inf|INF)$|\.(nan|NaN|NAN)$"
     ),
 }
+"""The unquoted scalars of each type, where Kubernetes' patterns differ from PyYAML's."""
+# PyYAML finds the type of an unquoted scalar by trying the (tag, pattern) pairs that are listed
+# under its first character. Our float pattern also matches integers, so it goes last.
 _Loader.yaml_implicit_resolvers = {
     first: [
         (tag, _PLAIN.get(tag, pattern))
@@ -69,6 +72,7 @@ _PATTERNS: Final = {
     tag: pattern for entries in _Loader.yaml_implicit_resolvers.values() for tag, pattern in entries
 }
 _CONSTRUCTED: Final = frozenset(f"{_TAG}{name}" for name in ("bool", "float", "int", "null"))
+"""The tags of scalars that PyYAML's constructors convert for us."""
 _STR = f"{_TAG}str"
 _INT = f"{_TAG}int"
 _MERGE_TAG = f"{_TAG}merge"
@@ -105,7 +109,8 @@ _UNFOLDED: Final = -1
 
 def dump(value: Any, *, sort_keys: bool, for_editing: bool = False) -> str:
     """Return a value as YAML."""
-    dumper, width = (_BlockDumper, _UNFOLDED) if for_editing else (_Dumper, None)
+    dumper = _BlockDumper if for_editing else _Dumper
+    width = _UNFOLDED if for_editing else None
     return str(
         yaml.dump(value, Dumper=dumper, sort_keys=sort_keys, allow_unicode=True, width=width)
     )
@@ -130,39 +135,50 @@ def _check_directives(text: bytes) -> None:
         raise YamlError(f"more than {DIRECTIVES_MAX} directives")
 
 
+class _LocatedError(YamlError):
+    """An error whose message starts with the line of an event."""
+
+    def __init__(self, event: yaml.Event | None, problem: str) -> None:
+        super().__init__(f"line {_line(event)}: {problem}")
+
+
 class _Builder:
     """Builds the JSON value of documents. Raises YamlError at the first limit exceeded."""
 
     def __init__(self, text: bytes) -> None:
         self._loader: Any = _Loader(text)
-        self._next = self._loader.get_event
+        self._next_event = self._loader.get_event
         self._anchors: dict[str, Any] = {}
         self._nodes = self._aliased_chars = 0
 
     def documents(self) -> Iterator[tuple[int, Any]]:
         """Yield each document; the limit on nodes applies to each, that on aliases to all."""
-        self._next()  # the start of the stream
-        while not isinstance(self._next(), yaml.StreamEndEvent):
-            self._anchors, self._nodes, first = {}, 0, self._next()
+        self._next_event()  # the start of the stream
+        while not isinstance(self._next_event(), yaml.StreamEndEvent):
+            self._anchors = {}
+            self._nodes = 0
+            first = self._next_event()
             try:
-                yield _line(first), self._value(first, 0)
+                yield _line(first), self._value(first, depth=0)
+            except _LocatedError:
+                raise
             except YamlError as error:
-                if str(error).startswith("line "):
-                    raise
                 raise YamlError(f"in the document at line {_line(first)}: {error}") from None
-            self._next()  # the end of the document
+            self._next_event()  # the end of the document
 
     def only_document(self) -> Any:
-        self._next()  # the start of the stream
-        if isinstance(self._next(), yaml.StreamEndEvent):
+        self._next_event()  # the start of the stream
+        if isinstance(self._next_event(), yaml.StreamEndEvent):
             return None
-        value = self._value(self._next(), 0)
-        self._next()  # the end of the document
-        if not isinstance(after := self._next(), yaml.StreamEndEvent):
-            raise YamlError(f"line {_line(after)}: expected a single document, but found another")
+        value = self._value(self._next_event(), depth=0)
+        self._next_event()  # the end of the document
+        following = self._next_event()
+        if not isinstance(following, yaml.StreamEndEvent):
+            raise _LocatedError(following, "expected a single document, but found another")
         return value
 
     def _value(self, event: Any, depth: int, *, is_key: bool = False) -> Any:
+        """Build the value that starts with `event`, consuming its further events."""
         kind = type(event)
         if kind is yaml.AliasEvent:
             if event.anchor not in self._anchors:
@@ -181,10 +197,10 @@ class _Builder:
             value = self._mapping(depth + 1)
         elif kind is yaml.SequenceStartEvent and event.tag in (None, "!", f"{_TAG}seq"):
             value = []
-            while type(item := self._next()) is not yaml.SequenceEndEvent:
+            while type(item := self._next_event()) is not yaml.SequenceEndEvent:
                 value.append(self._value(item, depth + 1))
         else:
-            raise YamlError(f"line {_line(event)}: the tag {event.tag} cannot be converted to JSON")
+            raise _LocatedError(event, f"the tag {event.tag} cannot be converted to JSON")
         if event.anchor is not None:
             self._anchors[event.anchor] = value
         return value
@@ -193,33 +209,36 @@ class _Builder:
         tag = event.tag
         text = event.value
         if tag is None or tag == "!":
-            tag = _resolved(text) if event.implicit[0] else _STR
+            is_plain, _ = event.implicit
+            tag = _resolve_tag(text) if is_plain else _STR
         if tag == _STR:
             return text
         if tag == _MERGE_TAG:
             return _MERGE if is_key else text
-        if tag not in _CONSTRUCTED or not (event.tag is None or _PATTERNS[tag].match(text)):
-            raise YamlError(f"line {_line(event)}: cannot decode this scalar as {tag}")
+        can_decode = tag in _CONSTRUCTED and (event.tag is None or _PATTERNS[tag].match(text))
+        if not can_decode:
+            raise _LocatedError(event, f"cannot decode this scalar as {tag}")
         if text.isdigit() and text[0] != "0" and tag == _INT:  # fast path for most numbers
             value = int(text)
         else:
             value = self._loader.yaml_constructors[tag](self._loader, yaml.ScalarNode(tag, text))
         if type(value) is int and not _INT_MIN <= value <= _INT_MAX:
-            return _large(value)
-        return _float(value) if type(value) is float else value
+            return _large_int_to_float(value)
+        return _require_finite(value) if type(value) is float else value
 
     def _mapping(self, depth: int) -> dict[str, Any]:
         explicit: dict[str, Any] = {}
         merged: dict[str, Any] = {}
-        while type(event := self._next()) is not yaml.MappingEndEvent:
+        while type(event := self._next_event()) is not yaml.MappingEndEvent:
             key = self._value(event, depth, is_key=True)
-            value = self._value(self._next(), depth)
+            value = self._value(self._next_event(), depth)
             if key is not _MERGE:
-                explicit[_key(key)] = value
+                explicit[_key_text(key)] = value
                 continue
-            for source in reversed(value) if isinstance(value, list) else (value,):
+            sources = value if isinstance(value, list) else [value]
+            for source in reversed(sources):  # an earlier source wins
                 if not isinstance(source, dict):
-                    raise YamlError(f"line {_line(event)}: expected a mapping for merging")
+                    raise _LocatedError(event, "expected a mapping for merging")
                 merged.update(source)
         return merged | explicit if merged else explicit
 
@@ -232,33 +251,33 @@ class _Builder:
             raise YamlError("document contains excessive aliasing")
         if not isinstance(value, (dict, list)):
             return value
-        if (depth := depth + 1) > DEPTH_MAX:
+        depth += 1
+        if depth > DEPTH_MAX:
             raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
         if isinstance(value, list):
             return [self._copy(item, depth) for item in value]
         return {self._copy(key, depth): self._copy(item, depth) for key, item in value.items()}
 
 
-def duplicates(text: bytes) -> str:
-    """Return the strict-decoding error for duplicate keys; "" if there are none."""
+def duplicate_keys(text: bytes) -> list[str]:
+    """Return a message for each duplicate key; none if libyaml cannot parse the text."""
     try:
-        duplicate_keys = list(islice(_duplicates(text), DUPLICATES_MAX))
+        return list(islice(_duplicates(text), DUPLICATES_MAX))
     except yaml.YAMLError:
-        return ""
-    return "yaml: unmarshal errors:\n  " + "\n  ".join(duplicate_keys) if duplicate_keys else ""
+        return []
 
 
 def _duplicates(text: bytes) -> Iterator[str]:
-    open_: list[_Keys | None] = []
+    open_collections: list[_Keys | None] = []  # None stands for a sequence
     for count, event in enumerate(iter(yaml.CSafeLoader(text).get_event, None)):
         # JSON can hide large values under duplicate keys
-        if count > _EVENTS_MAX or len(open_) > DEPTH_MAX:
+        if count > _EVENTS_MAX or len(open_collections) > DEPTH_MAX:
             yield f"line {_line(event)}: too many or too deeply nested values in duplicate keys"
             return
         if isinstance(event, _ENDS):
-            open_.pop()
+            open_collections.pop()
             continue
-        keys = open_[-1] if open_ else None
+        keys = open_collections[-1] if open_collections else None
         if keys is not None and isinstance(event, _VALUES):
             keys.is_key = not keys.is_key
             if keys.is_key and isinstance(event, yaml.ScalarEvent):
@@ -266,7 +285,7 @@ def _duplicates(text: bytes) -> Iterator[str]:
                     yield f'line {_line(event)}: key "{event.value}" already set in map'
                 keys.seen.add(event.value)
         if isinstance(event, _STARTS):
-            open_.append(_Keys() if isinstance(event, yaml.MappingStartEvent) else None)
+            open_collections.append(_Keys() if isinstance(event, yaml.MappingStartEvent) else None)
 
 
 class _Keys:
@@ -275,6 +294,7 @@ class _Keys:
     def __init__(self) -> None:
         self.seen: set[str] = set()
         self.is_key = False
+        """Whether the mapping's latest node is a key: keys and values alternate."""
 
 
 def _line(event: yaml.Event | None) -> int:
@@ -289,7 +309,7 @@ def _format_error(error: Exception) -> str:
     return f"line {mark.line + 1}: {error.problem}" if mark is not None else error.problem
 
 
-def _resolved(text: str) -> str:
+def _resolve_tag(text: str) -> str:
     """Return the tag of a plain scalar."""
     for tag, pattern in _Loader.yaml_implicit_resolvers.get(text[:1], ()):
         if pattern.match(text):
@@ -297,20 +317,20 @@ def _resolved(text: str) -> str:
     return _STR
 
 
-def _large(value: int) -> float:
+def _large_int_to_float(value: int) -> float:
     try:
         return float(value)
     except OverflowError:
         raise YamlError("a number is too large for JSON") from None
 
 
-def _float(value: float) -> float:
+def _require_finite(value: float) -> float:
     if not math.isfinite(value):
         raise YamlError(f"{value} cannot be converted to JSON")
     return value
 
 
-def _key(key: Any) -> str:
+def _key_text(key: Any) -> str:
     if isinstance(key, str):
         return key
     if isinstance(key, bool):

@@ -57,7 +57,13 @@ def dump(value: Any, *, sort_keys: bool = False, for_editing: bool = False) -> s
 
 
 def duplicates(text: bytes) -> str:
-    """Return the strict-decoding error for duplicate keys; "" if there are none.
+    """Return the strict-decoding error for duplicate keys; "" if there are none."""
+    problems = duplicate_keys(text)
+    return "\n  ".join(["yaml: unmarshal errors:", *problems]) if problems else ""
+
+
+def duplicate_keys(text: bytes) -> list[str]:
+    """Return a message for each key that its mapping already has.
 
     The text must have passed `load`. JSON that libyaml cannot parse, such as escaped surrogates, is
     not checked.
@@ -66,7 +72,7 @@ def duplicates(text: bytes) -> str:
         # In JSON, a dropped duplicate lowers the number of colons, unless one was escaped.
         written = orjson.dumps(orjson.loads(text))
         if written.count(b":") == text.count(b":") and b"\\u003" not in text:
-            return ""
+            return []
     from . import yaml_events
 
-    return yaml_events.duplicates(text)
+    return yaml_events.duplicate_keys(text)

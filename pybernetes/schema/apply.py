@@ -1,5 +1,11 @@
 """Server-side apply on JSON trees: list fields, compare, merge and remove fields.
 
+Each function walks a value together with its Shape (`shapes.py`). The shape says whether the value
+is atomic, which is owned as a whole, or granular: an object, or a list whose items have an identity
+(`shape.items`). A field set (`fieldsets.py`) is a tree of steps, which are path elements such as
+`f:spec`. In it, LEAF marks a field without children, and SELF a field that is in the set along with
+its children.
+
 No function modifies its input trees; results share the unchanged parts.
 
 Source: structured-merge-diff typed/{tofieldset,compare,merge,remove}.go.
@@ -44,14 +50,14 @@ def fields_of(shape: Shape, value: Any) -> Fields:
     children = shape.children
     for name in sorted(members(value)):
         part = value[name]
-        step, below = children.get(name) or shape.child(name)
-        if below.is_open:
-            below = resolved(below, part)
-        if below is ATOMIC or part is None or part == {}:
+        step, child_shape = children.get(name) or shape.child(name)
+        if child_shape.is_open:
+            child_shape = resolved(child_shape, part)
+        if child_shape is ATOMIC or part is None or part == {}:
             result[step] = LEAF
-        elif not shape.names(name):
-            result[step] = node({SELF: LEAF, **fields_of(below, part)})
-        elif child_fields := fields_of(below, part):
+        elif not shape.names(name):  # a map's key is a field itself, unlike a declared parent
+            result[step] = node({SELF: LEAF, **fields_of(child_shape, part)})
+        elif child_fields := fields_of(child_shape, part):
             result[step] = child_fields
     return result
 
@@ -70,42 +76,46 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
 
     Equal subtrees, which are most of an object, are skipped. So an item without keys, or a non-list
     where a list belongs, raises ValueError only if it changed. With `nulls`, both values are
-    compared as if they had Go's nulls.
+    compared as if they had the nulls that Go writes for unset fields (`nulls.py`).
     """
     changed: Fields = {}
     removed: Fields = {}
-    items = shape.items
+    item_shape = shape.items
     children = shape.children
-    before = _indexed(shape, old) if items else members(old)
-    after = _indexed(shape, new) if items else members(new)
+    before = _items_by_step(shape, old) if item_shape else members(old)
+    after = _items_by_step(shape, new) if item_shape else members(new)
     if nulls and shape.type and (unset := own_nulls(shape.type)):
         before = before if old is None else unset | before
         after = after if new is None else unset | after
     names = {**before, **after}
-    for name in sorted_steps(names) if items else sorted(names):
+    for name in sorted_steps(names) if item_shape else sorted(names):
         old_value = before.get(name, _MISSING)
         new_value = after.get(name, _MISSING)
         if old_value is new_value or (old_value is not _MISSING and equal(old_value, new_value)):
             continue
-        step, below = (name, items) if items else children.get(name) or shape.child(name)
-        if items and _Duplicates in (type(old_value), type(new_value)):
+        if item_shape:  # the items of a list are already indexed by step
+            step = name
+            child_shape = item_shape
+        else:
+            step, child_shape = children.get(name) or shape.child(name)
+        if item_shape and _Duplicates in (type(old_value), type(new_value)):
             if old_value is not _MISSING and type(old_value) is not type(new_value):
-                removed[step] = _all_fields(below, old_value, nulls)
+                removed[step] = _all_fields(child_shape, old_value, nulls)
             if new_value is not _MISSING:
-                changed[step] = _all_fields(below, new_value, nulls)
+                changed[step] = _all_fields(child_shape, new_value, nulls)
             continue
         if old_value is _MISSING:
-            changed[step] = _all_fields(below, new_value, nulls)
+            changed[step] = _all_fields(child_shape, new_value, nulls)
             continue
         if new_value is _MISSING:
-            removed[step] = _all_fields(below, old_value, nulls)
+            removed[step] = _all_fields(child_shape, old_value, nulls)
             continue
-        if below.is_open:
-            below = resolved(below, old_value, new_value)
-        if below is ATOMIC or (_is_empty(old_value) and _is_empty(new_value)):
+        if child_shape.is_open:
+            child_shape = resolved(child_shape, old_value, new_value)
+        if child_shape is ATOMIC or (_is_empty(old_value) and _is_empty(new_value)):
             changed[step] = LEAF
             continue
-        inner = compare(below, old_value, new_value, nulls=nulls)
+        inner = compare(child_shape, old_value, new_value, nulls=nulls)
         if inner.changed:
             changed[step] = inner.changed
         if inner.removed:
@@ -123,7 +133,7 @@ def _all_fields(shape: Shape, value: Any, nulls: bool) -> Fields:
         return LEAF
     result: Fields = {SELF: LEAF}
     if shape.items is not None:
-        items = _indexed(shape, value)
+        items = _items_by_step(shape, value)
         for step in sorted_steps(items):
             result[step] = _all_fields(shape.items, items[step], nulls)
     elif shape.members is ATOMIC:
@@ -132,12 +142,14 @@ def _all_fields(shape: Shape, value: Any, nulls: bool) -> Fields:
     else:
         children = shape.children
         for name in sorted(members(value)):
-            step, below = children.get(name) or shape.child(name)
-            result[step] = LEAF if below is ATOMIC else _all_fields(below, value[name], nulls)
+            step, child_shape = children.get(name) or shape.child(name)
+            result[step] = (
+                LEAF if child_shape is ATOMIC else _all_fields(child_shape, value[name], nulls)
+            )
     return result
 
 
-def _indexed(shape: Shape, value: Any) -> dict[str, Any]:
+def _items_by_step(shape: Shape, value: Any) -> dict[str, Any]:
     """Return the items of a list by path element."""
     pairs = steps(shape, value)
     result = dict(pairs)
@@ -150,7 +162,7 @@ def _indexed(shape: Shape, value: Any) -> dict[str, Any]:
 
 
 def _shape_at(shape: Shape, step: str) -> Shape:
-    return shape.items if shape.items is not None else shape.at(step[2:])
+    return shape.items if shape.items is not None else shape.at(step.removeprefix("f:"))
 
 
 def _is_empty(value: Any) -> bool:
@@ -172,8 +184,8 @@ def merge(shape: Shape, live: Any, config: Any) -> Any:
         return _merge_lists(shape, live, config)
     result = dict(live)
     for name, part in config.items():
-        _, below = shape.children.get(name) or shape.child(name)
-        result[name] = part if below is ATOMIC else merge(below, live.get(name), part)
+        _, child_shape = shape.children.get(name) or shape.child(name)
+        result[name] = part if child_shape is ATOMIC else merge(child_shape, live.get(name), part)
     return result
 
 
@@ -183,37 +195,38 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
     An item that is duplicated in the live list is replaced, since its merge would be ambiguous.
     """
     assert shape.items is not None
-    left = steps(shape, live)
-    right = steps(shape, config)
+    live_steps = steps(shape, live)
+    applied_steps = steps(shape, config)
     live_items: dict[str, Any] = {}
-    for step, item in left:
+    for step, item in live_steps:
         live_items[step] = None if step in live_items else item
-    applied = {step for step, _ in right}
-    shared = iter([step for step, _ in right if step in live_items])
+    applied = {step for step, _ in applied_steps}
+    # Both lists are walked together. A shared item is one that both have.
+    shared = iter([step for step, _ in applied_steps if step in live_items])
     next_shared = next(shared, None)
     done: set[str] = set()
     result: list[Any] = []
-    at = other = 0
-    while at < len(left) or other < len(right):
-        if at < len(left):
-            step, item = left[at]
-            is_next = other < len(right) and right[other][0] == step
+    live_index = applied_index = 0
+    while live_index < len(live_steps) or applied_index < len(applied_steps):
+        if live_index < len(live_steps):
+            step, item = live_steps[live_index]
+            is_next = applied_index < len(applied_steps) and applied_steps[applied_index][0] == step
             if step not in applied:
                 result.append(item)
-                at += 1
+                live_index += 1
                 continue
             if step in done or is_next:
-                at += 1
+                live_index += 1
             elif next_shared not in (None, step):
-                at += 1  # it comes later in the applied list
+                live_index += 1  # it comes later in the applied list
                 continue
-        if other < len(right):
-            step, item = right[other]
-            result.append(
-                merge(shape.items, live_items[step], item) if step in live_items else item
-            )
+        if applied_index < len(applied_steps):
+            step, item = applied_steps[applied_index]
+            if step in live_items:
+                item = merge(shape.items, live_items[step], item)
+            result.append(item)
             done.add(step)
-            other += 1
+            applied_index += 1
             if step == next_shared:
                 next_shared = next(shared, None)
     return result
@@ -228,21 +241,22 @@ def remove(shape: Shape, value: Any, fields: Fields) -> Any:
     if not fields or value is None:
         return value
     if shape.items is not None:
-        remaining = [
-            {} if part is None else part
-            for step, item in steps(shape, value)
-            if (part := _removed(shape.items, item, fields.get(step))) is not _MISSING
-        ]
+        remaining = []
+        for step, item in steps(shape, value):
+            part = _remainder(shape.items, item, fields.get(step))
+            if part is not _MISSING:
+                remaining.append({} if part is None else part)
         return remaining or None
     result: dict[str, Any] = {}
     for name, item in value.items():
-        part = _removed(shape.at(name), item, fields.get(member_step(name)))
+        part = _remainder(shape.at(name), item, fields.get(member_step(name)))
         if part is not _MISSING:
             result[name] = part
     return result or None
 
 
-def _removed(shape: Shape, value: Any, fields: Fields | None) -> Any:
+def _remainder(shape: Shape, value: Any, fields: Fields | None) -> Any:
+    """Return what remains of a member or an item; _MISSING if it is in the set itself."""
     if fields is None:
         return value
     if is_member(fields):
@@ -257,12 +271,12 @@ def _removed(shape: Shape, value: Any, fields: Fields | None) -> Any:
 def with_parents(shape: Shape, fields: Fields) -> Fields:
     """Extend a field set with the schema-declared parents of its fields."""
     result: Fields = {}
-    for step, below in fields.items():
-        if step == SELF or not below:
-            result[step] = below
+    for step, children in fields.items():
+        if step == SELF or not children:
+            result[step] = children
             continue
-        inner = with_parents(_shape_at(shape, step), below)
-        if step[0] == "f" and shape.names(step[2:]):
+        inner = with_parents(_shape_at(shape, step), children)
+        if step[0] == "f" and shape.names(step.removeprefix("f:")):
             inner = {SELF: LEAF, **inner}
         result[step] = node(inner)
     return result
@@ -271,14 +285,17 @@ def with_parents(shape: Shape, fields: Fields) -> Fields:
 def reconciled_with_schema(shape: Shape, fields: Fields) -> Fields:
     """Reconcile a field set from an older schema: fields now atomic are owned as a whole."""
     result = fields
-    for step, below in fields.items():
-        if not below or step == SELF:
+    for step, children in fields.items():
+        if not children or step == SELF:
             continue
-        inner = _shape_at(shape, step)
-        if inner.is_open:
+        child_shape = _shape_at(shape, step)
+        if child_shape.is_open:
             continue
-        child_fields = LEAF if inner is ATOMIC else reconciled_with_schema(inner, below)
-        if child_fields is not below:
-            result = dict(fields) if result is fields else result
+        child_fields = (
+            LEAF if child_shape is ATOMIC else reconciled_with_schema(child_shape, children)
+        )
+        if child_fields is not children:
+            if result is fields:  # copy at the first change
+                result = dict(fields)
             result[step] = child_fields
     return result

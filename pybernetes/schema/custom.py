@@ -36,9 +36,10 @@ class Handling(Checker, Protocol):
 
 
 class CustomType(ShapedType):
-    """The type of one version of a custom resource; its schema is compiled lazily."""
+    """The type of one version of a custom resource. `make` compiles its schema on first use."""
 
     def __init__(self, resource: Resource, make: Callable[[], Handling]) -> None:
+        # `Type.__init__` reads a protobuf descriptor, so its attributes are set here instead.
         self.short_name = resource.kind
         self.package = resource.api_version
         self.group = resource.group

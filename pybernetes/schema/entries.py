@@ -18,6 +18,7 @@ from .fieldsets import Fields
 UPDATE = "Update"
 APPLY = "Apply"
 ANCIENT: Final = "ancient-changes"
+"""The name of the manager that the oldest Update entries are merged into."""
 UPDATERS_MAX: Final = 10
 """Maximum Update entries; beyond it, the oldest are merged into one per version."""
 
@@ -25,7 +26,7 @@ DEPTH_MAX: Final = 64
 """Maximum depth of a field path."""
 
 
-_STEPS: Final = frozenset({"f:", "k:", "v:", "i:"})
+_STEP_PREFIXES: Final = frozenset({"f:", "k:", "v:", "i:"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +68,7 @@ Managers = dict[Manager, Owned]
 
 
 def read(entries: Any, *, is_stored: bool = False) -> Managers:
-    """Parse managedFields entries; return none if any entry is malformed.
+    """Parse managedFields entries. The result is empty if any entry is malformed.
 
     With `is_stored`, the field sets are not checked or sorted again.
     """
@@ -75,81 +76,83 @@ def read(entries: Any, *, is_stored: bool = False) -> Managers:
     for entry in entries or ():
         operation = entry.get("operation")
         fields = entry.get("fieldsV1") or {}
-        key = Manager(
-            entry.get("manager") or "",
-            operation or "",
-            entry.get("apiVersion") or "",
-            entry.get("subresource") or "",
+        manager = Manager(
+            name=entry.get("manager") or "",
+            operation=operation or "",
+            api_version=entry.get("apiVersion") or "",
+            subresource=entry.get("subresource") or "",
         )
-        if operation not in (UPDATE, APPLY) or not key.api_version:
+        if operation not in (UPDATE, APPLY) or not manager.api_version:
             return {}
-        if entry.get("fieldsType") != "FieldsV1" or not (is_stored or _is_set(fields)):
+        if entry.get("fieldsType") != "FieldsV1":
             return {}
-        fields = fields if is_stored else fieldsets.ordered(fields)
-        by_manager[key.identity] = key, Owned(fields, entry.get("time") or "")
+        if not is_stored:
+            if not _is_field_set(fields):
+                return {}
+            fields = fieldsets.ordered(fields)
+        by_manager[manager.identity] = manager, Owned(fields, entry.get("time") or "")
     return dict(by_manager.values())
 
 
-def _is_set(fields: Any, depth: int = 0) -> bool:
+def _is_field_set(fields: Any, depth: int = 0) -> bool:
     """Return whether a value is a valid FieldsV1 set: nested objects keyed by path element."""
-    return (
-        isinstance(fields, dict)
-        and depth < DEPTH_MAX
-        and all(
-            (step == fieldsets.SELF or step[:2] in _STEPS) and _is_set(below, depth + 1)
-            for step, below in fields.items()
-        )
-    )
+    if not isinstance(fields, dict) or depth >= DEPTH_MAX:
+        return False
+    for step, children in fields.items():
+        is_valid_step = step == fieldsets.SELF or step[:2] in _STEP_PREFIXES
+        if not is_valid_step or not _is_field_set(children, depth + 1):
+            return False
+    return True
 
 
 def write(managers: Managers) -> list[Json]:
     """Return the sorted managedFields entries."""
     entries = []
-    for key, owned in sorted(managers.items(), key=_order):
+    for manager, owned in sorted(managers.items(), key=_order):
         if not owned.fields:
             continue
-        entry: Json = {"manager": key.name} if key.name else {}
-        entry |= {"operation": key.operation, "apiVersion": key.api_version}
+        entry: Json = {"manager": manager.name} if manager.name else {}
+        entry |= {"operation": manager.operation, "apiVersion": manager.api_version}
         if owned.time:
             entry["time"] = owned.time
         entry |= {"fieldsType": "FieldsV1", "fieldsV1": owned.fields}
-        if key.subresource:
-            entry["subresource"] = key.subresource
+        if manager.subresource:
+            entry["subresource"] = manager.subresource
         entries.append(entry)
     return entries
 
 
 def _order(item: tuple[Manager, Owned]) -> tuple[str, str, str, str, str]:
-    key, owned = item
-    return key.operation, owned.time, key.name, key.api_version, key.subresource
+    manager, owned = item
+    return manager.operation, owned.time, manager.name, manager.api_version, manager.subresource
 
 
 def capped(managers: Managers) -> Managers:
     """Merge the oldest Update entries of each version until at most UPDATERS_MAX remain."""
-    updates = [key for key in managers if key.operation == UPDATE]
+    updates = [manager for manager in managers if manager.operation == UPDATE]
     if len(updates) <= UPDATERS_MAX:
         return managers
     result = dict(managers)
-    first: dict[str, Manager] = {}
+    oldest_by_version: dict[str, Manager] = {}
     count = len(updates)
-    for key in _oldest_first(updates, managers):
+    for manager in _oldest_first(updates, managers):
         if count <= UPDATERS_MAX:
             break
-        version = key.api_version
-        if version not in first:
-            first[version] = key
+        version = manager.api_version
+        if version not in oldest_by_version:
+            oldest_by_version[version] = manager
             continue
         bucket = Manager(ANCIENT, UPDATE, version)
         if bucket not in result:
-            result[bucket] = result.pop(first[version])
-        owned = result[key]
+            result[bucket] = result.pop(oldest_by_version[version])
+        owned = result[manager]
         merged = fieldsets.union(owned.fields, result[bucket].fields)
-        if key != bucket:
-            del result[key]
+        if manager != bucket:
+            del result[manager]
         result[bucket] = Owned(merged, owned.time)
         count -= 1
     return result
 
 
 def _oldest_first(updates: Iterable[Manager], managers: Managers) -> list[Manager]:
-    return sorted(updates, key=lambda key: (managers[key].time, key.identity))
+    return sorted(updates, key=lambda manager: (managers[manager].time, manager.identity))

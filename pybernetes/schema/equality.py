@@ -21,21 +21,27 @@ _QUANTITY: Final = "quantity"
 def aligned(type_: Type, old: Json, new: Json, *, is_status: bool = False) -> Json:
     """Return the old object with equal quantities written as in the new one.
 
-    Lists and maps that are empty in both take the form of `old` in `new`, in place, because they
-    are stored identically; a quantity is stored as written. Either the status or the rest is
-    aligned, since a write changes only one. Custom resources need no alignment.
+    This also modifies `new`: where a list or map is empty or missing in both objects, `new` gets
+    the form of `old`, because both forms are stored identically. A quantity is stored as written,
+    so there the old object follows the new one.
+
+    Either the status or the rest is aligned, since a write changes only one. Custom resources need
+    no alignment.
     """
     if type_.handling is not None:
         return old
-    return _members(_written_fields(type_, is_status), old, new)
+    return _align_members(_written_fields(type_, is_status), old, new)
 
 
 @cache
 def _written_fields(type_: Type, is_status: bool) -> tuple[Field, ...]:
-    return tuple(f for f in _ambiguous_fields(type_) if (f.json == "status") is is_status)
+    return tuple(
+        field for field in _ambiguous_fields(type_) if (field.json == "status") is is_status
+    )
 
 
-def _members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
+def _align_members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
+    """Align these fields of two objects; return `old` itself if it needs no change."""
     result: Json | None = None
     for field in fields:
         name = field.json
@@ -51,45 +57,44 @@ def _members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
             continue
         if old_value is None or new_value is None or field.type is None:
             continue
-        aligned = _value(field, field.type, old_value, new_value)
+        aligned = _align_field(field, field.type, old_value, new_value)
         if aligned is not old_value:
             result = dict(old) if result is None else result
             result[name] = aligned
     return old if result is None else result
 
 
-def _value(field: Field, type_: Type, old_value: Any, new_value: Any) -> Any:
+def _align_field(field: Field, type_: Type, old_value: Any, new_value: Any) -> Any:
     if field.map:
-        values = {key: _one(type_, value, new_value.get(key)) for key, value in old_value.items()}
-        return (
-            values
-            if any(values[key] is not value for key, value in old_value.items())
-            else old_value
-        )
+        values = {
+            key: _align_value(type_, value, new_value.get(key)) for key, value in old_value.items()
+        }
+        changed = any(values[key] is not value for key, value in old_value.items())
+        return values if changed else old_value
     if field.repeated:
         pairs = zip(old_value, new_value, strict=False)  # the lengths may differ
-        items = [_one(type_, before, after) for before, after in pairs]
+        items = [_align_value(type_, before, after) for before, after in pairs]
         changed = any(item is not before for item, before in zip(items, old_value, strict=False))
         return items + old_value[len(items) :] if changed else old_value
-    return _one(type_, old_value, new_value)
+    return _align_value(type_, old_value, new_value)
 
 
-def _one(type_: Type, old_value: Any, new_value: Any) -> Any:
+def _align_value(type_: Type, old_value: Any, new_value: Any) -> Any:
     if type_.json == _QUANTITY:
         is_same = new_value is not None and quantity.parse(old_value) == quantity.parse(new_value)
         return new_value if is_same else old_value
     if old_value.__class__ is not dict or new_value.__class__ is not dict:
         return old_value
-    return _members(_ambiguous_fields(type_), old_value, new_value)
+    return _align_members(_ambiguous_fields(type_), old_value, new_value)
 
 
 @cache
 def _ambiguous_fields(type_: Type) -> tuple[Field, ...]:
     """Return the fields that contain, at any depth, values with several equivalent forms."""
-    return tuple(field for field in type_.fields.values() if _varies(field, frozenset()))
+    return tuple(field for field in type_.fields.values() if _is_ambiguous(field, frozenset()))
 
 
-def _varies(field: Field, ancestors: frozenset[Type]) -> bool:
+def _is_ambiguous(field: Field, ancestors: frozenset[Type]) -> bool:
     if field.keep and not field.single:
         return True
     type_ = field.type
@@ -97,4 +102,4 @@ def _varies(field: Field, ancestors: frozenset[Type]) -> bool:
         return False
     if type_.json:
         return type_.json == _QUANTITY
-    return any(_varies(each, ancestors | {type_}) for each in type_.fields.values())
+    return any(_is_ambiguous(child, ancestors | {type_}) for child in type_.fields.values())

@@ -1,9 +1,11 @@
 """Field sets in the FieldsV1 format of managedFields: nested objects keyed by path element.
 
-`f:name` is a member of an object, `k:{…}` a list item by its keys, `v:…` a list item by its value.
-A field is in the set if it has no children, or has the child `.`. A set is its own JSON form, so no
-conversion is needed. Sets are immutable and may share parts. Their path elements are in
-Kubernetes' serialization order, which every function here preserves.
+A path element is called a step: `f:name` is a member of an object, `k:{…}` a list item by its keys,
+and `v:…` a list item by its value. A field is in the set if it has no children (LEAF), or has the
+child `.` (SELF). So `{"f:spec": {"f:replicas": {}}}` contains `spec.replicas`, but not `spec`.
+
+A set is its own JSON form, so no conversion is needed. Sets are immutable and may share parts.
+Their steps are in Kubernetes' serialization order, which every function here preserves.
 
 Source: structured-merge-diff fieldpath/{set,serialize}.go.
 """
@@ -20,9 +22,11 @@ Fields: TypeAlias = dict[str, "Fields"]
 
 SELF: Final = "."
 LEAF: Final[Fields] = {}
-_MEMBER: Final[Fields] = {SELF: LEAF}
+_ONLY_SELF: Final[Fields] = {SELF: LEAF}
+"""A leaf in explicit form, which set operations cannot mistake for the empty set."""
 
 _KINDS: Final = ".fkvi"
+"""The first characters of steps, in serialization order."""
 _ORDER: Final[dict[type, int]] = {int: 0, float: 0, str: 1, bool: 2}
 """Values of different types are ordered by type."""
 
@@ -34,16 +38,17 @@ def union(a: Fields, b: Fields) -> Fields:
     if not a or not b:
         return a or b
     result = dict(a)
-    for step, below in b.items():
+    for step, children in b.items():
         existing = result.get(step)
-        result[step] = below if existing is None else _joined(existing, below)
+        result[step] = children if existing is None else _union_of_children(existing, children)
     return result if len(result) == len(a) else with_sorted_steps(result)
 
 
-def _joined(a: Fields, b: Fields) -> Fields:
+def _union_of_children(a: Fields, b: Fields) -> Fields:
+    """Return the union of two sets of children of the same field."""
     if a is b or a == b:
         return a
-    return node(union(a or _MEMBER, b or _MEMBER))
+    return node(union(a or _ONLY_SELF, b or _ONLY_SELF))
 
 
 def difference(a: Fields, b: Fields) -> Fields:
@@ -51,12 +56,12 @@ def difference(a: Fields, b: Fields) -> Fields:
     if not a or not b:
         return a
     result: Fields = {}
-    for step, below in a.items():
+    for step, children in a.items():
         other = b.get(step)
         if other is None:
-            result[step] = below
-        elif step != SELF and below != other:
-            remaining = difference(below or _MEMBER, other or _MEMBER)
+            result[step] = children
+        elif step != SELF and children != other:
+            remaining = difference(children or _ONLY_SELF, other or _ONLY_SELF)
             if remaining:
                 result[step] = node(remaining)
     return result
@@ -65,12 +70,12 @@ def difference(a: Fields, b: Fields) -> Fields:
 def without(a: Fields, b: Fields) -> Fields:
     """Return the fields of `a` that are neither in `b` nor below one of them."""
     result: Fields = {}
-    for step, below in a.items():
+    for step, children in a.items():
         other = b.get(step)
         if other is None or step == SELF:
-            result[step] = below
+            result[step] = children
         elif not is_member(other):
-            remaining = without(below, other) if below else _MEMBER
+            remaining = without(children, other) if children else _ONLY_SELF
             if remaining:
                 result[step] = node(remaining)
     return result
@@ -79,27 +84,27 @@ def without(a: Fields, b: Fields) -> Fields:
 def intersection(a: Fields, b: Fields) -> Fields:
     """Return the fields that are in both."""
     result: Fields = {}
-    for step, below in a.items():
+    for step, children in a.items():
         other = b.get(step)
         if other is None:
             continue
         if step == SELF:
             result[SELF] = LEAF
             continue
-        shared = intersection(below or _MEMBER, other or _MEMBER)
+        shared = intersection(children or _ONLY_SELF, other or _ONLY_SELF)
         if shared:
             result[step] = node(shared)
     return result
 
 
-def is_member(below: Fields) -> bool:
+def is_member(children: Fields) -> bool:
     """Return whether the field with these children is itself in the set."""
-    return not below or SELF in below
+    return not children or SELF in children
 
 
-def node(below: Fields) -> Fields:
+def node(children: Fields) -> Fields:
     """Return a field's children in canonical form: a lone `.` becomes a leaf."""
-    return LEAF if len(below) == 1 and SELF in below else below
+    return LEAF if len(children) == 1 and SELF in children else children
 
 
 def ordered(fields: Fields) -> Fields:
@@ -115,7 +120,8 @@ def with_sorted_steps(fields: Fields) -> Fields:
 def sorted_steps(steps: Iterable[str]) -> list[str]:
     """Return path elements in serialization order: `.` first, then children by name."""
     result = sorted(steps)
-    if len(result) > 1 and result[-2][0] in "kv":  # keys and values are not ordered as text
+    # Keys and values are not ordered as text. They sort last, so this finds two or more of them.
+    if len(result) > 1 and result[-2][0] in "kv":
         result.sort(key=_rank)
     return result
 

@@ -1,5 +1,10 @@
 """The field manager: how a write changes the ownership of fields in managedFields.
 
+`created`, `updated` and `applied` each take one kind of write, and return the object's managers
+after it. `ignored` is the set of fields that the write cannot own, such as the status in a write to
+the main resource. Each manager's fields are recorded in the API version that it used, so objects
+are converted to that version before they are compared.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal and
 structured-merge-diff merge/update.go.
 """
@@ -29,20 +34,15 @@ _SYSTEM: Final[Fields] = {
     "f:kind": LEAF,
     "f:metadata": {
         ".": LEAF,
-        **{
-            f"f:{name}": LEAF
-            for name in (
-                "name",
-                "namespace",
-                "creationTimestamp",
-                "selfLink",
-                "uid",
-                "clusterName",
-                "generation",
-                "managedFields",
-                "resourceVersion",
-            )
-        },
+        "f:name": LEAF,
+        "f:namespace": LEAF,
+        "f:creationTimestamp": LEAF,
+        "f:selfLink": LEAF,
+        "f:uid": LEAF,
+        "f:clusterName": LEAF,
+        "f:generation": LEAF,
+        "f:managedFields": LEAF,
+        "f:resourceVersion": LEAF,
     },
 }
 """Server-managed fields, which have no manager."""
@@ -79,14 +79,16 @@ def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields)
 def inherited(supplied_managers: Managers, creators: Managers) -> Managers:
     """Merge the managers sent with a new object; the creator's ownership takes precedence."""
     result = dict(creators)
-    for key, owned in supplied_managers.items():
+    for manager, owned in supplied_managers.items():
         fields = owned.fields
         for creator_fields in creators.values():
             fields = fieldsets.difference(fields, creator_fields.fields)
-        if key in creators:
-            result[key] = Owned(fieldsets.union(creators[key].fields, fields), creators[key].time)
+        if manager in creators:
+            result[manager] = Owned(
+                fieldsets.union(creators[manager].fields, fields), creators[manager].time
+            )
         elif fields:
-            result[key] = Owned(fields, owned.time)
+            result[manager] = Owned(fields, owned.time)
     return capped(result)
 
 
@@ -103,7 +105,7 @@ def updated(
 ) -> Managers:
     """Return the managers after an update, which owns changed fields and drops removed ones."""
     versions = _Versions(type_, manager.api_version, convert, ignored)
-    managers = _reconciled(versions, old, managers)
+    managers = _reconcile_with_schemas(versions, old, managers)
     comparison = versions.compare(old, new, manager.api_version)
     assert comparison is not None
     changed = fieldsets.difference(comparison.changed, _SYSTEM)
@@ -138,25 +140,30 @@ def applied(
     """
     shape = of_type(type_)
     versions = _Versions(type_, manager.api_version, convert, ignored)
-    managers = _reconciled(versions, live, managers)
+    managers = _reconcile_with_schemas(versions, live, managers)
     live = with_nulls(type_, without_managers(live), is_stored=True) if live else live
     config = without_managers(config)
     applied_fields = fieldsets.without(apply.fields_of(shape, config), ignored)
     merged = apply.merge(shape, live, config)
     others = dict(managers)
-    last = next((key for key in managers if key.identity == manager.identity), None)
-    before = others.pop(last) if last is not None else None
-    if last is not None and before is not None and before.fields:
+    # The manager's previous apply may have used another API version.
+    previous_manager = next((key for key in managers if key.identity == manager.identity), None)
+    previous = others.pop(previous_manager) if previous_manager is not None else None
+    if previous_manager is not None and previous is not None and previous.fields:
         owners = {**others, manager: Owned(applied_fields, now)}
-        merged = _pruned(versions, merged, last.api_version, before.fields, owners)
+        merged = _prune(versions, merged, previous_manager.api_version, previous.fields, owners)
     # Only a conversion adds nulls, so an atomic value that omits one differs from the stored one.
-    own = versions.compare(live, merged, manager.api_version, adds_nulls=False) if others else None
-    result, conflicts = _after_write(versions, live, merged, others, {manager.api_version: own})
+    changes = None
+    if others:
+        changes = versions.compare(live, merged, manager.api_version, adds_nulls=False)
+    result, conflicts = _after_write(versions, live, merged, others, {manager.api_version: changes})
     if conflicts and not force:
         raise Conflicts(conflicts)
     owned_fields = fieldsets.difference(applied_fields, _SYSTEM)
     if owned_fields:
-        time = now if not equal(merged, live) else before.time if before else ""
+        time = now
+        if equal(merged, live):  # an apply that changes nothing keeps its timestamp
+            time = previous.time if previous else ""
         result[manager] = Owned(owned_fields, time)
     return merged, result
 
@@ -183,18 +190,22 @@ class _Versions:
     def compare(
         self, old: Json, new: Json, version: str, *, adds_nulls: bool = True
     ) -> Differences | None:
-        """Return the differences between two objects in a version."""
+        """Return the differences between two objects in a version; None if it is not served."""
         before = self.in_version(old, version)
         after = self.in_version(new, version)
         if before is None or after is None:
             return None
-        type_ = after[0]
-        old = without_managers(before[1])
-        new = without_managers(after[1])
-        if self._ignored.get("f:spec") == LEAF and "spec" in old:  # for speed
+        _, old = before
+        type_, new = after
+        old = without_managers(old)
+        new = without_managers(new)
+        if self._ignored.get("f:spec") == LEAF and "spec" in old:
+            # The comparison skips an identical value at once.
             new = {**new, "spec": old["spec"]}
         nulls = adds_nulls and has_nulls(type_)
-        if nulls and (not old or b":[]" in orjson.dumps((old, new))):  # stored, that list is null
+        # `apply.compare` adds Go's nulls as it goes, which is cheap. That does not cover an empty
+        # old object, or an empty list, which is null once it is stored.
+        if nulls and (not old or b":[]" in orjson.dumps((old, new))):
             old = with_nulls(type_, old, is_stored=True) if old else old
             new = with_nulls(type_, new)
             nulls = False
@@ -207,25 +218,23 @@ class _Versions:
         )
 
 
-def _reconciled(versions: _Versions, live: Json, managers: Managers) -> Managers:
+def _reconcile_with_schemas(versions: _Versions, live: Json, managers: Managers) -> Managers:
     """Return the managers with their field sets reconciled with the current schemas."""
     if not versions.are_custom or not live:
         return managers
     result = dict(managers)
     types: dict[str, Type | None] = {}
-    for key, owned in managers.items():
-        version = key.api_version
+    for manager, owned in managers.items():
+        version = manager.api_version
         if version not in types:
             view = versions.in_version(live, version)
             types[version] = None if view is None else view[0]
         type_ = types[version]
-        fields = (
-            owned.fields
-            if type_ is None
-            else apply.reconciled_with_schema(of_type(type_), owned.fields)
-        )
+        if type_ is None:
+            continue
+        fields = apply.reconciled_with_schema(of_type(type_), owned.fields)
         if fields is not owned.fields:
-            result[key] = Owned(fields, owned.time)
+            result[manager] = Owned(fields, owned.time)
     return result
 
 
@@ -243,23 +252,23 @@ def _after_write(
     """
     result: Managers = {}
     conflicts: list[Conflict] = []
-    for key, owned in managers.items():
-        if key.api_version not in differences:
-            differences[key.api_version] = versions.compare(old, new, key.api_version)
-        comparison = differences[key.api_version]
+    for manager, owned in managers.items():
+        if manager.api_version not in differences:
+            differences[manager.api_version] = versions.compare(old, new, manager.api_version)
+        comparison = differences[manager.api_version]
         if comparison is None:
             continue
         lost = fieldsets.intersection(owned.fields, comparison.changed)
         if lost:
-            conflicts += [Conflict(key, path) for path in fieldsets.paths(lost)]
+            conflicts += [Conflict(manager, path) for path in fieldsets.paths(lost)]
         fields = fieldsets.difference(fieldsets.difference(owned.fields, lost), comparison.removed)
         if fields:
-            result[key] = owned if fields == owned.fields else Owned(fields, owned.time)
+            result[manager] = owned if fields == owned.fields else Owned(fields, owned.time)
     return result, conflicts
 
 
-def _pruned(
-    versions: _Versions, merged: Json, version: str, last: Fields, owners: Managers
+def _prune(
+    versions: _Versions, merged: Json, version: str, last_applied: Fields, owners: Managers
 ) -> Json:
     """Remove the fields that a manager previously applied and no manager owns any more.
 
@@ -270,24 +279,30 @@ def _pruned(
     if view is None:
         return merged
     by_version: dict[str, Fields] = {version: {}}
-    for key, owned in owners.items():
-        by_version[key.api_version] = fieldsets.union(
-            by_version.get(key.api_version, {}), owned.fields
+    for manager, owned in owners.items():
+        by_version[manager.api_version] = fieldsets.union(
+            by_version.get(manager.api_version, {}), owned.fields
         )
-    if not fieldsets.difference(last, by_version[version]):
+    if not fieldsets.difference(last_applied, by_version[version]):
         return merged
     type_, tree = view
     shape = of_type(type_)
-    last = apply.with_parents(shape, last)
-    pruned = apply.remove(shape, tree, last) or {}
-    for other, fields in by_version.items():
-        pruned = _add_back_owned(versions, merged, pruned, other, fields)
+    last_applied = apply.with_parents(shape, last_applied)
+    pruned = apply.remove(shape, tree, last_applied) or {}
+    for owner_version, fields in by_version.items():
+        pruned = _add_back_owned(versions, merged, pruned, owner_version, fields)
     remaining = versions.in_version(pruned, version)
     assert remaining is not None
-    removed = fieldsets.difference(_members(type_, tree), _members(type_, remaining[1]))
-    pruned = apply.remove(shape, tree, fieldsets.intersection(removed, last)) or {}
+    _, remaining_tree = remaining
+    removed = fieldsets.difference(
+        _fields_with_parents(type_, tree), _fields_with_parents(type_, remaining_tree)
+    )
+    pruned = apply.remove(shape, tree, fieldsets.intersection(removed, last_applied)) or {}
     converted = versions.in_version(pruned, versions.version)
-    return merged if converted is None else converted[1]
+    if converted is None:
+        return merged
+    _, result = converted
+    return result
 
 
 def _add_back_owned(
@@ -300,11 +315,15 @@ def _add_back_owned(
         return pruned
     type_, tree = full
     shape = of_type(type_)
-    result = fieldsets.union(_members(type_, rest[1]), apply.with_parents(shape, fields))
-    return apply.remove(shape, tree, fieldsets.difference(_members(type_, tree), result)) or {}
+    _, pruned_tree = rest
+    kept = fieldsets.union(
+        _fields_with_parents(type_, pruned_tree), apply.with_parents(shape, fields)
+    )
+    unwanted = fieldsets.difference(_fields_with_parents(type_, tree), kept)
+    return apply.remove(shape, tree, unwanted) or {}
 
 
-def _members(type_: Type, tree: Json) -> Fields:
+def _fields_with_parents(type_: Type, tree: Json) -> Fields:
     shape = of_type(type_)
     return apply.with_parents(shape, apply.fields_of(shape, tree))
 
@@ -326,8 +345,8 @@ def message(conflicts: list[Conflict]) -> str:
         path = fieldsets.path_text(only.path)
         return f"Apply failed with 1 conflict: conflict with {described(only.manager)}: {path}"
     by_manager: dict[Manager, list[str]] = {}
-    for each in conflicts:
-        by_manager.setdefault(each.manager, []).append(fieldsets.path_text(each.path))
+    for conflict in conflicts:
+        by_manager.setdefault(conflict.manager, []).append(fieldsets.path_text(conflict.path))
     lines = []
     for manager in sorted(by_manager, key=lambda key: key.identity):
         lines.append(f"conflicts with {described(manager)}:")

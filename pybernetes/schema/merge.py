@@ -41,16 +41,17 @@ def strategic_merge(type_: Type, current: Json, patch: Json) -> Json:
 
 
 def _merge_object(type_: Type | None, current: Json, patch: Json) -> Json:
+    """Merge a patch into an object; `type_` is None for a map. Kubernetes: `mergeMap`."""
     if _PATCH in patch:
         return _apply_directive(patch)
-    merged = _retained(current, patch)
+    merged = _copy_retained_keys(current, patch)
     orders = [key for key in patch if key.startswith(_SET_ORDER)]
-    done = {_order(type_, merged, patch, key) for key in orders}
+    ordered_lists = {_apply_element_order(type_, merged, patch, key) for key in orders}
     for key, value in patch.items():
         if key.startswith(_DELETE_FROM):
             _delete_from(merged, _directive_field(key, _DELETE_FROM, "primitive list"), value)
     for key, value in patch.items():
-        if key in done or key.startswith(_DIRECTIVES):
+        if key in ordered_lists or key.startswith(_DIRECTIVES):
             continue
         old = merged.get(key, _MISSING)
         if value is None:
@@ -63,12 +64,13 @@ def _merge_object(type_: Type | None, current: Json, patch: Json) -> Json:
 
 
 def _delete_from(merged: Json, name: str, items: Any) -> None:
+    """Apply a $deleteFromPrimitiveList directive to the list `merged[name]`."""
     old = merged.get(name)
     if items is None:
         merged.pop(name, None)
     elif isinstance(old, list) and isinstance(items, list) and (old or items):
-        kind_of(old, items)
-        merged[name] = MergeKey("").split(old, items)[1]
+        kind_of(old, items)  # raises for items of mixed types
+        _, merged[name] = MergeKey("").split(old, items)
 
 
 def _directive_field(key: str, directive: str, description: str) -> str:
@@ -107,13 +109,16 @@ def _field(type_: Type | None, key: str) -> Field:
 def _merge_member(field: Field, old: Any, value: Any) -> Any:
     """Merge an object or list that is present in both the current tree and the patch."""
     if value.__class__ is list:
-        return _merge_list(field, old, value)[0] if _MERGE in field.patch else value
+        if _MERGE not in field.patch:
+            return value
+        merged, _ = _merge_list(field, old, value)
+        return merged
     if _REPLACE in field.patch:
         return value
     return _merge_object(field.type if field.single else None, old, value)
 
 
-def _retained(current: Json, patch: Json) -> Json:
+def _copy_retained_keys(current: Json, patch: Json) -> Json:
     """Return a shallow copy of the current object with only the keys in $retainKeys."""
     if _RETAIN_KEYS not in patch:
         return dict(current)
@@ -127,38 +132,38 @@ def _retained(current: Json, patch: Json) -> Json:
     return {key: value for key, value in current.items() if key in retained_keys}
 
 
-def _order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
+def _apply_element_order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
     """Merge and reorder the list of a $setElementOrder directive; return its field name.
 
     Returns "" if there is no such list.
     """
-    order = _list(patch[key])
+    order = _require_list(patch[key])
     name = _directive_field(key, _SET_ORDER, "setElementOrder list")
-    current = None if merged.get(name) is None else _list(merged[name])
-    items = _list(patch[name]) if name in patch else None
+    current = None if merged.get(name) is None else _require_list(merged[name])
+    items = _require_list(patch[name]) if name in patch else None
     field = _field(type_, name)
     merge_key = MergeKey(field.merge_key)
     check_order(merge_key, items or [], order)
     if current is None and items is None:
         return ""
     if items is None:
-        both = current or []
+        combined = current or []
         before = current or []
     elif current is None:
-        both = _without_directives(items)
+        combined = _without_directives(items)
         before = []
     elif _MERGE in field.patch:
-        both, before = _merge_list(field, current, items)
+        combined, before = _merge_list(field, current, items)
     else:
-        both = items
+        combined = items
         before = current
-    ordered_items, others = merge_key.split(both, order)
-    kind_of(current or [], items or [])
+    ordered_items, others = merge_key.split(combined, order)
+    kind_of(current or [], items or [])  # raises for items of mixed types
     merged[name] = interleaved(merge_key, ordered_items, others, order, before)
     return name
 
 
-def _list(value: Any) -> list[Any]:
+def _require_list(value: Any) -> list[Any]:
     if not isinstance(value, list):
         raise ValueError(f"expected a []interface {{}}, but received a {golang.type_of(value)}")
     return value
@@ -167,31 +172,38 @@ def _list(value: Any) -> list[Any]:
 def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[list[Any], list[Any]]:
     """Return the merged list, and the current list as $setElementOrder sees it.
 
-    In the second, new items take the positions of deleted ones.
+    In the second, new items take the positions of deleted ones. Kubernetes: `mergeSlice`.
     """
     if not current and not patch:
         return current, current
     merge_key = MergeKey(field.merge_key)
     if kind_of(current, patch) is not dict:
-        both = [*current, *merge_key.split(patch, current)[1]]
-        both = [both[at] for at in merge_key.places(both).values()]
-        return interleaved(merge_key, *merge_key.split(both, patch), patch, current), current
+        return _merge_scalars(merge_key, current, patch), current
     items = _plain_items(merge_key, patch)
-    remaining = merge_key.without(
-        current, {merge_key.key(item) for item in patch if merge_key.is_deletion(item)}
-    )
+    deleted_keys = {merge_key.key(item) for item in patch if merge_key.is_deletion(item)}
+    remaining = merge_key.without(current, deleted_keys)
     if any(item.get(_PATCH) == _REPLACE for item in patch):
-        return interleaved(merge_key, [], items, [], items), remaining
+        return interleaved(merge_key, [], others=items, order=[], current=items), remaining
     merged = list(remaining)
     positions = merge_key.places(remaining)
     for item in items:
-        at = positions.setdefault(merge_key.key(item), len(merged))
-        if at == len(merged):
+        index = positions.setdefault(merge_key.key(item), len(merged))
+        if index == len(merged):
             merged.append(item)
         else:
-            merged[at] = _merge_object(field.type, merged[at], item)
+            merged[index] = _merge_object(field.type, merged[index], item)
     order_view = [*merged[: len(current)], *current[len(merged) :]]
-    return interleaved(merge_key, *merge_key.split(merged, items), items, remaining), order_view
+    patched, others = merge_key.split(merged, items)
+    return interleaved(merge_key, patched, others, order=items, current=remaining), order_view
+
+
+def _merge_scalars(merge_key: MergeKey, current: list[Any], patch: list[Any]) -> list[Any]:
+    """Return the union of two lists of scalars, without duplicates."""
+    _, added = merge_key.split(patch, current)
+    combined = [*current, *added]
+    unique = [combined[index] for index in merge_key.places(combined).values()]
+    patched, others = merge_key.split(unique, patch)
+    return interleaved(merge_key, patched, others, order=patch, current=current)
 
 
 def _plain_items(merge_key: MergeKey, patch: list[Json]) -> list[Json]:
@@ -203,7 +215,7 @@ def _plain_items(merge_key: MergeKey, patch: list[Json]) -> list[Json]:
         if directive not in (_REPLACE, _DELETE):
             raise _unknown_directive(item)
         if directive == _DELETE:
-            merge_key.key(item)
+            merge_key.key(item)  # raises for an item without the merge key
     return [item for item in patch if _PATCH not in item]
 
 
@@ -224,5 +236,5 @@ def _without_directives(value: Any) -> Any:
         parts = {key: _without_directives(item) for key, item in value.items()}
         return {key: item for key, item in parts.items() if item is not _MISSING}
     if value.__class__ is list:
-        return [part for item in value if (part := _without_directives(item)) is not _MISSING]
+        return [item for item in map(_without_directives, value) if item is not _MISSING]
     return value

@@ -28,7 +28,7 @@ class MergeKey:
         """Return an item's identity. Raises ValueError if it lacks the merge key."""
         if not self._member:
             return _comparable(item)
-        if self._member not in _object(item):
+        if self._member not in _require_object(item):
             raise ValueError(
                 f"map: {golang.text(item)} does not contain declared merge key: {self._member}"
             )
@@ -37,9 +37,9 @@ class MergeKey:
     def places(self, items: Iterable[Any]) -> dict[Hashable, int]:
         """Return the index of the first item with each key, skipping items without one."""
         positions: dict[Hashable, int] = {}
-        for at, item in enumerate(items):
-            if not self._member or self._member in _object(item):
-                positions.setdefault(self.key(item), at)
+        for index, item in enumerate(items):
+            if not self._member or self._member in _require_object(item):
+                positions.setdefault(self.key(item), index)
         return positions
 
     def split(self, items: list[Any], ordered_items: list[Any]) -> tuple[list[Any], list[Any]]:
@@ -59,10 +59,10 @@ class MergeKey:
 
     def is_deletion(self, item: Any) -> bool:
         """Return whether an item is a `$patch: delete` directive."""
-        return bool(self._member) and _object(item).get(_PATCH) == _DELETE
+        return bool(self._member) and _require_object(item).get(_PATCH) == _DELETE
 
 
-def _object(item: Any) -> Json:
+def _require_object(item: Any) -> Json:
     if not isinstance(item, dict):
         actual = golang.type_of(item)
         raise ValueError(f"expected a map[string]interface {{}}, but received a {actual}")
@@ -94,15 +94,15 @@ def check_order(merge_key: MergeKey, patch: list[Any], order: list[Any]) -> None
     if not patch or not order:
         return
     rest = [item for item in patch if not merge_key.is_deletion(item)]
-    at = 0
+    index = 0
     for expected in order:
-        while at < len(rest) and rest[at].__class__ is dict and _PATCH in rest[at]:
-            at += 1
-        if at == len(rest):
+        while index < len(rest) and rest[index].__class__ is dict and _PATCH in rest[index]:
+            index += 1
+        if index == len(rest):
             return
-        if merge_key.key(rest[at]) == merge_key.key(expected):
-            at += 1
-    if at < len(rest):
+        if merge_key.key(rest[index]) == merge_key.key(expected):
+            index += 1
+    if index < len(rest):
         raise ValueError(
             f"The order in patch list:\n{golang.text(patch)}\n "
             f"doesn't match $setElementOrder list:\n{golang.text(order)}\n"
@@ -121,22 +121,26 @@ def interleaved(
     One of the others comes first only if it currently precedes the next patch item.
     """
     for item in (*order, *current):
-        merge_key.key(item)
+        merge_key.key(item)  # raises for an item without the merge key
     positions = merge_key.places(current)
     ordered_items = _sorted(merge_key, ordered_items, merge_key.places(order))
     others = _sorted(merge_key, others, positions)
     result: list[Any] = []
-    left = right = 0
-    while left < len(others) and right < len(ordered_items):
-        other_index = positions.get(merge_key.key(others[left]))
-        named_index = positions.get(merge_key.key(ordered_items[right]))
-        if other_index is not None and named_index is not None and other_index < named_index:
-            result.append(others[left])
-            left += 1
+    next_other = next_ordered = 0
+    while next_other < len(others) and next_ordered < len(ordered_items):
+        other_position = positions.get(merge_key.key(others[next_other]))
+        ordered_position = positions.get(merge_key.key(ordered_items[next_ordered]))
+        if (
+            other_position is not None
+            and ordered_position is not None
+            and other_position < ordered_position
+        ):
+            result.append(others[next_other])
+            next_other += 1
         else:
-            result.append(ordered_items[right])
-            right += 1
-    return [*result, *others[left:], *ordered_items[right:]]
+            result.append(ordered_items[next_ordered])
+            next_ordered += 1
+    return [*result, *others[next_other:], *ordered_items[next_ordered:]]
 
 
 def _sorted(merge_key: MergeKey, items: list[Any], positions: dict[Hashable, int]) -> list[Any]:

@@ -5,8 +5,9 @@ field keeps them, values are canonicalised, static defaults are applied, and unk
 pruned. Problems are returned, not raised: the caller's fieldValidation decides whether an unknown
 field is an error.
 
-Each type gets one closure, built on first use, which walks a dict once and calls the closures of
-its fields. Defaults that depend on other fields belong to the kinds' strategies instead.
+Each type gets one handler, a closure that is built on first use. It walks a dict once and calls the
+handlers of its fields. Defaults that depend on other fields are applied by the API server's code
+for each kind.
 """
 
 import copy
@@ -29,21 +30,22 @@ def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Pr
     if type_.handling is not None:
         return type_.handling.normalise(tree)
     pending_problems: list[_PendingProblem] = []
-    done = {name: tree[name] for name in unchanged}
-    key = _SPECS.key(type_, tree.get("spec")) if type_.kind and "spec" not in done else None
-    if key is not None and (cached := _SPECS.get(key)) is not None:
-        done["spec"] = cached
-        key = None
-    for name in done:
+    skipped = {name: tree[name] for name in unchanged}
+    spec_key = _SPECS.key(type_, tree.get("spec")) if type_.kind and "spec" not in skipped else None
+    if spec_key is not None and (cached := _SPECS.get(spec_key)) is not None:
+        skipped["spec"] = cached
+        spec_key = None
+    # An empty placeholder costs little to walk, and keeps the member's position.
+    for name in skipped:
         tree[name] = {}
     _normaliser(type_)(tree, pending_problems)
-    if done:
-        tree.update(done)
-    if key is not None and not pending_problems:
-        _SPECS.add(key, tree["spec"])
+    if skipped:
+        tree.update(skipped)
+    if spec_key is not None and not pending_problems:
+        _SPECS.add(spec_key, tree["spec"])
     if not pending_problems:
         return []
-    pending_problems.sort(key=lambda problem: not problem.ends)
+    pending_problems.sort(key=lambda problem: not problem.aborts_decoding)
     return [problem.finish(type_.short_name) for problem in pending_problems]
 
 
@@ -53,16 +55,20 @@ _SPECS: Final = SpecCache()
 class _PendingProblem:
     """A problem under construction: each enclosing level prepends to its path."""
 
-    __slots__ = ("code", "detail", "ends", "fields", "path", "struct")
+    __slots__ = ("aborts_decoding", "code", "detail", "expected", "fields", "path", "struct")
 
     def __init__(self, path: str, code: Literal["unknown", "type", "format"], detail: str) -> None:
         self.path = path
         self.code = code
         self.detail = detail
+        """The message of a format problem, or the JSON type of a value of the wrong type."""
+        self.expected = ""
+        """The Go type that was expected, for a value of the wrong type."""
         self.struct = ""
+        """The name of the innermost struct around the problem."""
         self.fields: list[str] = []
         """The path as Go reports it: without indexes and keys, innermost first."""
-        self.ends = False
+        self.aborts_decoding = False
         """Whether Go's decoder aborts here, and reports this instead of earlier errors."""
 
     def finish(self, root: str) -> Problem:
@@ -71,10 +77,10 @@ class _PendingProblem:
             return Problem(self.path, "unknown", f'unknown field "{self.path}"')
         if self.code == "format":
             return Problem(self.path, "format", self.detail)
-        value, expected = self.detail.split("|", 1)
         field_path = ".".join([self.struct or root, *reversed(self.fields)])
         message = (
-            f"json: cannot unmarshal {value} into Go struct field {field_path} of type {expected}"
+            f"json: cannot unmarshal {self.detail} into Go struct field {field_path}"
+            f" of type {self.expected}"
         )
         return Problem(self.path, "type", message)
 
@@ -86,8 +92,8 @@ _Handler = Callable[[Any, list[_PendingProblem]], Any]
 """Maps a value and the problems found so far to the value to store, or _DROP."""
 _DROP: Final = object()
 
-_PYTHON: Final = {Scalar.STRING: str, Scalar.BOOL: bool}
-_GO: Final = {
+_PYTHON_TYPES: Final = {Scalar.STRING: str, Scalar.BOOL: bool}
+_GO_NAMES: Final = {
     Scalar.STRING: "string",
     Scalar.BOOL: "bool",
     Scalar.INT32: "int32",
@@ -98,9 +104,10 @@ _GO: Final = {
 _BITS: Final = {Scalar.INT32: 31, Scalar.INT64: 63}
 
 
-def _prefix(
+def _prepend_path(
     pending_problems: list[_PendingProblem], start: int, part: str, struct: str = ""
 ) -> None:
+    """Prepend `part` to the paths of the problems from `start` on; it may be a `struct`'s field."""
     for problem in pending_problems[start:]:
         separator = "." if problem.path and problem.path[0] != "[" else ""
         problem.path = f"{part}{separator}{problem.path}"
@@ -118,7 +125,9 @@ def _wrong_type(value: Any, expected: str) -> _PendingProblem:
         actual = "string"
     else:
         actual = "array" if value.__class__ is list else "object"
-    return _PendingProblem("", "type", f"{actual}|{expected}")
+    problem = _PendingProblem("", "type", actual)
+    problem.expected = expected
+    return problem
 
 
 @cache
@@ -127,28 +136,29 @@ def _normaliser(type_: Type) -> _Handler:
     if type_.json.startswith(SCHEMA_OR):
         return _schema_or_else(type_)
     if type_.json:
-        return _special(
-            scalars.CANONICAL[type_.json], ends=type_.json in scalars.CUSTOM_UNMARSHALED
+        return _form_handler(
+            scalars.CANONICAL[type_.json], aborts_decoding=type_.json in scalars.CUSTOM_UNMARSHALED
         )
     # Fast path: most fields are strings, so they are checked inline.
     droppable: set[str] = set()  # string fields that are dropped when empty
     keep_empty: set[str] = set()  # string fields that are kept when empty
     handlers: dict[str, _Handler] = {}
-    fill: list[tuple[str, Any]] = []
-    make: list[tuple[str, Callable[[], Any]]] = []
-    ready = False
+    defaults: list[tuple[str, Any]] = []
+    default_factories: list[tuple[str, Callable[[], Any]]] = []
+    is_ready = False
     name = type_.short_name
     package = type_.version or "v1"
 
     def run(tree: Any, pending_problems: list[_PendingProblem]) -> Any:
-        nonlocal ready
-        if not ready:
-            _fill_tables(type_, droppable, keep_empty, handlers, fill, make)
-            ready = True
+        nonlocal is_ready
+        if not is_ready:
+            _fill_tables(type_, droppable, keep_empty, handlers, defaults, default_factories)
+            is_ready = True
         if tree.__class__ is not dict:
             pending_problems.append(_wrong_type(tree, f"{package}.{name}"))
             return tree
-        drop: list[str] | None = None
+        dropped_keys: list[str] | None = None
+        # A branch that keeps the member ends with `continue`; the others drop it.
         for key, value in tree.items():
             if key in droppable:
                 if value.__class__ is str and value:
@@ -168,22 +178,22 @@ def _normaliser(type_: Type) -> _Handler:
                 before = len(pending_problems)
                 new = handle(value, pending_problems)
                 if len(pending_problems) != before:
-                    _prefix(pending_problems, before, key, name)
+                    _prepend_path(pending_problems, before, key, name)
                 if new is value:
                     continue
                 if new is not _DROP:
                     tree[key] = new
                     continue
-            if drop is None:
-                drop = []
-            drop.append(key)
-        if drop is not None:
-            for key in drop:
+            if dropped_keys is None:
+                dropped_keys = []
+            dropped_keys.append(key)
+        if dropped_keys is not None:
+            for key in dropped_keys:
                 del tree[key]
-        for key, default in fill:
+        for key, default in defaults:
             if key not in tree:
                 tree[key] = default
-        for key, maker in make:
+        for key, maker in default_factories:
             if key not in tree:
                 tree[key] = maker()
         return tree
@@ -205,10 +215,11 @@ def _schema_or_else(type_: Type) -> _Handler:
             is_valid = value.__class__ is list and all(item.__class__ is str for item in value)
         else:
             is_valid = value.__class__ is list
-            for index, item in enumerate(value if is_valid else ()):
-                before = len(pending_problems)
-                normalise_schema(item, pending_problems)
-                _prefix(pending_problems, before, f"[{index}]")
+            if is_valid:
+                for index, item in enumerate(value):
+                    before = len(pending_problems)
+                    normalise_schema(item, pending_problems)
+                    _prepend_path(pending_problems, before, f"[{index}]")
         if not is_valid:
             pending_problems.append(_wrong_type(value, f"v1.{type_.short_name}"))
         return value
@@ -221,7 +232,7 @@ def _add_wrong_string(
 ) -> None:
     before = len(pending_problems)
     pending_problems.append(_wrong_type(value, "string"))
-    _prefix(pending_problems, before, key, struct)
+    _prepend_path(pending_problems, before, key, struct)
 
 
 def _fill_tables(
@@ -229,8 +240,8 @@ def _fill_tables(
     droppable: set[str],
     keep_empty: set[str],
     handlers: dict[str, _Handler],
-    fill: list[tuple[str, Any]],
-    make: list[tuple[str, Callable[[], Any]]],
+    defaults: list[tuple[str, Any]],
+    default_factories: list[tuple[str, Callable[[], Any]]],
 ) -> None:
     for field in type_.fields.values():
         if field.single and field.scalar is Scalar.STRING:
@@ -240,11 +251,11 @@ def _fill_tables(
         default = _default(field)
         if default is ABSENT:
             if field.value and field.type is not None and not field.type.json:
-                make.append((field.json, _empty(field.type)))
+                default_factories.append((field.json, _empty_maker(field.type)))
         elif default.__class__ in (dict, list):
-            make.append((field.json, _copies(field, default)))
+            default_factories.append((field.json, _default_maker(field, default)))
         else:
-            fill.append((field.json, default))
+            defaults.append((field.json, default))
 
 
 def _drops_zero(field: Field) -> bool:
@@ -266,14 +277,14 @@ def _default(field: Field) -> Any:
     return ABSENT
 
 
-def _empty(type_: Type) -> Callable[[], Any]:
+def _empty_maker(type_: Type) -> Callable[[], Any]:
     def make() -> Any:
         return _normaliser(type_)({}, [])
 
     return make
 
 
-def _copies(field: Field, default: Any) -> Callable[[], Any]:
+def _default_maker(field: Field, default: Any) -> Callable[[], Any]:
     """A factory of fresh, normalised copies of an object or list default."""
 
     def make() -> Any:
@@ -285,21 +296,21 @@ def _copies(field: Field, default: Any) -> Callable[[], Any]:
 
 
 def _field_handler(field: Field) -> _Handler:
-    item = _item_handler(field)
+    handle_item = _item_handler(field)
     keeps_empty = field.keep
     if field.map:
-        return _map_handler(field, item)
+        return _map_handler(field, handle_item)
     if field.repeated:
         if field.scalar is Scalar.STRING:
             return _string_list_handler(keeps_empty)
-        return _list_handler(item, _zero_maker(field), keeps_empty, _go_name(field))
+        return _list_handler(handle_item, _zero_maker(field), keeps_empty, _go_name(field))
     if field.scalar is Scalar.MESSAGE:
-        return item
+        return handle_item
     if not _drops_zero(field):
-        return item
+        return handle_item
 
     def scalar(value: Any, pending_problems: list[_PendingProblem]) -> Any:
-        return item(value, pending_problems) or _DROP
+        return handle_item(value, pending_problems) or _DROP
 
     return scalar
 
@@ -308,7 +319,7 @@ def _go_name(field: Field) -> str:
     """The Go type name of the values of a list or a map."""
     type_ = field.type
     if type_ is None:
-        return _GO[field.scalar]
+        return _GO_NAMES[field.scalar]
     if type_.json == "quantity":
         return "resource.Quantity"
     return f"{type_.version or 'v1'}.{type_.short_name}"
@@ -319,35 +330,35 @@ def _item_handler(field: Field) -> _Handler:
     if field.type is not None:
         return _normaliser(field.type)
     if field.scalar is Scalar.BYTES:
-        return _special(scalars.canonical_bytes)
+        return _form_handler(scalars.canonical_bytes)
     if field.scalar in _BITS:
-        return _integer(field.scalar)
+        return _integer_handler(field.scalar)
     if field.scalar is Scalar.DOUBLE:
         return _double
-    python = _PYTHON[field.scalar]
-    go = _GO[field.scalar]
+    python = _PYTHON_TYPES[field.scalar]
+    go_name = _GO_NAMES[field.scalar]
 
     def check(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not python:
-            pending_problems.append(_wrong_type(value, go))
+            pending_problems.append(_wrong_type(value, go_name))
         return value
 
     return check
 
 
-def _integer(scalar: Scalar) -> _Handler:
+def _integer_handler(scalar: Scalar) -> _Handler:
     high = 1 << _BITS[scalar]
     low = -high
-    go = _GO[scalar]
+    go_name = _GO_NAMES[scalar]
 
     def check(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not int:
             if value.__class__ is not float or not value.is_integer():
-                pending_problems.append(_wrong_type(value, go))
+                pending_problems.append(_wrong_type(value, go_name))
                 return value
             value = int(value)
         if not low <= value < high:
-            pending_problems.append(_wrong_type(value, go))
+            pending_problems.append(_wrong_type(value, go_name))
         return value
 
     return check
@@ -355,11 +366,13 @@ def _integer(scalar: Scalar) -> _Handler:
 
 def _double(value: Any, pending_problems: list[_PendingProblem]) -> Any:
     if value.__class__ is not float and value.__class__ is not int:
-        pending_problems.append(_wrong_type(value, _GO[Scalar.DOUBLE]))
+        pending_problems.append(_wrong_type(value, _GO_NAMES[Scalar.DOUBLE]))
     return value
 
 
-def _special(canonical: Callable[[Any], Any], *, ends: bool = False) -> _Handler:
+def _form_handler(canonical: Callable[[Any], Any], *, aborts_decoding: bool = False) -> _Handler:
+    """Return the handler of a value with a special JSON form, such as a quantity or a time."""
+
     def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         try:
             result = canonical(value)
@@ -369,7 +382,7 @@ def _special(canonical: Callable[[Any], Any], *, ends: bool = False) -> _Handler
             pending_problems.append(_PendingProblem("", "format", str(error)))
         else:
             return _DROP if result is None else result
-        pending_problems[-1].ends = ends
+        pending_problems[-1].aborts_decoding = aborts_decoding
         return value
 
     return run
@@ -382,7 +395,7 @@ def _zero_maker(field: Field) -> Callable[[], Any]:
     type_ = field.type
     if type_.json:
         return lambda: scalars.ZERO.get(type_.json)
-    return _empty(type_)
+    return _empty_maker(type_)
 
 
 def _string_list_handler(keeps_empty: bool) -> _Handler:
@@ -395,7 +408,7 @@ def _string_list_handler(keeps_empty: bool) -> _Handler:
                     if item is None:
                         value[index] = ""
                     else:
-                        _add_wrong_string(pending_problems, f"[{index}]", item, "")
+                        _add_wrong_string(pending_problems, f"[{index}]", item, struct="")
         elif not keeps_empty:
             return _DROP
         return value
@@ -403,34 +416,36 @@ def _string_list_handler(keeps_empty: bool) -> _Handler:
     return run
 
 
-def _list_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go: str) -> _Handler:
+def _list_handler(
+    handle_item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go_name: str
+) -> _Handler:
     def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not list:
-            pending_problems.append(_wrong_type(value, f"[]{go}"))
+            pending_problems.append(_wrong_type(value, f"[]{go_name}"))
             return value
         if not value and not keeps_empty:
             return _DROP
         for index, old in enumerate(value):
             before = len(pending_problems)
-            new = zero() if old is None else item(old, pending_problems)
+            new = zero() if old is None else handle_item(old, pending_problems)
             if new is not old:
                 value[index] = new
             if len(pending_problems) != before:
-                _prefix(pending_problems, before, f"[{index}]")
+                _prepend_path(pending_problems, before, f"[{index}]")
         return value
 
     return run
 
 
-def _map_handler(field: Field, item: _Handler) -> _Handler:
+def _map_handler(field: Field, handle_item: _Handler) -> _Handler:
     zero = _zero_maker(field)
     keeps_empty = field.keep
-    go = _go_name(field)
-    plain = _PYTHON.get(field.scalar)  # values of this class need no change
+    go_name = _go_name(field)
+    plain = _PYTHON_TYPES.get(field.scalar)  # values of this class need no change
 
     def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not dict:
-            pending_problems.append(_wrong_type(value, f"map[string]{go}"))
+            pending_problems.append(_wrong_type(value, f"map[string]{go_name}"))
             return value
         if not value and not keeps_empty:
             return _DROP
@@ -438,11 +453,11 @@ def _map_handler(field: Field, item: _Handler) -> _Handler:
             if old.__class__ is plain:
                 continue
             before = len(pending_problems)
-            new = zero() if old is None else item(old, pending_problems)
+            new = zero() if old is None else handle_item(old, pending_problems)
             if new is not old:
                 value[key] = new
             if len(pending_problems) != before:
-                _prefix(pending_problems, before, key)
+                _prepend_path(pending_problems, before, key)
         return value
 
     return run

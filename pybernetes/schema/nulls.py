@@ -28,13 +28,14 @@ def with_nulls(type_: Type, tree: Any, *, is_stored: bool = False) -> Any:
     """
     if tree.__class__ is not dict or not has_nulls(type_):
         return tree
-    return _filled(type_, tree, is_stored)
+    return _copy_with_nulls(type_, tree, is_stored)
 
 
 @cache
 def own_nulls(type_: Type) -> dict[str, None]:
     """Return the members that are null in an empty value of a type. Must not be modified."""
-    return dict.fromkeys(_paths(type_)[0])
+    nullable, _ = _null_paths(type_)
+    return dict.fromkeys(nullable)
 
 
 def in_json(type_: Type, raw: bytes, *, is_stored: bool = False) -> bytes:
@@ -45,45 +46,55 @@ def in_json(type_: Type, raw: bytes, *, is_stored: bool = False) -> bytes:
         with suppress(msgspec.ValidationError):  # a stored object that does not fit the schema
             encoded = _ENCODER.encode(_decoder(type_).decode(raw))
             return raw if len(encoded) == len(raw) else encoded
-    return orjson.dumps(_filled(type_, orjson.loads(raw), is_stored))
+    return orjson.dumps(_copy_with_nulls(type_, orjson.loads(raw), is_stored))
 
 
 def has_nulls(type_: Type) -> bool:
     """Return whether a value of the type can contain such a null."""
-    return type_.handling is None and _paths(type_) != ((), ())
+    return type_.handling is None and _null_paths(type_) != ((), ())
 
 
 def _is_nullable(field: Field) -> bool:
+    """Whether Go writes null for the field when it is unset."""
     if field.value and field.type is not None:
         return field.type.json in _NULL_WHEN_ZERO
     return field.keep and (field.presence or not field.single)
 
 
 @cache
-def _paths(type_: Type) -> tuple[tuple[str, ...], tuple[tuple[Field, Type], ...]]:
-    """Return a type's nullable fields, and the fields that lead to others."""
-    fields = () if type_.json else type_.fields.values()
-    inner = [(it, it.type) for it in fields if it.type and it.type != type_ and has_nulls(it.type)]
-    return tuple(each.json for each in fields if _is_nullable(each)), tuple(inner)
+def _null_paths(type_: Type) -> tuple[tuple[str, ...], tuple[tuple[Field, Type], ...]]:
+    """Return the names of a type's nullable fields, and the fields that have nulls deeper down."""
+    if type_.json:  # a special JSON form, such as a quantity, has no members
+        return (), ()
+    fields = type_.fields.values()
+    inner = tuple(
+        (field, field.type)
+        for field in fields
+        if field.type and field.type != type_ and has_nulls(field.type)
+    )
+    nullable = tuple(field.json for field in fields if _is_nullable(field))
+    return nullable, inner
 
 
-def _filled(type_: Type, tree: Any, is_stored: bool) -> Any:
+def _copy_with_nulls(type_: Type, tree: Any, is_stored: bool) -> Any:
     if tree.__class__ is not dict:
         return tree
-    nullable, inner = _paths(type_)
+    nullable, inner = _null_paths(type_)
     result: Json = tree.copy()
     for name in nullable:
         if name not in tree or (is_stored and tree[name] == [] and type_.group != _AS_JSON):
             result[name] = None
-    for field, below in inner:
+    for field, child_type in inner:
         if (value := result.get(field.json)) is None:
             continue
         if value.__class__ is list:
-            result[field.json] = [_filled(below, item, is_stored) for item in value]
+            result[field.json] = [_copy_with_nulls(child_type, item, is_stored) for item in value]
         elif field.map and value.__class__ is dict:
-            result[field.json] = {key: _filled(below, value[key], is_stored) for key in value}
+            result[field.json] = {
+                key: _copy_with_nulls(child_type, value[key], is_stored) for key in value
+            }
         else:
-            result[field.json] = _filled(below, value, is_stored)
+            result[field.json] = _copy_with_nulls(child_type, value, is_stored)
     return result
 
 
@@ -94,14 +105,23 @@ def _decoder(type_: Type) -> msgspec.json.Decoder[Any]:
 
 @cache
 def _struct(type_: Type) -> Any:
-    """Return a class that parses only the way to nullable fields, which default to None."""
-    nullable, inner = _paths(type_)
+    """Return a Struct class whose round trip adds the nulls: nullable fields default to None.
+
+    Only the values on the way to a nullable field are parsed; the others stay raw JSON.
+    """
+    nullable, inner = _null_paths(type_)
     fields: list[tuple[str, Any, Any]] = []
-    for name, field in sorted(type_.fields.items(), key=lambda item: item[0] != "kind"):
-        value: Any = msgspec.Raw
-        if below := dict(inner).get(field):
-            value = _struct(below)
-            value = list[value] if field.repeated else dict[str, value] if field.map else value
+    child_types = dict(inner)
+    kind_first = sorted(type_.fields.values(), key=lambda field: field.json != "kind")
+    for field in kind_first:
+        annotation: Any = msgspec.Raw
+        if field in child_types:
+            annotation = _struct(child_types[field])
+            if field.repeated:
+                annotation = list[annotation]
+            elif field.map:
+                annotation = dict[str, annotation]
+        name = field.json
         default = None if name in nullable else msgspec.UNSET
-        fields.append((f"_{name}", value, msgspec.field(name=name, default=default)))
+        fields.append((f"_{name}", annotation, msgspec.field(name=name, default=default)))
     return msgspec.defstruct(type_.short_name, fields, gc=False, forbid_unknown_fields=True)

@@ -36,6 +36,7 @@ ANY_TYPE: Final = "*/*"
 RESPONSES: Final = {200: "OK", 201: "Created", 202: "Accepted"}
 _NO_OTHERS: Final[Mapping[str, str]] = MappingProxyType({})
 _ALWAYS: Final = ("meta.v1.Status", "meta.v1.DeleteOptions", "meta.v1.WatchEvent")
+"""The types that the document of every group and version includes."""
 
 
 def index(hashes: Mapping[str, str], others: Mapping[str, str] = _NO_OTHERS) -> Json:
@@ -102,7 +103,9 @@ def untyped_of(api_paths: Sequence[Path]) -> set[str]:
     """Return the names of request and response schemas that are not protobuf messages."""
     operations = [operation for path in api_paths for operation in path.operations]
     untyped = {operation.untyped for operation in operations if operation.untyped}
-    return untyped | {PATCH for operation in operations if operation.action == "patch"}
+    if any(operation.action == "patch" for operation in operations):
+        untyped.add(PATCH)
+    return untyped
 
 
 def _path(path: Path) -> Json:
@@ -169,17 +172,19 @@ def response_types(operation: Operation) -> Sequence[str]:
     if operation.action == "connect":
         return (ANY_TYPE,)
     if operation.untyped:
-        return MEDIA_TYPES[:1]
+        return ("application/json",)
     if operation.response is None:
         return ("text/plain", *MEDIA_TYPES)
-    if isinstance(operation.response, Published):
+    if isinstance(operation.response, Published):  # a custom resource
         return READABLE_TYPES
     return (*MEDIA_TYPES, *STREAMED_TYPES) if operation.can_watch else MEDIA_TYPES
 
 
 def patch_types(operation: Operation) -> Sequence[str]:
     """Return the media types of the patches that an operation takes."""
-    return PATCH_TYPES[:-1] if isinstance(operation.response, Published) else PATCH_TYPES
+    if isinstance(operation.response, Published):  # a custom resource has no strategic merge
+        return PATCH_TYPES[:-1]
+    return PATCH_TYPES
 
 
 def response_schema(operation: Operation) -> Json:

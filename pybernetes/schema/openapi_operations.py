@@ -54,7 +54,7 @@ class Operation:
     response: Type | None = None
     """None for plain text or a proxied response."""
     untyped: str = ""
-    """The name in UNTYPED of a response schema that is not a protobuf message."""
+    """The name of a response schema that has no protobuf message; see `openapi_schemas.py`."""
     codes: tuple[int, ...] = (200,)
     parameters: tuple[Parameter, ...] = ()
     can_watch: bool = False
@@ -87,10 +87,9 @@ def names(group: str, version: str = "") -> tuple[str, str]:
     """Return a group version's part of operation IDs, and its tag."""
     short = (group or "core").removesuffix(".k8s.io")
     tag = identifier(short, is_upper=False)
-    return (
-        identifier(short, is_upper=True) + version[:1].upper() + version[1:],
-        f"{tag}_{version}" if version else tag,
-    )
+    if version:
+        tag += f"_{version}"
+    return identifier(short, is_upper=True) + version[:1].upper() + version[1:], tag
 
 
 def paths(scheme: Scheme, group: str, version: str) -> list[Path]:
@@ -110,9 +109,9 @@ class _Resource:
         self._scheme = scheme
         self._served = resource_type
         self._kind = resource.kind
-        self._names, self._tag = names(resource.group, resource.version)
+        self._group_id, self._tag = names(resource.group, resource.version)
         self._scope = "Namespaced" if resource.namespaced else ""
-        self._in_scope = (parameters.NAMESPACE,) if resource.namespaced else ()
+        self._scope_parameters = (parameters.NAMESPACE,) if resource.namespaced else ()
         self._root = f"/{root(resource.group, resource.version)}/"
         middle = "namespaces/{namespace}/" if resource.namespaced else ""
         self._collection = f"{middle}{resource.plural}"
@@ -120,20 +119,22 @@ class _Resource:
     def paths(self) -> Iterator[Path]:
         """Yield the paths; some may be without operations."""
         verbs = self._served.verbs
-        scope = self._in_scope
+        scope = self._scope_parameters
         collection = self._path(self._collection, *scope)
-        one = self._path(self._collection + "/{name}", parameters.NAME, *scope)
+        single_object = self._path(self._collection + "/{name}", parameters.NAME, *scope)
         for verb in verbs:
-            if verb in _COLLECTION:
-                collection.operations.append(self._of(verb, self._scope))
-            elif verb in _OBJECT:
-                one.operations.append(self._of(verb, self._scope))
+            if verb in _COLLECTION_VERBS:
+                collection.operations.append(self._operation(verb, self._scope))
+            elif verb in _OBJECT_VERBS:
+                single_object.operations.append(self._operation(verb, self._scope))
         yield collection
-        yield one
+        yield single_object
         plural = self._served.resource.plural
         if "list" in verbs and self._scope:
             all_namespaces = self._path(plural)
-            all_namespaces.operations.append(self._of("list", "", "ForAllNamespaces"))
+            all_namespaces.operations.append(
+                self._operation("list", scope="", suffix="ForAllNamespaces")
+            )
             yield all_namespaces
         if "watch" in verbs:
             yield from self._watches(plural)
@@ -141,51 +142,52 @@ class _Resource:
             yield from self._subresource(name, sub)
 
     def _watches(self, plural: str) -> Iterator[Path]:
-        watched = [
-            (self._collection, "List", self._scope, self._in_scope, "watchlist"),
-            *([(plural, "ListForAllNamespaces", "", (), "watchlist")] if self._scope else []),
-            (
-                self._collection + "/{name}",
-                "",
-                self._scope,
-                (parameters.NAME, *self._in_scope),
-                "watch",
-            ),
-        ]
-        for path, suffix, scope, common, action in watched:
-            watch_path = self._path("watch/" + path, *common, *parameters.LISTING)
-            operation = Operation(
-                method="get",
-                id=f"watch{self._names}{scope}{self._kind}{suffix}",
-                action=action,
-                description=f"Watch {self._kind} objects. Deprecated: use watch=true.",
-                tag=self._tag,
-                group_version_kind=_group_version_kind(self._served.type),
-                response=self._scheme.types["meta.v1.WatchEvent"],
-                can_watch=True,
-                is_deprecated=True,
-            )
-            watch_path.operations.append(operation)
-            yield watch_path
+        """Yield the deprecated paths under `watch/`."""
+        subject = f"{self._scope}{self._kind}"
+        yield self._watch(self._collection, f"{subject}List", "watchlist", self._scope_parameters)
+        if self._scope:
+            yield self._watch(plural, f"{self._kind}ListForAllNamespaces", "watchlist", ())
+        with_name = (parameters.NAME, *self._scope_parameters)
+        yield self._watch(self._collection + "/{name}", subject, "watch", with_name)
+
+    def _watch(self, path: str, id_suffix: str, action: str, common: tuple[Parameter, ...]) -> Path:
+        watch_path = self._path("watch/" + path, *common, *parameters.LISTING)
+        operation = Operation(
+            method="get",
+            id=f"watch{self._group_id}{id_suffix}",
+            action=action,
+            description=f"Watch {self._kind} objects. Deprecated: use watch=true.",
+            tag=self._tag,
+            group_version_kind=_group_version_kind(self._served.type),
+            response=self._scheme.types["meta.v1.WatchEvent"],
+            can_watch=True,
+            is_deprecated=True,
+        )
+        watch_path.operations.append(operation)
+        return watch_path
 
     def _subresource(self, name: str, sub: Subresource) -> Iterator[Path]:
         path = f"{self._collection}/{{name}}/{name}"
         suffix = name[:1].upper() + name[1:]
-        common = (parameters.NAME, *self._in_scope)
+        common = (parameters.NAME, *self._scope_parameters)
         kind = (sub.group, sub.version, sub.kind)
         type_ = self._scheme.kind(*kind)
         if name in STREAMS:
             options = tuple(parameters.of_options(type_)) if type_ is not None else ()
             methods = _PROXY_METHODS if name == "proxy" else _STREAM_METHODS
-            yield self._connect(path, methods, name, suffix, kind, (*common, *options))
+            yield self._connect(
+                path, methods, name, suffix=suffix, kind=kind, common=(*common, *options)
+            )
             if name == "proxy":
                 with_path = (*common, parameters.PATH, *options)
                 path += "/{path}"
-                yield self._connect(path, methods, name, suffix + "WithPath", kind, with_path)
+                yield self._connect(
+                    path, methods, name, suffix=suffix + "WithPath", kind=kind, common=with_path
+                )
             return
         subresource_path = self._path(path, *common)
         for verb in sub.verbs:
-            operation = self._of(verb, self._scope, suffix, type_, kind)
+            operation = self._operation(verb, self._scope, suffix, type_, kind)
             subresource_path.operations.append(self._log(operation) if name == "log" else operation)
         yield subresource_path
 
@@ -198,7 +200,9 @@ class _Resource:
             description=f"Read the log of one {self._kind}.",
             tag=self._tag,
             group_version_kind=_group_version_kind(self._served.type),
-            parameters=tuple(one for one in parameters.of_options(options) if one.name != "pretty"),
+            parameters=tuple(
+                option for option in parameters.of_options(options) if option.name != "pretty"
+            ),
         )
 
     def _connect(
@@ -213,7 +217,7 @@ class _Resource:
         operations = [
             Operation(
                 method=method,
-                id=f"connect{self._names}{method.title()}{self._scope}{self._kind}{suffix}",
+                id=f"connect{self._group_id}{method.title()}{self._scope}{self._kind}{suffix}",
                 action="connect",
                 description=f"Connect to the {name} subresource of one {self._kind}.",
                 tag=self._tag,
@@ -223,7 +227,7 @@ class _Resource:
         ]
         return Path(path=self._root + path, parameters=common, operations=operations)
 
-    def _of(
+    def _operation(
         self,
         verb: str,
         scope: str,
@@ -234,16 +238,13 @@ class _Resource:
         """Return the operation of a verb; on a subresource if there is a suffix."""
         rule = _VERBS[verb]
         body = type_ or self._served.type
-        about = (
-            f" the {suffix.lower()} subresource of"
-            if suffix and suffix != "ForAllNamespaces"
-            else ""
-        )
+        is_subresource = suffix and suffix != "ForAllNamespaces"
+        about = f" the {suffix.lower()} subresource of" if is_subresource else ""
         return Operation(
             method=rule.method,
-            id=f"{rule.prefix.format(self._names)}{scope}{self._kind}{suffix}",
+            id=f"{rule.id_prefix.format(group=self._group_id)}{scope}{self._kind}{suffix}",
             action=rule.action,
-            description=rule.text.format(about, self._kind),
+            description=rule.description.format(subresource=about, kind=self._kind),
             tag=self._tag,
             group_version_kind=kind or _group_version_kind(self._served.type),
             body=self._body(verb, body),
@@ -277,41 +278,73 @@ class _Resource:
 
 @dataclass(frozen=True, slots=True)
 class _Verb:
+    """How one verb of the Kubernetes API appears in OpenAPI."""
+
     method: str
     action: str
-    prefix: str
-    text: str
-    codes: tuple[int, ...]
+    id_prefix: str
+    description: str
+    codes: tuple[int, ...] = (200,)
     parameters: tuple[Parameter, ...] = ()
 
 
-_COLLECTION: Final[Mapping[str, _Verb]] = {
+_COLLECTION_VERBS: Final[Mapping[str, _Verb]] = {
     "list": _Verb(
-        "get", "list", "list{}", "List or watch{} {} objects.", (200,), parameters.LISTING
+        method="get",
+        action="list",
+        id_prefix="list{group}",
+        description="List or watch{subresource} {kind} objects.",
+        parameters=parameters.LISTING,
     ),
     "create": _Verb(
-        "post", "post", "create{}", "Create{} one {}.", (200, 201, 202), parameters.CREATING
+        method="post",
+        action="post",
+        id_prefix="create{group}",
+        description="Create{subresource} one {kind}.",
+        codes=(200, 201, 202),
+        parameters=parameters.CREATING,
     ),
     "deletecollection": _Verb(
-        "delete",
-        "deletecollection",
-        "delete{}Collection",
-        "Delete{} matching {} objects.",
-        (200,),
-        parameters.DELETING_MANY,
+        method="delete",
+        action="deletecollection",
+        id_prefix="delete{group}Collection",
+        description="Delete{subresource} matching {kind} objects.",
+        parameters=parameters.DELETING_MANY,
     ),
 }
-_OBJECT: Final[Mapping[str, _Verb]] = {
-    "get": _Verb("get", "get", "read{}", "Read{} one {}.", (200,)),
+_OBJECT_VERBS: Final[Mapping[str, _Verb]] = {
+    "get": _Verb(
+        method="get",
+        action="get",
+        id_prefix="read{group}",
+        description="Read{subresource} one {kind}.",
+    ),
     "update": _Verb(
-        "put", "put", "replace{}", "Replace{} one {}.", (200, 201), parameters.CREATING
+        method="put",
+        action="put",
+        id_prefix="replace{group}",
+        description="Replace{subresource} one {kind}.",
+        codes=(200, 201),
+        parameters=parameters.CREATING,
     ),
-    "patch": _Verb("patch", "patch", "patch{}", "Patch{} one {}.", (200, 201), parameters.PATCHING),
+    "patch": _Verb(
+        method="patch",
+        action="patch",
+        id_prefix="patch{group}",
+        description="Patch{subresource} one {kind}.",
+        codes=(200, 201),
+        parameters=parameters.PATCHING,
+    ),
     "delete": _Verb(
-        "delete", "delete", "delete{}", "Delete{} one {}.", (200, 202), parameters.DELETING
+        method="delete",
+        action="delete",
+        id_prefix="delete{group}",
+        description="Delete{subresource} one {kind}.",
+        codes=(200, 202),
+        parameters=parameters.DELETING,
     ),
 }
-_VERBS: Final = {**_COLLECTION, **_OBJECT}
+_VERBS: Final = {**_COLLECTION_VERBS, **_OBJECT_VERBS}
 
 
 def _group_version_kind(type_: Type) -> tuple[str, str, str]:

@@ -17,13 +17,15 @@ def overview(scheme: Scheme) -> list[Path]:
     groups = {group for group, _ in scheme.group_versions() if group}
     for group in groups:
         name, tag = names(group)
-        where = f"/{root(group)}/"
-        discovery_paths.append(_path(where, f"get{name}APIGroup", tag, types["meta.v1.APIGroup"]))
+        url_path = f"/{root(group)}/"
+        discovery_paths.append(
+            _path(url_path, f"get{name}APIGroup", tag, types["meta.v1.APIGroup"])
+        )
     for group, version in scheme.group_versions():
         name, tag = names(group, version)
-        where = f"/{root(group, version)}/"
+        url_path = f"/{root(group, version)}/"
         response = types["meta.v1.APIResourceList"]
-        discovery_paths.append(_path(where, f"get{name}APIResources", tag, response))
+        discovery_paths.append(_path(url_path, f"get{name}APIResources", tag, response))
     return sorted(discovery_paths, key=lambda path: path.path)
 
 

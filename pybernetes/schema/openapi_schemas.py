@@ -39,6 +39,7 @@ _SPECIAL: Final[Mapping[str, Json]] = {
     "schema_or_array": {},
     "schema_or_strings": {},
 }
+"""The schemas of the messages that have a special JSON form, by that form (`Type.json`)."""
 _ANYTHING: Final = "apiextensions.v1.JSON"
 """The one raw form that need not be an object."""
 
@@ -144,7 +145,8 @@ def _group_version_kinds(type_: Type, scheme: Scheme) -> list[Json]:
     elif type_.kind is None:
         return []
     else:
-        group_versions = [("" if type_.package.startswith("meta.") else type_.group, type_.version)]
+        group = "" if type_.package.startswith("meta.") else type_.group
+        group_versions = [(group, type_.version)]
     return [
         {"group": group, "version": version, "kind": type_.short_name}
         for group, version in group_versions

@@ -69,14 +69,21 @@ def document(scheme: Scheme) -> Json:
 
 
 def _path(path: Path, shared: dict[str, Json]) -> Json:
-    path_item: Json = {one.method: _operation(one, shared) for one in path.operations}
+    path_item: Json = {
+        operation.method: _operation(operation, shared) for operation in path.operations
+    }
     if path.parameters:
-        path_item["parameters"] = [_shared(parameter, shared) for parameter in path.parameters]
+        path_item["parameters"] = [
+            _share_parameter(parameter, shared) for parameter in path.parameters
+        ]
     return path_item
 
 
-def _shared(parameter: Parameter, shared: dict[str, Json]) -> Json:
-    """Return a reference to a shared parameter definition."""
+def _share_parameter(parameter: Parameter, shared: dict[str, Json]) -> Json:
+    """Add a parameter to the document's shared definitions, and return a reference to it.
+
+    If another definition has its name, return the parameter's own definition instead.
+    """
     name = f"{parameter.name}-{parameter.type}" if parameter.type != "string" else parameter.name
     definition = _parameter(parameter)
     if shared.setdefault(name, definition) != definition:
@@ -105,7 +112,10 @@ def _operation(operation: Operation, shared: dict[str, Json]) -> Json:
         parameters.append(body | {"required": True} if operation.is_body_required else body)
     # kubectl before 1.27 looks for the parameters of a patch, and does not follow references.
     is_patch = operation.method == "patch"
-    parameters += [_parameter(p) if is_patch else _shared(p, shared) for p in operation.parameters]
+    parameters += [
+        _parameter(parameter) if is_patch else _share_parameter(parameter, shared)
+        for parameter in operation.parameters
+    ]
     response = {"schema": _to_v2(response_schema(operation))}
     responses: Json = {
         str(code): {"description": RESPONSES[code], **response} for code in operation.codes

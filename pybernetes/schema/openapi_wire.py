@@ -35,6 +35,13 @@ _LISTS_OF_NAMED: Final = frozenset(
 _IN_LISTS: Final = frozenset(("TypeItem", "ItemsItem", "StringArray"))
 """Messages that wrap a list, used where JSON allows one value or several."""
 
+
+def _default_field(value: Any) -> str:
+    if isinstance(value, bool):
+        return "boolean"
+    return "string" if isinstance(value, str) else "number"
+
+
 _CHOICES: Final[Mapping[str, Callable[[Any], str]]] = {
     "ParametersItem": lambda tree: "json_reference" if "$ref" in tree else "parameter",
     "Parameter": lambda tree: "body_parameter" if tree["in"] == "body" else "non_body_parameter",
@@ -42,10 +49,9 @@ _CHOICES: Final[Mapping[str, Callable[[Any], str]]] = {
     "ResponseValue": lambda tree: "json_reference" if "$ref" in tree else "response",
     "SchemaItem": lambda tree: "schema",
     "SecurityDefinitionsItem": lambda tree: "api_key_security",
-    "DefaultType": lambda tree: (
-        "boolean" if isinstance(tree, bool) else "string" if isinstance(tree, str) else "number"
-    ),
+    "DefaultType": _default_field,
 }
+"""For each oneof message, the function that names the field for a JSON value."""
 
 
 def encode(document: Json) -> bytes:

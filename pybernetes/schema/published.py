@@ -1,4 +1,7 @@
-"""Types built from published OpenAPI schemas instead of protobuf messages: those of CRDs."""
+"""The types through which CRDs appear in the OpenAPI documents.
+
+A built-in type's schema is derived from its protobuf message. A CRD brings its schema along.
+"""
 
 from collections.abc import Callable, Mapping
 
@@ -20,7 +23,11 @@ class Published(Type):
         make: Callable[[], Json],
         simplify: Callable[[], Json],
     ) -> None:
-        """`make` and `simplify` build the v3 and v2 schemas; `fields` are references to types."""
+        """`make` builds the v3 schema and `simplify` the v2 schema.
+
+        `fields` are those that refer to other types, whose schemas the document must include.
+        """
+        # `Type.__init__` reads a protobuf descriptor, so its attributes are set here instead.
         self.short_name = kind
         self.package = f"{group}/{version}"
         self.group = group

@@ -23,7 +23,7 @@ def canonical_quantity(value: Any) -> str:
         return quantity.canonical(value.strip())
     if value.__class__ is int or value.__class__ is float:
         return quantity.canonical(value)
-    # raises: Go parses any other JSON value as quantity text
+    # This raises the error that Go gives, which parses any other JSON value as quantity text.
     return quantity.canonical(json.dumps(value))
 
 
@@ -100,12 +100,13 @@ def _illegal_at(text: str) -> int:
     valid = _BASE64.match(text)
     end = valid.end() if valid is not None else 0
     rest = text[end:]
-    group = end % 4
+    # Base64 comes in groups of four characters. Padding may follow two or three of them.
+    group_length = end % 4
     if not rest:
-        return end - group
-    if rest[0] != "=" or group < 2:
+        return end - group_length
+    if rest[0] != "=" or group_length < 2:
         return end
-    padding = "=" * (4 - group)
+    padding = "=" * (4 - group_length)
     if rest.startswith(padding):
         return end + len(padding)
     return len(text) if len(rest) == 1 else end

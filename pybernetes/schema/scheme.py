@@ -1,4 +1,4 @@
-"""The scheme, the only registry of kinds: kind ⇄ type ⇄ plural ⇄ scope ⇄ short names."""
+"""The scheme: the registry that finds each kind's type and resource, with its names and scope."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
@@ -71,7 +71,7 @@ class Scheme:
 
     def only(self, resources: Iterable[ResourceType], kinds: Iterable[Type] = ()) -> "Scheme":
         """Return a scheme that serves only these resources, with these additional kinds."""
-        subset = object.__new__(Scheme)
+        subset = object.__new__(Scheme)  # `__init__` would register every resource
         subset.types = self.types
         subset._by_plural = {}
         subset._by_kind = {}

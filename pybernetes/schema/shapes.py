@@ -1,4 +1,9 @@
-"""Merge topology for server-side apply: which values are atomic and which are granular.
+"""Shapes tell server-side apply how finely the parts of a value can be owned and merged.
+
+An atomic value is owned and replaced as a whole. A granular one has parts with owners of their own:
+the fields of a struct, the entries of a map, or the items of an associative list, which are
+identified by key fields or by their value. A step is the path element of such a part in
+managedFields, such as `f:name` or `k:{"port":80}`.
 
 Source: structured-merge-diff typed/{tofieldset,compare,merge,remove}.go.
 """
@@ -34,7 +39,7 @@ class Shape:
     children: "dict[str, tuple[str, Shape]]" = dataclass_field(
         default_factory=dict, init=False, repr=False
     )
-    """The results of `child` for declared fields."""
+    """A cache of `child` for declared fields. Hot loops read it directly, to save the call."""
 
     def child(self, name: str) -> "tuple[str, Shape]":
         """Return the path element and the shape of a member."""
@@ -104,7 +109,7 @@ def _key_default(field: Field) -> Any:
 
 
 def resolved(shape: Shape, *values: Any) -> Shape:
-    """Resolve a schemaless shape for the values at one path; null counts as an object."""
+    """Return ATOMIC for a schemaless shape, unless all these values are objects or null."""
     is_tree = all(value is None or value.__class__ is dict for value in values)
     return shape if is_tree or not shape.is_open else ATOMIC
 

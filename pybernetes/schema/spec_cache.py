@@ -1,4 +1,4 @@
-"""A cache of normalised specs.
+"""A cache of the results of `normalise.py` for the `spec` of objects.
 
 The pods of one workload, and the status updates of one object, repeat the same spec. A lookup takes
 a quarter of the time of normalising it.
@@ -56,8 +56,10 @@ class SpecCache:
     def add(self, key: Key, normalised: Json) -> None:
         """Cache the normalised form of a valid spec."""
         encoded = trimmed(orjson.dumps(normalised))
-        self._entries[key[0], trimmed(key[1])] = encoded
-        self._bytes += len(key[1]) + len(encoded)
+        type_, original = key
+        self._entries[type_, trimmed(original)] = encoded
+        self._bytes += len(original) + len(encoded)
         while len(self._entries) > SPECS_MAX or self._bytes > TOTAL_BYTES_MAX:
             oldest = next(iter(self._entries))
-            self._bytes -= len(oldest[1]) + len(self._entries.pop(oldest))
+            _, oldest_original = oldest
+            self._bytes -= len(oldest_original) + len(self._entries.pop(oldest))

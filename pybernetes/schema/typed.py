@@ -15,13 +15,14 @@ from .types import Field, Scalar, Type
 
 _NUMBERS: Final = (Scalar.INT32, Scalar.INT64, Scalar.DOUBLE)
 _ANY: Final = ("raw", "schema_or_array", "schema_or_bool", "schema_or_strings")
+"""The special JSON forms (`Type.json`) that accept any value."""
 
 
 def faults(type_: Type, value: Any) -> list[str]:
     """Return a value's schema violations, each with its path."""
     if type_.handling is not None:
         return type_.handling.faults(value)
-    return [f"{path}: {reason}" if path else reason for path, reason in _object(type_, value)]
+    return [f"{path}: {reason}" if path else reason for path, reason in _check_object(type_, value)]
 
 
 def listed(messages: list[str]) -> str:
@@ -33,15 +34,15 @@ _Faults = Sequence[tuple[str, str]]
 """Violations, each with its path below the value. Paths are formatted only for violations."""
 
 
-def _below(part: str, found: _Faults) -> _Faults:
-    return [(part + path, reason) for path, reason in found]
+def _with_prefix(part: str, violations: _Faults) -> _Faults:
+    return [(part + path, reason) for path, reason in violations]
 
 
 def _expected(kind: str, value: Any) -> _Faults:
     return [("", f"expected {kind}, got {golang.pointer(value)}")]
 
 
-def _object(type_: Type, value: Any) -> _Faults:
+def _check_object(type_: Type, value: Any) -> _Faults:
     if value is None or type_.json in _ANY:
         return ()
     if type_.json == "strings":
@@ -56,26 +57,34 @@ def _object(type_: Type, value: Any) -> _Faults:
         field = fields.get(name)
         if field is None:
             return [*result, (f".{name}", "field not declared in schema")]
-        check = _map if field.map else _list if field.repeated else _one
-        if part is not None and (found := check(field, part)):
-            result += _below(f".{name}", found)
+        if part is None:
+            continue
+        if field.map:
+            violations = _check_map(field, part)
+        elif field.repeated:
+            violations = _check_list(field, part)
+        else:
+            violations = _check_value(field, part)
+        if violations:
+            result += _with_prefix(f".{name}", violations)
     return result
 
 
-def _map(field: Field, value: Any) -> _Faults:
+def _check_map(field: Field, value: Any) -> _Faults:
     if not isinstance(value, dict):
         return _expected("map", value)
     result: list[tuple[str, str]] = []
     for name, part in value.items():
-        if found := _one(field, part):
-            result += _below(f".{name}", found)
+        if violations := _check_value(field, part):
+            result += _with_prefix(f".{name}", violations)
     return result
 
 
-def _list(field: Field, items: Any) -> _Faults:
+def _check_list(field: Field, items: Any) -> _Faults:
     if not isinstance(items, list):
         return _expected("list", items)
     result: list[tuple[str, str]] = []
+    # A step identifies an item, as in managedFields. The items of an atomic list have none.
     to_step = shape_of(field).step
     seen: set[str] = set()
     for index, item in enumerate(items):
@@ -86,14 +95,14 @@ def _list(field: Field, items: Any) -> _Faults:
         if step and step in seen:
             result.append(("", f"duplicate entries for key {path_text((step,))}"))
         seen.add(step)
-        if found := _one(field, item):
-            result += _below(path_text((step,)) if step else f"[{index}]", found)
+        if violations := _check_value(field, item):
+            result += _with_prefix(path_text((step,)) if step else f"[{index}]", violations)
     return result
 
 
-def _one(field: Field, value: Any) -> _Faults:
+def _check_value(field: Field, value: Any) -> _Faults:
     if field.type is not None:
-        return _object(field.type, value)
+        return _check_object(field.type, value)
     if value is None:
         return ()
     if field.scalar in _NUMBERS:

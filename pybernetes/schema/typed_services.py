@@ -49,8 +49,11 @@ def service_name(served: ResourceType) -> str:
     """Return the full name of a resource's service: `kube.apps.v1.Deployments`."""
     kind = served.resource.kind
     plural = served.resource.plural
-    shared = max(end for end in range(len(kind) + 1) if plural.startswith(kind[:end].lower()))
-    name = kind[:shared] + plural[shared:]
+    # The plural gets the kind's capitals as far as they agree: NetworkPolic + ies.
+    shared_length = max(
+        end for end in range(len(kind) + 1) if plural.startswith(kind[:end].lower())
+    )
+    name = kind[:shared_length] + plural[shared_length:]
     if name == kind:  # Endpoints: the message already has this name
         name += "Service"
     return f"kube.{served.type.package}.{name}"

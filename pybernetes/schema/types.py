@@ -1,4 +1,4 @@
-"""Descriptors and their options as tables: one `Type` per message, one `Field` per field.
+"""The API's protobuf descriptors as tables: one `Type` per message, one `Field` per field.
 
 The descriptor set is package data, generated from protos/kube. It is parsed once; a type's fields
 are read on first use, because a process needs few of the 500 messages.
@@ -33,13 +33,13 @@ class Scalar(enum.Enum):
 
 
 _SCALARS: Final = {
-    9: Scalar.STRING,
-    8: Scalar.BOOL,
-    5: Scalar.INT32,
-    3: Scalar.INT64,
-    1: Scalar.DOUBLE,
-    12: Scalar.BYTES,
-    11: Scalar.MESSAGE,
+    descriptor_pb2.FieldDescriptorProto.TYPE_STRING: Scalar.STRING,
+    descriptor_pb2.FieldDescriptorProto.TYPE_BOOL: Scalar.BOOL,
+    descriptor_pb2.FieldDescriptorProto.TYPE_INT32: Scalar.INT32,
+    descriptor_pb2.FieldDescriptorProto.TYPE_INT64: Scalar.INT64,
+    descriptor_pb2.FieldDescriptorProto.TYPE_DOUBLE: Scalar.DOUBLE,
+    descriptor_pb2.FieldDescriptorProto.TYPE_BYTES: Scalar.BYTES,
+    descriptor_pb2.FieldDescriptorProto.TYPE_MESSAGE: Scalar.MESSAGE,
 }
 
 ZERO: Final[Mapping[Scalar, Any]] = {
@@ -65,10 +65,12 @@ class Field:
     """One JSON field, with its rules from protos/kube/options.proto."""
 
     json: str
+    """The field's name in JSON; `name` and `number` are those of protobuf."""
     name: str
     number: int
     scalar: Scalar
     type: "Type | None"
+    """The message type of the field's values; None for scalars."""
     repeated: bool
     map: bool
     presence: bool
@@ -77,15 +79,22 @@ class Field:
     keep: bool
     """Whether the field is serialized even when empty (no omitempty)."""
     value: bool
+    """Whether Go holds the struct by value, so that it is never absent."""
     inline: bool
+    """Whether the message's fields appear directly in the parent's JSON object."""
     default: Any
     enum: tuple[str, ...]
     merge_key: str
+    """The member that identifies an item in a strategic merge patch."""
     patch: frozenset[str]
+    """The patch strategies: `merge`, `replace` or `retainKeys`."""
     list: str
+    """The merge type for server-side apply: `map`, `set`, `atomic`, `granular` or ""."""
     keys: tuple[str, ...]
+    """The members that identify an item of a list of type `map`."""
     immutable: bool
     unique: bool
+    """Whether items with duplicate keys are rejected."""
     may_be_empty: bool
 
     @property
@@ -162,6 +171,7 @@ class Type:
         self.group: str = file.options.Extensions[types.group]
         self.version: str = file.options.Extensions[types.version]
         self.json: str = rules.json
+        """The special JSON form, such as `quantity` or `time`; "" for an ordinary object."""
         self.atomic: bool = rules.atomic
         self.kind: KindRules | None = (
             _kind_rules(self, rules.kind) if rules.HasField("kind") else None
@@ -186,7 +196,7 @@ class Type:
         fields = self._types.fields_of(self._file, self._proto)
         omitted = self._types.omitted
         return tuple(
-            each for each in fields if not omitted or f"{self.name}.{each.json}" not in omitted
+            field for field in fields if not omitted or f"{self.name}.{field.json}" not in omitted
         )
 
     @cached_property
@@ -194,8 +204,8 @@ class Type:
         """The fields of the JSON object by their JSON name, with inlined messages flattened."""
         fields: dict[str, Field] = {}
         if self.kind is not None:
-            fields["apiVersion"] = _type_meta_field("apiVersion", 2)
-            fields["kind"] = _type_meta_field("kind", 1)
+            fields["apiVersion"] = _type_meta_field("apiVersion", number=2)
+            fields["kind"] = _type_meta_field("kind", number=1)
         for field in self.own_fields:
             if field.inline and field.type is not None:
                 fields.update(field.type.fields)
@@ -240,6 +250,7 @@ class Types:
         `omitted` are fields to leave out, such as `core.v1.PodSpec.resources`.
         """
         self.omitted = omitted
+        # The set is parsed twice: our options are readable only with a pool that defines them.
         file_set = descriptor_pb2.FileDescriptorSet.FromString(descriptor_set)
         pool = descriptor_pool.DescriptorPool()
         for file in file_set.file:
@@ -282,6 +293,7 @@ class Types:
 
     def fields_of(self, file: Any, proto: Any) -> Iterator[Field]:
         """Read the fields of one message descriptor."""
+        # Protobuf declares a map as a list of nested entry messages, with a key and a value field.
         maps = {f".{file.package}.{proto.name}.{entry.name}": entry for entry in proto.nested_type}
         for source in proto.field:
             entry = maps.get(source.type_name)

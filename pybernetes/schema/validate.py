@@ -3,7 +3,8 @@
 Kind-specific rules (a selector must match its template, a port must be in range) are elsewhere.
 Status is not validated, because components report observed state.
 
-One closure per type, as in normalise; a type with no rules at any depth has none.
+Each type gets one checker, a closure that is built on first use. A type with no rules at any depth
+has none, so its values are not walked.
 """
 
 import json
@@ -25,8 +26,10 @@ _MISSING: Final = "Required value"
 
 def validate(type_: Type, tree: Json, path: str = "") -> list[Cause]:
     """Return the structural errors of a normalised tree; `path` is the tree's field path."""
+    if type_.handling is not None:  # a custom resource, whose type the cache would keep alive
+        return []
     causes: list[Cause] = []
-    check = _checker(type_) if type_.handling is None else None  # the cache would keep a CRD
+    check = _checker(type_)
     if check is not None:
         check(tree, f"{path}." if path else "", causes)
     return causes
@@ -34,10 +37,12 @@ def validate(type_: Type, tree: Json, path: str = "") -> list[Cause]:
 
 def validate_update(type_: Type, new: Json, old: Json) -> list[Cause]:
     """Return the errors for immutable fields that an update changes."""
+    if type_.handling is not None:
+        return []
     causes = []
-    for path in _immutable_paths(type_) if type_.handling is None else ():
-        before = _at(old, path)
-        after = _at(new, path)
+    for path in _immutable_paths(type_):
+        before = _value_at(old, path)
+        after = _value_at(new, path)
         if before is not None and not equal(before, after):
             message = f"Invalid value: {_json_text(after)}: field is immutable"
             causes.append(Cause(".".join(path), "FieldValueInvalid", message))
@@ -135,34 +140,34 @@ def _field_checker(field: Field) -> Callable[[Any, str, list[Cause]], None] | No
     checker = check
     if field.map:
 
-        def each(value: Json, path: str, causes: list[Cause]) -> None:
+        def check_map(value: Json, path: str, causes: list[Cause]) -> None:
             for key, item in value.items():
                 checker(item, f"{path}[{key}].", causes)
 
-        return each
+        return check_map
 
-    def one(value: Json, path: str, causes: list[Cause]) -> None:
+    def check_object(value: Json, path: str, causes: list[Cause]) -> None:
         checker(value, path + ".", causes)
 
-    return one
+    return check_object
 
 
 def _enum_checker(field: Field) -> Callable[[Any, str, list[Cause]], None]:
     allowed = frozenset(field.enum)
     if field.repeated:
 
-        def each(value: list[Any], path: str, causes: list[Cause]) -> None:
+        def check_items(value: list[Any], path: str, causes: list[Cause]) -> None:
             for index, item in enumerate(value):
                 if item not in allowed:
                     causes.append(not_supported(f"{path}[{index}]", item, field.enum))
 
-        return each
+        return check_items
 
-    def one(value: Any, path: str, causes: list[Cause]) -> None:
+    def check_value(value: Any, path: str, causes: list[Cause]) -> None:
         if value not in allowed and value != "":
             causes.append(not_supported(path, value, field.enum))
 
-    return one
+    return check_value
 
 
 def _list_checker(
@@ -211,7 +216,7 @@ def _immutable_below(type_: Type, ancestors: tuple[Type, ...]) -> Iterator[tuple
                 yield (field.json, *rest)
 
 
-def _at(tree: Json, path: tuple[str, ...]) -> Any:
+def _value_at(tree: Json, path: tuple[str, ...]) -> Any:
     value: Any = tree
     for key in path:
         if value.__class__ is not dict:

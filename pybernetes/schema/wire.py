@@ -3,6 +3,14 @@ r"""Kubernetes' protobuf encoding: messages, their envelope, and watch frames.
 A body is `k8s\0` and a runtime.Unknown: apiVersion and kind, which messages do not have, and the
 message. Items of lists have no envelope, so a list is its metadata and the joined messages.
 
+The wrapping messages are written by hand. Each has two fields:
+
+    message       field 1       field 2
+    Unknown       typeMeta      raw
+    TypeMeta      apiVersion    kind
+    a list        metadata      items
+    WatchEvent    type          object, which has the body in its own field 1
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protobuf/protobuf.go and
 pkg/runtime/types_proto.go.
 """
@@ -16,7 +24,16 @@ from pybernetes.primitives.memo import memoized
 from .types import Type
 from .wire_decode import decode, decode_into
 from .wire_encode import encoder
-from .wire_parts import WireError, delimited, parts, read_varint, varint
+from .wire_parts import (
+    FIELD_1,
+    FIELD_2,
+    WireError,
+    delimited,
+    parts,
+    read_varint,
+    require_bytes,
+    varint,
+)
 
 __all__ = [
     "ENVELOPE_TAIL",
@@ -52,12 +69,12 @@ def encode(type_: Type, tree: Json) -> bytes:
 
 def list_head(metadata: bytes) -> bytes:
     """Return the start of a list message: its metadata field, which the items follow."""
-    return b"\x0a" + delimited(metadata)
+    return FIELD_1 + delimited(metadata)
 
 
 def list_item(raw: bytes) -> bytes:
     """Return a message as an item of a list."""
-    return b"\x12" + delimited(raw)
+    return FIELD_2 + delimited(raw)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,15 +99,16 @@ def envelope_head(api_version: str, kind: str, size: int) -> bytes:
 
 @memoized
 def _head(api_version: str, kind: str) -> bytes:
-    type_meta = b"\x0a" + delimited(api_version.encode()) + b"\x12" + delimited(kind.encode())
-    return PREFIX + b"\x0a" + delimited(type_meta) + b"\x12"
+    type_meta = FIELD_1 + delimited(api_version.encode()) + FIELD_2 + delimited(kind.encode())
+    return PREFIX + FIELD_1 + delimited(type_meta) + FIELD_2
 
 
 def message_of(body: bytes) -> bytes:
     """Return the message in an envelope that `wrap` made; for a client's, use `unwrap`."""
-    size, at = read_varint(body, len(PREFIX) + 1)  # of the apiVersion and kind
-    size, at = read_varint(body, at + size + 1)
-    return body[at : at + size]
+    # Each length follows a tag of one byte.
+    type_meta_size, offset = read_varint(body, len(PREFIX) + 1)
+    size, offset = read_varint(body, offset + type_meta_size + 1)
+    return body[offset : offset + size]
 
 
 def unwrap(body: bytes) -> Envelope:
@@ -106,11 +124,11 @@ def unwrap(body: bytes) -> Envelope:
         )
     try:
         unknown = parts(body[len(PREFIX) :])
-        type_meta = parts(_bytes(unknown.get(1, b"")))
+        type_meta = parts(require_bytes(unknown.get(1, b"")))
         return Envelope(
-            _bytes(type_meta.get(1, b"")).decode(),
-            _bytes(type_meta.get(2, b"")).decode(),
-            _bytes(unknown.get(2, b"")),
+            api_version=require_bytes(type_meta.get(1, b"")).decode(),
+            kind=require_bytes(type_meta.get(2, b"")).decode(),
+            raw=require_bytes(unknown.get(2, b"")),
         )
     except UnicodeDecodeError:
         raise WireError("proto: invalid UTF-8") from None
@@ -118,19 +136,11 @@ def unwrap(body: bytes) -> Envelope:
         raise WireError("unexpected EOF") from None
 
 
-def _bytes(value: int | bytes) -> bytes:
-    if not isinstance(value, bytes):
-        raise WireError("proto: wrong wireType = 0")
-    return value
-
-
 def watch_frame(type: str, body: bytes) -> bytes:
     """Return one watch frame: its length, and a WatchEvent that carries a body.
 
     The WatchEvent itself has no envelope, since its type is implied.
     """
-    event = b"\x0a%b\x12%b" % (
-        delimited(type.encode()),
-        delimited(b"\x0a" + delimited(body)),
-    )
+    event_object = FIELD_1 + delimited(body)
+    event = b"".join((FIELD_1, delimited(type.encode()), FIELD_2, delimited(event_object)))
     return len(event).to_bytes(FRAME_HEAD_BYTES, "big") + event

@@ -1,10 +1,13 @@
-"""Kubernetes' protobuf messages to JSON trees.
+"""Decodes Kubernetes' protobuf messages into JSON trees.
 
 The trees have the fields that Go would serialize, and need normalising like any JSON input. Unknown
 fields are skipped, a message split into several parts is merged, and repeated numbers may be
 packed.
 
-One closure per type; a recursive type has one per level, which bounds the nesting.
+Each type gets one decoder, a closure with a table of field handlers by tag; a tag is
+`number << 3 | wire_type`. A recursive type has one decoder per level, which bounds the nesting.
+Most varints are a single byte, at most 0x7F, and are read inline to save a call. A form is a
+message with a special JSON value, such as a time or a quantity (`wire_forms.py`).
 
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """
@@ -27,11 +30,12 @@ LEVELS_MAX: Final = 64
 _Decoder = Callable[[bytes, int, int, Json], Json]
 """A message decoder: takes (data, start, end, target tree) and returns that tree."""
 _Handler = Callable[[Json, bytes, int], int]
-"""A field handler: takes (tree, data, offset after the tag) and returns the offset after
-the value.
-"""
+"""A field handler: takes (tree, data, offset after the tag), and returns the next offset."""
 
 _VARINTS: Final = (Scalar.BOOL, Scalar.INT32, Scalar.INT64)
+_KEY_TAG: Final = 1 << 3 | BYTES
+_STRING_TAG: Final = 2 << 3 | BYTES
+"""The tags in a map entry: of its key, and of its value if that is a string."""
 
 
 def decode(type_: Type, raw: bytes) -> Json:
@@ -51,57 +55,58 @@ def decode_into(tree: Json, type_: Type, raw: bytes) -> Json:
 
 @cache
 def _decoder(type_: Type, level: int) -> _Decoder:
+    """Return a type's decoder. Its tables are filled by its first call, so types may recurse."""
     strings: dict[int, str] = {}
     handlers: dict[int, _Handler] = {}
     keep_empty: set[str] = set()  # strings that are kept even when empty
     numbers: set[int] = set()
     is_ready = False
 
-    def run(data: bytes, at: int, end: int, tree: Json) -> Json:
+    def run(data: bytes, offset: int, end: int, tree: Json) -> Json:
         nonlocal is_ready
         if not is_ready:
-            _fill(type_, level, strings, keep_empty, handlers)
+            _fill_tables(type_, level, strings, keep_empty, handlers)
             numbers.update(tag >> 3 for tag in (*strings, *handlers))
             is_ready = True
-        while at < end:
-            tag = data[at]
-            at += 1
+        while offset < end:
+            tag = data[offset]
+            offset += 1
             if tag > 0x7F:
-                high = data[at]
+                high = data[offset]
                 if high > 0x7F:
-                    tag, at = read_varint(data, at - 1)
+                    tag, offset = read_varint(data, offset - 1)
                 else:
-                    tag += (high - 1) << 7
-                    at += 1
+                    tag += (high - 1) << 7  # the 1 cancels the first byte's continuation bit
+                    offset += 1
             # Fast path: most fields are strings, so they are decoded inline.
             name = strings.get(tag)
             if name is not None:
-                size = data[at]
-                at += 1
+                size = data[offset]
+                offset += 1
                 if size > 0x7F:
-                    size, at = read_varint(data, at - 1)
+                    size, offset = read_varint(data, offset - 1)
                 if size:
-                    start = at
-                    at = at + size
-                    tree[name] = data[start:at].decode()
+                    start = offset
+                    offset += size
+                    tree[name] = data[start:offset].decode()
                 elif name in keep_empty:
                     tree[name] = ""
                 continue
             handle = handlers.get(tag)
             if handle is not None:
-                at = handle(tree, data, at)
+                offset = handle(tree, data, offset)
             elif tag >> 3 in numbers:
                 raise WireError(f"proto: wrong wireType = {tag & 7} for field {tag >> 3}")
             else:
-                at = skip(data, at, tag, end)
-        if at != end:
+                offset = skip(data, offset, tag, end)
+        if offset != end:
             raise WireError("unexpected EOF")
         return tree
 
     return run
 
 
-def _fill(
+def _fill_tables(
     type_: Type,
     level: int,
     strings: dict[int, str],
@@ -115,105 +120,105 @@ def _fill(
             if field.keep or field.presence:
                 keep_empty.add(field.json)
         elif field.map:
-            handlers[head | BYTES] = _map(field, type_, level)
+            handlers[head | BYTES] = _map_handler(field, level)
         elif field.repeated and field.scalar is not Scalar.MESSAGE:
             read, wire_type = reader(field)
-            handlers[head | wire_type] = _list(field, read)
+            handlers[head | wire_type] = _list_handler(field, read)
             if wire_type != BYTES:
-                handlers[head | BYTES] = _packed(field, read)
+                handlers[head | BYTES] = _packed_handler(field, read)
         elif field.scalar is Scalar.MESSAGE:
-            handlers[head | BYTES] = _message(field, type_, level)
+            handlers[head | BYTES] = _message_handler(field, level)
         elif field.scalar in _VARINTS:
-            handlers[head | VARINT] = _number(field)
+            handlers[head | VARINT] = _number_handler(field)
         else:
             read, wire_type = reader(field)
-            handlers[head | wire_type] = _single(field, read)
+            handlers[head | wire_type] = _scalar_handler(field, read)
 
 
-def _number(field: Field) -> _Handler:
+def _number_handler(field: Field) -> _Handler:
     name = field.json
     is_bool = field.scalar is Scalar.BOOL
     drops_zero = not field.keep and not field.presence
     read, _ = reader(field)
 
-    def run(tree: Json, data: bytes, at: int) -> int:
-        value: int | bool = data[at]
+    def run(tree: Json, data: bytes, offset: int) -> int:
+        value: int | bool = data[offset]
         if value > 1:
-            value, at = read(data, at)
+            value, offset = read(data, offset)
             tree[name] = value
-            return at
+            return offset
         if value or not drops_zero:
             tree[name] = value == 1 if is_bool else value
-        return at + 1
+        return offset + 1
 
     return run
 
 
-def _single(field: Field, read: Reader) -> _Handler:
+def _scalar_handler(field: Field, read: Reader) -> _Handler:
     name = field.json
     drops_zero = not field.keep and not field.presence
 
-    def run(tree: Json, data: bytes, at: int) -> int:
-        value, at = read(data, at)
+    def run(tree: Json, data: bytes, offset: int) -> int:
+        value, offset = read(data, offset)
         if value or not drops_zero:
             tree[name] = value
-        return at
+        return offset
 
     return run
 
 
-def _list(field: Field, read: Reader) -> _Handler:
+def _list_handler(field: Field, read: Reader) -> _Handler:
     name = field.json
 
-    def run(tree: Json, data: bytes, at: int) -> int:
-        value, at = read(data, at)
+    def run(tree: Json, data: bytes, offset: int) -> int:
+        value, offset = read(data, offset)
         elements = tree.get(name)
         if elements is None:
             tree[name] = [value]
         else:
             elements.append(value)
-        return at
+        return offset
 
     return run
 
 
-def _packed(field: Field, read: Reader) -> _Handler:
+def _packed_handler(field: Field, read: Reader) -> _Handler:
     name = field.json
 
-    def run(tree: Json, data: bytes, at: int) -> int:
-        size, at = read_varint(data, at)
-        end = at + size
+    def run(tree: Json, data: bytes, offset: int) -> int:
+        size, offset = read_varint(data, offset)
+        end = offset + size
         elements = tree.setdefault(name, [])
-        while at < end:
-            value, at = read(data, at)
+        while offset < end:
+            value, offset = read(data, offset)
             elements.append(value)
-        if at != end:
+        if offset != end:
             raise WireError("unexpected EOF")
-        return at
+        return offset
 
     return run
 
 
-def _message(field: Field, parent: Type, level: int) -> _Handler:
+def _message_handler(field: Field, level: int) -> _Handler:
     assert field.type is not None
     name = field.json
     type_ = field.type
     if type_.json:
-        return _form(field, parent, level)
-    run_inner = _inner(type_, parent, level)
+        return _form_handler(field, level)
+    run_inner = _nested_decoder(type_, level)
 
-    def inlined(tree: Json, data: bytes, at: int) -> int:
-        size, at = read_varint(data, at)
-        run_inner(data, at, at + size, tree)
-        return at + size
+    def inlined(tree: Json, data: bytes, offset: int) -> int:
+        size, offset = read_varint(data, offset)
+        run_inner(data, offset, offset + size, tree)
+        return offset + size
 
-    def elements(tree: Json, data: bytes, at: int) -> int:
-        size = data[at]
-        at += 1
+    def elements(tree: Json, data: bytes, offset: int) -> int:
+        size = data[offset]
+        offset += 1
         if size > 0x7F:
-            size, at = read_varint(data, at - 1)
-        end = at + size
-        item = run_inner(data, at, end, {})
+            size, offset = read_varint(data, offset - 1)
+        end = offset + size
+        item = run_inner(data, offset, end, {})
         items = tree.get(name)
         if items is None:
             tree[name] = [item]
@@ -221,67 +226,70 @@ def _message(field: Field, parent: Type, level: int) -> _Handler:
             items.append(item)
         return end
 
-    def single(tree: Json, data: bytes, at: int) -> int:
-        size = data[at]
-        at += 1
+    def single(tree: Json, data: bytes, offset: int) -> int:
+        size = data[offset]
+        offset += 1
         if size > 0x7F:
-            size, at = read_varint(data, at - 1)
-        end = at + size
+            size, offset = read_varint(data, offset - 1)
+        end = offset + size
         before = tree.get(name)
-        tree[name] = run_inner(data, at, end, {} if before is None else before)
+        tree[name] = run_inner(data, offset, end, {} if before is None else before)
         return end
 
-    return inlined if field.inline else elements if field.repeated else single
+    if field.inline:
+        return inlined
+    return elements if field.repeated else single
 
 
-def _form(field: Field, parent: Type, level: int) -> _Handler:
+def _form_handler(field: Field, level: int) -> _Handler:
     name = field.json
     is_list = field.repeated
-    read = _form_reader(field, parent, level)
+    read = _form_reader(field, level)
 
-    def run(tree: Json, data: bytes, at: int) -> int:
-        value, at = read(data, at)
+    def run(tree: Json, data: bytes, offset: int) -> int:
+        value, offset = read(data, offset)
         if is_list:
             tree.setdefault(name, []).append(value)
         elif value is not None:
             tree[name] = value
-        return at
+        return offset
 
     return run
 
 
-def _form_reader(field: Field, parent: Type, level: int) -> Reader:
+def _form_reader(field: Field, level: int) -> Reader:
     assert field.type is not None
     type_ = field.type
 
     def nested(inner: Type, raw: bytes) -> Json:
-        return _inner(inner, parent, level)(raw, 0, len(raw), {})
+        return _nested_decoder(inner, level)(raw, 0, len(raw), {})
 
     decode_form = FORMS_DECODED[type_.json](type_, nested)
 
-    def read(data: bytes, at: int) -> tuple[Any, int]:
-        size = data[at]
-        at += 1
+    def read(data: bytes, offset: int) -> tuple[Any, int]:
+        size = data[offset]
+        offset += 1
         if size > 0x7F:
-            size, at = read_varint(data, at - 1)
-        end = at + size
+            size, offset = read_varint(data, offset - 1)
+        end = offset + size
         if end > len(data):
             raise WireError("unexpected EOF")
-        return decode_form(data[at:end]), end
+        return decode_form(data[offset:end]), end
 
     return read
 
 
-def _inner(type_: Type, parent: Type, level: int) -> _Decoder:
+def _nested_decoder(type_: Type, level: int) -> _Decoder:
     """Return the decoder of a message within another."""
-    if type_ not in _reachable(type_):
+    is_recursive = type_ in _reachable(type_)
+    if not is_recursive:
         return _decoder(type_, 0)
     if level >= LEVELS_MAX:
         return _too_deep
     return _decoder(type_, level + 1)
 
 
-def _too_deep(data: bytes, at: int, end: int, tree: Json) -> Json:
+def _too_deep(data: bytes, offset: int, end: int, tree: Json) -> Json:
     raise WireError("exceeded max depth")
 
 
@@ -298,77 +306,76 @@ def _reachable(type_: Type) -> frozenset[Type]:
     return frozenset(visited)
 
 
-def _map(field: Field, parent: Type, level: int) -> _Handler:
+def _map_handler(field: Field, level: int) -> _Handler:
     name = field.json
-    entry = _entry_reader(field, parent, level)
+    decode_entry = _entry_reader(field, level)
     is_of_strings = field.scalar is Scalar.STRING
 
-    def run(tree: Json, data: bytes, at: int) -> int:
+    def run(tree: Json, data: bytes, offset: int) -> int:
         items = tree.get(name)
         if items is None:
             items = tree[name] = {}
         if is_of_strings:
-            # Fast path for labels and the like: one short key and one short value.
-            size = data[at]
-            end = at + 1 + size
-            if size <= 0x7F and size and data[at + 1] == _KEY_TAG:
-                middle = at + 3 + data[at + 2]
-                if middle + 1 < end and data[middle] == _STRING_TAG:
-                    start = middle + 2
-                    if start + data[middle + 1] == end:
-                        items[data[at + 3 : middle].decode()] = data[start:end].decode()
+            # Fast path for labels and the like. In a short entry, each tag and length is one byte:
+            # entry length, key tag, key length, key, value tag, value length, value.
+            size = data[offset]
+            end = offset + 1 + size
+            if size <= 0x7F and size and data[offset + 1] == _KEY_TAG:
+                key_end = offset + 3 + data[offset + 2]
+                if key_end + 1 < end and data[key_end] == _STRING_TAG:
+                    value_start = key_end + 2
+                    if value_start + data[key_end + 1] == end:
+                        items[data[offset + 3 : key_end].decode()] = data[value_start:end].decode()
                         return end
-        return entry(items, data, at)
+        return decode_entry(items, data, offset)
 
     return run
 
 
-_KEY_TAG: Final = 1 << 3 | BYTES
-_STRING_TAG: Final = 2 << 3 | BYTES
-
-
-def _entry_reader(field: Field, parent: Type, level: int) -> _Handler:
+def _entry_reader(field: Field, level: int) -> _Handler:
     """Return the handler that decodes any map entry (the slow path)."""
     if field.type is None:
         read, wire_type = reader(field)
         empty = bytes(1 if field.scalar is not Scalar.DOUBLE else 8)
     else:
-        read = _message_reader(field, parent, level)
+        read = _message_reader(field, level)
         wire_type = BYTES
         empty = b"\0"
     value_tag = 2 << 3 | wire_type
 
-    def run(items: Json, data: bytes, at: int) -> int:
-        size, at = read_varint(data, at)
-        end = at + size
+    def run(items: Json, data: bytes, offset: int) -> int:
+        size, offset = read_varint(data, offset)
+        end = offset + size
         key = ""
         value = None
         has_value = False
-        while at < end:
-            tag, at = read_varint(data, at)
+        while offset < end:
+            tag, offset = read_varint(data, offset)
             if tag == _KEY_TAG:
-                key, at = read_string(data, at)
+                key, offset = read_string(data, offset)
             elif tag == value_tag:
-                value, at = read(data, at)
+                value, offset = read(data, offset)
                 has_value = True
             else:
-                at = skip(data, at, tag, end)
-        if at != end:
+                offset = skip(data, offset, tag, end)
+        if offset != end:
             raise WireError("unexpected EOF")
-        items[key] = value if has_value else read(empty, 0)[0]
-        return at
+        if not has_value:
+            value, _ = read(empty, 0)
+        items[key] = value
+        return offset
 
     return run
 
 
-def _message_reader(field: Field, parent: Type, level: int) -> Reader:
+def _message_reader(field: Field, level: int) -> Reader:
     assert field.type is not None
     if field.type.json:
-        return _form_reader(field, parent, level)
-    run_inner = _inner(field.type, parent, level)
+        return _form_reader(field, level)
+    run_inner = _nested_decoder(field.type, level)
 
-    def read(data: bytes, at: int) -> tuple[Any, int]:
-        size, at = read_varint(data, at)
-        return run_inner(data, at, at + size, {}), at + size
+    def read(data: bytes, offset: int) -> tuple[Any, int]:
+        size, offset = read_varint(data, offset)
+        return run_inner(data, offset, offset + size, {}), offset + size
 
     return read

@@ -1,10 +1,11 @@
-"""JSON trees to Kubernetes' protobuf messages, byte for byte as its generated Go code writes them.
+"""Encodes JSON trees as Kubernetes' protobuf messages, byte for byte as Go writes them.
 
 Go writes fields in number order and maps in key order. Non-pointer fields (strings, numbers, most
 structs) are written even when empty, pointer fields only when set.
 
-One closure per type, built on first use. It holds a list with the encoding of each field when
-absent, copies that list, and overwrites the entries of the fields that are present.
+Each type gets one encoder, a closure that is built on first use. It holds a list with the encoding
+of each field when absent, copies that list, and overwrites the entries of the fields that are
+present. A head is what precedes a field's value: its tag, and in `_heads` also its length.
 
 Source: Kubernetes staging/src/k8s.io/api/core/v1/generated.pb.go.
 """
@@ -19,19 +20,23 @@ from pybernetes.machinery.resource import Json
 
 from .types import Field, Scalar, Type
 from .wire_forms import FORMS_ENCODED
-from .wire_parts import BYTES, FIXED64, VARINT, delimited, tag, varint
+from .wire_parts import BYTES, FIELD_1, FIELD_2, FIXED64, VARINT, delimited, tag, varint
 
 _Encoder = Callable[[Any], bytes]
 _Slot = tuple[int, _Encoder, tuple[bytes, ...] | None]
 """A field's index in the output, its encoder, and for a string its `_heads`."""
 
-HEADS: Final = 128
+ONE_BYTE_LENGTHS: Final = 128
 """Lengths below this take one byte."""
 
 _HELD_BY_VALUE: Final = frozenset({("meta.v1.ObjectMeta", "creationTimestamp")})
 """Non-pointer structs in Go that are nevertheless omitted from JSON when empty."""
 _ADDED_LATER: Final = frozenset({("storage.v1.CSINode", "status")})
-"""Non-pointer structs that the objects of an older release lack."""
+"""Non-pointer structs that are omitted when absent, because older releases lack the field.
+
+CSINode has a status since 1.37. If an absent one were written as an empty message, like other
+non-pointer structs, a cluster that emulates an older release would send a field that it lacks.
+"""
 
 
 @cache
@@ -41,13 +46,14 @@ def encoder(type_: Type) -> _Encoder:
         return FORMS_ENCODED[type_.json](type_, encoder)
     slots: dict[str, _Slot] = {}
     absent: list[bytes] = []
+    # For each inlined struct: its index in the output, its tag, its JSON names and its encoder.
     inlined: list[tuple[int, bytes, frozenset[str], _Encoder]] = []
     is_ready = False
 
     def run(tree: Json) -> bytes:
         nonlocal is_ready
         if not is_ready:
-            _fill(type_, slots, absent, inlined)
+            _fill_tables(type_, slots, absent, inlined)
             is_ready = True
         chunks = absent[:]
         find = slots.get
@@ -62,7 +68,10 @@ def encoder(type_: Type) -> _Encoder:
             # Fast path: most fields are strings, so they are encoded inline.
             raw = value.encode()
             size = len(raw)
-            chunks[index] = (heads[size] if size < HEADS else heads[0][:-1] + varint(size)) + raw
+            if size < ONE_BYTE_LENGTHS:
+                chunks[index] = heads[size] + raw
+            else:  # the first head without its length is the tag
+                chunks[index] = heads[0][:-1] + varint(size) + raw
         for index, head, names, encode in inlined:
             raw = encode({key: value for key, value in tree.items() if key in names})
             chunks[index] = head + delimited(raw)
@@ -73,29 +82,29 @@ def encoder(type_: Type) -> _Encoder:
 
 @cache
 def _heads(number: int) -> tuple[bytes, ...]:
-    """Return the tag of a field and each of the lengths that take one byte."""
+    """Return a field's tag followed by each length that takes one byte, indexed by length."""
     head = tag(number, BYTES)
-    return tuple(head + varint(size) for size in range(HEADS))
+    return tuple(head + varint(size) for size in range(ONE_BYTE_LENGTHS))
 
 
-def _fill(
+def _fill_tables(
     type_: Type,
     slots: dict[str, _Slot],
     absent: list[bytes],
     inlined: list[tuple[int, bytes, frozenset[str], _Encoder]],
 ) -> None:
     for index, field in enumerate(sorted(type_.own_fields, key=lambda field: field.number)):
-        absent.append(_absent(type_, field))
+        absent.append(_encode_absent(type_, field))
         if field.inline and field.type is not None:
             names = frozenset(field.type.fields)
             inlined.append((index, tag(field.number, BYTES), names, encoder(field.type)))
         else:
             is_string = field.single and field.scalar is Scalar.STRING
             heads = _heads(field.number) if is_string else None
-            slots[field.json] = (index, _field(field), heads)
+            slots[field.json] = (index, _field_encoder(field), heads)
 
 
-def _absent(type_: Type, field: Field) -> bytes:
+def _encode_absent(type_: Type, field: Field) -> bytes:
     """Return the encoding of an unset field."""
     if not field.single or field.inline or (type_.name, field.json) in _ADDED_LATER:
         return b""
@@ -119,6 +128,7 @@ _ZERO_FORMS: Final[Mapping[str, bytes]] = {
     "raw": b"",
     "strings": b"",
 }
+"""The encoded zero value of each special JSON form."""
 _ZERO_ITEMS: Final[Mapping[Scalar, Callable[[int], bytes]]] = {
     Scalar.STRING: lambda number: tag(number, BYTES) + b"\0",
     Scalar.BOOL: lambda number: tag(number, VARINT) + b"\0",
@@ -128,10 +138,10 @@ _ZERO_ITEMS: Final[Mapping[Scalar, Callable[[int], bytes]]] = {
 }
 
 
-def _field(field: Field) -> _Encoder:
+def _field_encoder(field: Field) -> _Encoder:
     if field.map:
-        return _map(field)
-    item = _item(field, field.number)
+        return _map_encoder(field)
+    item = _item_encoder(field, field.number)
     if not field.repeated:
         return item
 
@@ -141,31 +151,31 @@ def _field(field: Field) -> _Encoder:
     return run
 
 
-def _map(field: Field) -> _Encoder:
+def _map_encoder(field: Field) -> _Encoder:
     head = tag(field.number, BYTES)
-    key_head = tag(1, BYTES)
-    item = _item(field, 2)
+    item = _item_encoder(
+        field, number=2
+    )  # an entry is a message: the key is field 1, the value field 2
 
     if field.scalar is Scalar.STRING:
-        return _string_map(head)
+        return _string_map_encoder(head)
 
     def run(values: Json) -> bytes:
         chunks = []
         for key in sorted(values):
-            entry = key_head + delimited(key.encode()) + item(values[key])
+            entry = FIELD_1 + delimited(key.encode()) + item(values[key])
             chunks.append(head + delimited(entry))
         return b"".join(chunks)
 
     return run
 
 
-def _string_map(head: bytes) -> _Encoder:
+def _string_map_encoder(head: bytes) -> _Encoder:
     def run(values: Json) -> bytes:
         chunks = []
         for key in sorted(values):
-            entry = b"\x0a%b\x12%b" % (
-                delimited(key.encode()),
-                delimited(values[key].encode()),
+            entry = b"".join(
+                (FIELD_1, delimited(key.encode()), FIELD_2, delimited(values[key].encode()))
             )
             chunks.append(head + delimited(entry))
         return b"".join(chunks)
@@ -173,7 +183,7 @@ def _string_map(head: bytes) -> _Encoder:
     return run
 
 
-def _item(field: Field, number: int) -> _Encoder:
+def _item_encoder(field: Field, number: int) -> _Encoder:
     """Return the encoder of one value of a field, including its tag."""
     head = tag(number, BYTES)
     match field.scalar:
@@ -189,13 +199,13 @@ def _item(field: Field, number: int) -> _Encoder:
             number_head = tag(number, VARINT)
             return lambda value: number_head + varint(value)
         case Scalar.DOUBLE:
-            return _double(tag(number, FIXED64))
+            return _double_encoder(tag(number, FIXED64))
         case Scalar.MESSAGE:
             assert field.type is not None
-            return _message(number, encoder(field.type))
+            return _message_encoder(number, encoder(field.type))
 
 
-def _double(head: bytes) -> _Encoder:
+def _double_encoder(head: bytes) -> _Encoder:
     pack = struct.Struct("<d").pack
 
     def run(value: float) -> bytes:
@@ -204,13 +214,13 @@ def _double(head: bytes) -> _Encoder:
     return run
 
 
-def _message(number: int, encode: _Encoder) -> _Encoder:
+def _message_encoder(number: int, encode: _Encoder) -> _Encoder:
     head = tag(number, BYTES)
     heads = _heads(number)
 
     def run(value: Any) -> bytes:
         raw = encode(value)
         size = len(raw)
-        return (heads[size] if size < HEADS else head + varint(size)) + raw
+        return (heads[size] if size < ONE_BYTE_LENGTHS else head + varint(size)) + raw
 
     return run

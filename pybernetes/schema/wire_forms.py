@@ -1,4 +1,18 @@
-"""Protobuf encoding of messages with a special JSON form: times, quantities, IntOrString, raw.
+r"""Encodes and decodes the protobuf messages whose JSON form is not an object of their fields.
+
+    form                    fields of the message
+    time, microtime         1 seconds, 2 nanos
+    quantity                1 the text
+    duration                1 nanoseconds
+    intorstring             1 type (0 for an integer, 1 for a string), 2 intVal, 3 strVal
+    raw                     1 JSON text
+    strings                 1 the items
+    schema_or_bool          1 allows, 2 schema
+    schema_or_array         1 schema, 2 a list of schemas
+    schema_or_strings       1 schema, 2 a list of strings
+
+The encoders write the tags as literals: `\x08` and `\x10` start the varint fields 1 and 2, and
+`\x0a`, `\x12` and `\x1a` the length-delimited fields 1, 2 and 3.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/time_proto.go and
 pkg/api/resource/quantity_proto.go.
@@ -15,7 +29,17 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.memo import memoized
 
 from .types import Type
-from .wire_parts import BYTES, WireError, delimited, parts, read_varint, signed, skip, varint
+from .wire_parts import (
+    BYTES,
+    WireError,
+    delimited,
+    parts,
+    read_varint,
+    require_bytes,
+    signed,
+    skip,
+    varint,
+)
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND: Final = timedelta(seconds=1)
@@ -68,16 +92,16 @@ def _encode_strings(values: list[str]) -> bytes:
 
 
 def _decode_time(raw: bytes) -> str | None:
-    timestamp = _moment(raw)
+    timestamp = _decode_timestamp(raw)
     return timestamps.format(timestamp) if timestamp is not None else None
 
 
 def _decode_micro_time(raw: bytes) -> str | None:
-    timestamp = _moment(raw)
+    timestamp = _decode_timestamp(raw)
     return timestamps.format_micro(timestamp) if timestamp is not None else None
 
 
-def _moment(raw: bytes) -> datetime | None:
+def _decode_timestamp(raw: bytes) -> datetime | None:
     """Decode a Timestamp; None if the message is empty."""
     if not raw:
         return None
@@ -99,12 +123,11 @@ def _decode_quantity(raw: bytes) -> str:
 def _decode_int_or_string(raw: bytes) -> int | str:
     wire_fields = parts(raw)
     match _number(wire_fields, 1):
-        case 0 if not _number(wire_fields, 2) and _text(
-            wire_fields, 3
-        ):  # Differs: Go would drop the string
-            return _text(wire_fields, 3)
         case 0:
-            value = _number(wire_fields, 2) & (_INT32 - 1)
+            value = _number(wire_fields, 2)
+            if not value and (text := _text(wire_fields, 3)):
+                return text  # Differs: Go would drop the string
+            value &= _INT32 - 1
             return value - _INT32 if value >> 31 else value
         case 1:
             return _text(wire_fields, 3)
@@ -128,17 +151,17 @@ def _decode_raw(raw: bytes) -> Any:
 
 def _decode_strings(raw: bytes) -> list[str]:
     strings: list[str] = []
-    at = 0
+    offset = 0
     end = len(raw)
-    while at < end:
-        tag, at = read_varint(raw, at)
+    while offset < end:
+        tag, offset = read_varint(raw, offset)
         if tag == 1 << 3 | BYTES:
-            size, at = read_varint(raw, at)
-            strings.append(raw[at : at + size].decode())
-            at += size
+            size, offset = read_varint(raw, offset)
+            strings.append(raw[offset : offset + size].decode())
+            offset += size
         else:
-            at = skip(raw, at, tag, end)
-    if at != end:
+            offset = skip(raw, offset, tag, end)
+    if offset != end:
         raise WireError("unexpected EOF")
     return strings
 
@@ -159,7 +182,7 @@ def _text(wire_fields: Mapping[int, int | bytes], number: int) -> str:
 
 def _schema_encoder(type_: Type, encoder: _EncodeType) -> _Encode:
     """Return the encoder of JSONSchemaPropsOrBool, …OrArray or …OrStringArray."""
-    schema, alternative = _schema_fields(type_)
+    schema, item_schema = _schema_fields(type_)
     encode = encoder(schema)
 
     def run(value: Any) -> bytes:
@@ -169,7 +192,7 @@ def _schema_encoder(type_: Type, encoder: _EncodeType) -> _Encode:
             return b"\x08\x01" if value else b"\x08\0"
         if isinstance(value, dict):
             return b"\x0a" + delimited(encode(value))
-        if alternative is not None:
+        if item_schema is not None:
             return b"".join([b"\x12" + delimited(encode(item)) for item in value])
         return b"".join([b"\x12" + delimited(item.encode()) for item in value])
 
@@ -177,18 +200,18 @@ def _schema_encoder(type_: Type, encoder: _EncodeType) -> _Encode:
 
 
 def _schema_decoder(type_: Type, nested: _DecodeNested) -> _Decode:
-    schema, alternative = _schema_fields(type_)
+    schema, item_schema = _schema_fields(type_)
 
     def run(raw: bytes) -> Any:
-        wire_fields = _parts_of_all(raw)
+        wire_fields = _repeated_parts(raw)
         if type_.json == "schema_or_bool":
             if 2 in wire_fields:
-                return nested(schema, _last(wire_fields[2]))
-            return bool(_number({1: wire_fields.get(1, [0])[-1]}, 1))
+                return nested(schema, require_bytes(wire_fields[2][-1]))
+            return bool(_number(parts(raw), 1))
         if 1 in wire_fields:
-            return nested(schema, _last(wire_fields[1]))
-        items = [_last([item]) for item in wire_fields.get(2, [])]
-        if alternative is not None:
+            return nested(schema, require_bytes(wire_fields[1][-1]))
+        items = [require_bytes(item) for item in wire_fields.get(2, [])]
+        if item_schema is not None:
             return [nested(schema, item) for item in items]
         return [item.decode() for item in items]
 
@@ -203,22 +226,17 @@ def _schema_fields(type_: Type) -> tuple[Type, Type | None]:
     return schema, types[2]
 
 
-def _parts_of_all(raw: bytes) -> dict[int, list[int | bytes]]:
+def _repeated_parts(raw: bytes) -> dict[int, list[int | bytes]]:
+    """Return every value of each field, by number; `parts` keeps only the last."""
     wire_fields: dict[int, list[int | bytes]] = {}
-    at = 0
-    while at < len(raw):
-        start = at
-        tag, at = read_varint(raw, at)
-        at = skip(raw, at, tag, len(raw))
-        for number, value in parts(raw[start:at]).items():
+    offset = 0
+    while offset < len(raw):
+        start = offset
+        tag, offset = read_varint(raw, offset)
+        offset = skip(raw, offset, tag, len(raw))
+        for number, value in parts(raw[start:offset]).items():
             wire_fields.setdefault(number, []).append(value)
     return wire_fields
-
-
-def _last(values: list[int | bytes]) -> bytes:
-    if not isinstance(values[-1], bytes):
-        raise WireError("proto: wrong wireType = 0")
-    return values[-1]
 
 
 def _plain_encoder(encode: _Encode) -> Callable[[Type, _EncodeType], _Encode]:

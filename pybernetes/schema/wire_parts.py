@@ -1,9 +1,17 @@
-"""The protobuf wire format: tags, varints, lengths, and skipping a field."""
+"""The protobuf wire format: tags, varints, lengths, and skipping a field.
+
+A varint has seven bits in each byte, lowest first; the high bit says that more bytes follow. Each
+field starts with a tag, the varint `number << 3 | wire_type`.
+"""
 
 from typing import Final
 
 VARINT, FIXED64, BYTES, GROUP, GROUP_END, FIXED32 = range(6)
 """Wire types."""
+
+FIELD_1: Final = b"\x0a"
+FIELD_2: Final = b"\x12"
+"""The tags of fields 1 and 2 with the wire type BYTES, which strings and messages have."""
 
 SHORT_MAX: Final = 4096
 """Size of the varint lookup table; nearly every length and number is smaller."""
@@ -34,9 +42,9 @@ def varint(value: int) -> bytes:
     """Encode a varint; a negative integer takes ten bytes."""
     if 0 <= value < SHORT_MAX:
         return SHORT[value]
-    if 0 <= value < 0x4000:
+    if 0 <= value < 1 << 14:
         return bytes((value & 0x7F | 0x80, value >> 7))
-    if 0 <= value < 0x20_0000:  # most revisions
+    if 0 <= value < 1 << 21:  # most revisions
         return bytes((value & 0x7F | 0x80, value >> 7 & 0x7F | 0x80, value >> 14))
     return _encode_varint(value if value >= 0 else value + _WORD)
 
@@ -52,15 +60,15 @@ def tag(number: int, wire_type: int) -> bytes:
     return _encode_varint(number << 3 | wire_type)
 
 
-def read_varint(data: bytes, at: int) -> tuple[int, int]:
+def read_varint(data: bytes, offset: int) -> tuple[int, int]:
     """Return the unsigned varint at a position, and the position after it."""
     value = shift = 0
     while shift < _VARINT_BITS:
-        byte = data[at]
-        at += 1
+        byte = data[offset]
+        offset += 1
         value |= (byte & 0x7F) << shift
         if byte < 0x80:
-            return value & (_WORD - 1), at
+            return value & (_WORD - 1), offset
         shift += 7
     raise WireError("proto: integer overflow")
 
@@ -70,55 +78,62 @@ def signed(value: int) -> int:
     return value - _WORD if value >> 63 else value
 
 
-def skip(data: bytes, at: int, tag: int, end: int, depth: int = 0) -> int:
-    """Return the position after a field's value; `at` is just after its tag."""
+def skip(data: bytes, offset: int, tag: int, end: int, depth: int = 0) -> int:
+    """Return the position after a field's value; `offset` is just after its tag."""
     wire_type = tag & 7
     if tag >> 3 == 0:
         raise WireError(f"proto: illegal tag {tag >> 3} (wire type {wire_type})")
     if wire_type == VARINT:
-        _, at = read_varint(data, at)
+        _, offset = read_varint(data, offset)
     elif wire_type == BYTES:
-        size, at = read_varint(data, at)
-        at += size
+        size, offset = read_varint(data, offset)
+        offset += size
     elif wire_type == FIXED64:
-        at += 8
+        offset += 8
     elif wire_type == FIXED32:
-        at += 4
+        offset += 4
     elif wire_type == GROUP and depth < _GROUP_DEPTH_MAX:
-        return _skip_group(data, at, tag, end, depth + 1)
+        return _skip_group(data, offset, tag, end, depth + 1)
     else:
         raise WireError(f"proto: illegal wireType {wire_type}")
-    if at > end:
+    if offset > end:
         raise WireError("unexpected EOF")
-    return at
+    return offset
 
 
-def _skip_group(data: bytes, at: int, tag: int, end: int, depth: int) -> int:
-    while at < end:
-        inner, at = read_varint(data, at)
+def _skip_group(data: bytes, offset: int, tag: int, end: int, depth: int) -> int:
+    while offset < end:
+        inner, offset = read_varint(data, offset)
         if inner & 7 == GROUP_END:
             if inner >> 3 != tag >> 3:
                 break
-            return at
-        at = skip(data, at, inner, end, depth)
+            return offset
+        offset = skip(data, offset, inner, end, depth)
     raise WireError("proto: unexpected end of group")
 
 
 def parts(data: bytes) -> dict[int, int | bytes]:
     """Return a small message's fields by number, the last of each; varints and bytes only."""
     wire_fields: dict[int, int | bytes] = {}
-    at = 0
+    offset = 0
     end = len(data)
-    while at < end:
-        tag, at = read_varint(data, at)
+    while offset < end:
+        tag, offset = read_varint(data, offset)
         if tag & 7 == VARINT:
-            wire_fields[tag >> 3], at = read_varint(data, at)
+            wire_fields[tag >> 3], offset = read_varint(data, offset)
         elif tag & 7 == BYTES:
-            size, at = read_varint(data, at)
-            wire_fields[tag >> 3] = data[at : at + size]
-            at += size
+            size, offset = read_varint(data, offset)
+            wire_fields[tag >> 3] = data[offset : offset + size]
+            offset += size
         else:
-            at = skip(data, at, tag, end)
-    if at != end:
+            offset = skip(data, offset, tag, end)
+    if offset != end:
         raise WireError("unexpected EOF")
     return wire_fields
+
+
+def require_bytes(value: int | bytes) -> bytes:
+    """Return a value of `parts` as bytes. Raises WireError if it is a varint."""
+    if not isinstance(value, bytes):
+        raise WireError("proto: wrong wireType = 0")
+    return value

@@ -1,4 +1,7 @@
-"""Converts protobuf scalars to and from their JSON values."""
+"""Reads protobuf scalars as JSON values, for `wire_decode.py`.
+
+Most varints are a single byte, at most 0x7F. The readers handle those inline, to save a call.
+"""
 
 import base64
 import math
@@ -34,51 +37,52 @@ def reader(field: Field) -> tuple[Reader, int]:
             raise AssertionError("a message is not a scalar")
 
 
-def read_string(data: bytes, at: int) -> tuple[str, int]:
+def read_string(data: bytes, offset: int) -> tuple[str, int]:
     """Return the string at a position, and the position after it."""
-    size = data[at]
-    at += 1
+    size = data[offset]
+    offset += 1
     if size > 0x7F:
-        size, at = read_varint(data, at - 1)
-    end = at + size
-    return data[at:end].decode(), end
+        size, offset = read_varint(data, offset - 1)
+    end = offset + size
+    return data[offset:end].decode(), end
 
 
-def _read_bytes(data: bytes, at: int) -> tuple[str, int]:
-    size, at = read_varint(data, at)
-    return base64.b64encode(data[at : at + size]).decode(), at + size
+def _read_bytes(data: bytes, offset: int) -> tuple[str, int]:
+    size, offset = read_varint(data, offset)
+    return base64.b64encode(data[offset : offset + size]).decode(), offset + size
 
 
-def _read_bool(data: bytes, at: int) -> tuple[bool, int]:
-    value = data[at]
+def _read_bool(data: bytes, offset: int) -> tuple[bool, int]:
+    value = data[offset]
     if value <= 0x7F:
-        return value != 0, at + 1
-    value, at = read_varint(data, at)
-    return value != 0, at
+        return value != 0, offset + 1
+    value, offset = read_varint(data, offset)
+    return value != 0, offset
 
 
-def _read_int32(data: bytes, at: int) -> tuple[int, int]:
-    value = data[at]
+def _read_int32(data: bytes, offset: int) -> tuple[int, int]:
+    value = data[offset]
     if value <= 0x7F:
-        return value, at + 1
-    value, at = read_varint(data, at)
+        return value, offset + 1
+    value, offset = read_varint(data, offset)
     value &= _INT32 - 1
-    return (value - _INT32 if value >> 31 else value), at
+    is_negative = value >> 31
+    return (value - _INT32 if is_negative else value), offset
 
 
-def _read_int64(data: bytes, at: int) -> tuple[int, int]:
-    value = data[at]
+def _read_int64(data: bytes, offset: int) -> tuple[int, int]:
+    value = data[offset]
     if value <= 0x7F:
-        return value, at + 1
-    value, at = read_varint(data, at)
-    return signed(value), at
+        return value, offset + 1
+    value, offset = read_varint(data, offset)
+    return signed(value), offset
 
 
 _DOUBLE: Final = struct.Struct("<d")
 
 
-def _read_double(data: bytes, at: int) -> tuple[float, int]:
-    (value,) = _DOUBLE.unpack_from(data, at)
+def _read_double(data: bytes, offset: int) -> tuple[float, int]:
+    (value,) = _DOUBLE.unpack_from(data, offset)
     if not math.isfinite(value):
         raise WireError(f"json: unsupported value: {value}")
-    return value, at + 8
+    return value, offset + 8

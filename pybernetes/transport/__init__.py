@@ -18,9 +18,9 @@ the event loop, without threads, and writes once per loop iteration.
 
 `ServerConnection` is HTTP/2 alone, for other protocols.
 
-Framing is libnghttp2's, and grpcio supplies types and status codes. ADR 47 says where each
-implementation is used. For failover, `connector.py` reads the API servers from a file, and leaves
-one that is silent.
+Framing is libnghttp2's, through the package ngh2, and grpcio supplies types and status codes.
+ADR 47 says where each implementation is used. Of several servers, `connector.py` picks one, and
+fails over when it stops responding.
 """
 
 from collections.abc import Callable
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 __all__ = ["Channel", "Limits", "Server", "light", "unexpected"]
 
 _NEED_NGH2 = {"Channel": ".channel", "Server": ".server", "unexpected": ".server"}
-"""Imported on first use: a process on grpc.aio runs without ngh2."""
+"""The module of each name that is imported on first use: grpc.aio must work without ngh2."""
 
 
 Handler = TypeVar("Handler", bound=Callable[..., Any])

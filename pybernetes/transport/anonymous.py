@@ -9,9 +9,7 @@ from pybernetes.logs import get_logger
 
 ANONYMOUS_MAX: Final = 4_096
 DESCRIPTOR_SHARE: Final = 4
-"""Each listener's unauthenticated connections may hold at most a quarter of the process's file
-descriptors.
-"""
+"""A listener's unauthenticated connections may hold a quarter of the file descriptors."""
 ANONYMOUS_IDLE_S: Final = 30.0
 """The idle timeout of an unauthenticated connection."""
 LOG_PAUSE_S: Final = 10.0
@@ -49,9 +47,12 @@ class AnonymousConnections:
         """Make room for another connection; False if there is none to close."""
         if not self._closers:
             return False
-        self._closers.pop(next(iter(self._closers)))()
+        oldest = next(iter(self._closers))
+        close = self._closers.pop(oldest)
+        close()
         self._closed += 1
-        if (now_s := time.monotonic()) >= self._log_at_s:
+        now_s = time.monotonic()
+        if now_s >= self._log_at_s:
             self._log_at_s = now_s + LOG_PAUSE_S
             log.warning(
                 "too many unauthenticated connections, closing the oldest",

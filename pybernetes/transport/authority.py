@@ -1,4 +1,4 @@
-"""Accepts a URL as `:authority`, which etcd's Go client up to 3.4 sends to Maintenance.
+"""Lets our HTTP/2 server accept a URL as `:authority`, as etcd's Go client up to 3.4 sends it.
 
 That client uses the endpoint verbatim, `http://127.0.0.1:2379`, as the authority. Go servers ignore
 it, but libnghttp2 always rejects an authority that contains a slash. So each slash is replaced by a
@@ -7,26 +7,35 @@ dash first: both take six bits in HPACK's Huffman code, so nothing else in the s
 Only a connection whose first request needs this is parsed frame by frame; others cost nothing after
 their first request. HPACK's tables are not needed: the name `:authority` is in the static table,
 and a reference to an earlier header refers to one that was already repaired.
+
+Source: RFC 9113, section 6.2 (HEADERS), and RFC 7541, sections 5 and 6 (HPACK).
 """
 
 from typing import Final
 
 PREFACE_BYTES: Final = 24
 FRAME_HEADER_BYTES: Final = 9
+"""A frame starts with three bytes of length, its type, its flags, and four bytes of stream ID."""
+LENGTH_BYTES: Final = 3
+TYPE_OFFSET: Final = 3
+FLAGS_OFFSET: Final = 4
 HEADERS: Final = 1
+"""The type of a HEADERS frame. PADDED and PRIORITY are two of its flags."""
 PADDED = 0x8
 PRIORITY = 0x20
+PRIORITY_BYTES: Final = 5
 FRAME_BYTES_MAX: Final = 16 << 10
 """The maximum frame size that we advertise; a longer frame is left to libnghttp2."""
 
 AUTHORITY: Final = 1
 """The index of `:authority` in HPACK's static table."""
 
-SLASH, DASH = 0b011000, 0b010110
+SLASH = 0b011000
+DASH = 0b010110
 """The Huffman codes of `/` and `-`."""
 
 LAST_CODES: Final = ((5, 0x09), (6, 0x2D), (7, 0x7B), (8, 0xFD))
-"""The last code of each length; every character of a URL has a code of these lengths."""
+"""Each length in bits with its last Huffman code. These lengths cover a URL's characters."""
 
 
 class AuthorityRepair:
@@ -46,33 +55,33 @@ class AuthorityRepair:
         data = self._buffer + data if self._buffer else data
         self._buffer = b""
         ready: list[bytes] = []
-        at = 0
-        while at < len(data):
+        offset = 0
+        while offset < len(data):
             if self._skip_bytes:
-                end = min(len(data), at + self._skip_bytes)
-                self._skip_bytes -= end - at
-                ready.append(data[at:end])
-                at = end
+                end = min(len(data), offset + self._skip_bytes)
+                self._skip_bytes -= end - offset
+                ready.append(data[offset:end])
+                offset = end
                 continue
-            length = int.from_bytes(data[at : at + 3], "big")
-            end = at + FRAME_HEADER_BYTES + length
-            if len(data) < at + FRAME_HEADER_BYTES:
+            length = int.from_bytes(data[offset : offset + LENGTH_BYTES], "big")
+            end = offset + FRAME_HEADER_BYTES + length
+            if len(data) < offset + FRAME_HEADER_BYTES:
                 break
-            if data[at + 3] != HEADERS or length > FRAME_BYTES_MAX:
-                self._skip_bytes = end - at
+            if data[offset + TYPE_OFFSET] != HEADERS or length > FRAME_BYTES_MAX:
+                self._skip_bytes = end - offset
                 continue
             if len(data) < end:
                 break
-            ready.append(self._repaired(data[at:end]))
-            at = end
+            ready.append(self._repair(data[offset:end]))
+            offset = end
             if self.is_over:
-                ready.append(data[at:])
+                ready.append(data[offset:])
                 return b"".join(ready)
-        self._buffer = data[at:]
+        self._buffer = data[offset:]
         return b"".join(ready)
 
-    def _repaired(self, frame: bytes) -> bytes:
-        repaired = _repaired(frame)
+    def _repair(self, frame: bytes) -> bytes:
+        repaired = _repair_frame(frame)
         if repaired != frame:
             self._is_needed = True
         elif not self._is_needed:
@@ -80,9 +89,9 @@ class AuthorityRepair:
         return repaired
 
 
-def _repaired(frame: bytes) -> bytes:
+def _repair_frame(frame: bytes) -> bytes:
     try:
-        authority = _authority(frame)
+        authority = _find_authority(frame)
     except IndexError:
         return frame  # malformed: let libnghttp2 report it
     if authority is None:
@@ -94,50 +103,53 @@ def _repaired(frame: bytes) -> bytes:
     return frame[:start] + _without_slashes(value, is_huffman=is_huffman) + frame[end:]
 
 
-def _authority(frame: bytes) -> tuple[int, int, bool] | None:
+def _find_authority(frame: bytes) -> tuple[int, int, bool] | None:
     """Find the literal `:authority` value; return its bounds and whether it is Huffman-coded."""
-    flags = frame[4]
-    at = FRAME_HEADER_BYTES
+    flags = frame[FLAGS_OFFSET]
+    offset = FRAME_HEADER_BYTES
     end = len(frame)
     if flags & PADDED:
-        end -= frame[at]
-        at += 1
+        end -= frame[offset]
+        offset += 1
     if flags & PRIORITY:
-        at += 5
-    while at < end:
-        first = frame[at]
-        if first & 0x80:
-            _, at = _integer(frame, at, 7)
-        elif first & 0xE0 == 0x20:
-            _, at = _integer(frame, at, 5)
-        else:
-            name, at = _integer(frame, at, 6 if first & 0x40 else 4)
-            if not name:
-                length, at = _integer(frame, at, 7)
-                at += length
-            is_huffman = bool(frame[at] & 0x80)
-            length, at = _integer(frame, at, 7)
-            if name == AUTHORITY:
-                return at, at + length, is_huffman
-            at += length
+        offset += PRIORITY_BYTES
+    while offset < end:
+        first = frame[offset]
+        if first & 0x80:  # a reference to a header in a table
+            _, offset = _read_integer(frame, offset, prefix_bits=7)
+        elif first & 0xE0 == 0x20:  # a change of the table's size
+            _, offset = _read_integer(frame, offset, prefix_bits=5)
+        else:  # a header with a literal value
+            is_added_to_table = first & 0x40
+            name_index, offset = _read_integer(
+                frame, offset, prefix_bits=6 if is_added_to_table else 4
+            )
+            if not name_index:  # the name is a literal too
+                length, offset = _read_integer(frame, offset, prefix_bits=7)
+                offset += length
+            is_huffman = bool(frame[offset] & 0x80)
+            length, offset = _read_integer(frame, offset, prefix_bits=7)
+            if name_index == AUTHORITY:
+                return offset, offset + length, is_huffman
+            offset += length
     return None
 
 
-def _integer(data: bytes, at: int, prefix_bits: int) -> tuple[int, int]:
+def _read_integer(data: bytes, offset: int, prefix_bits: int) -> tuple[int, int]:
     """Decode an HPACK integer; return it and the offset after it."""
     limit = (1 << prefix_bits) - 1
-    value = data[at] & limit
-    at += 1
+    value = data[offset] & limit
+    offset += 1
     if value < limit:
-        return value, at
+        return value, offset
     shift = 0
     while True:
-        byte = data[at]
-        at += 1
+        byte = data[offset]
+        offset += 1
         value += (byte & 0x7F) << shift
         shift += 7
         if not byte & 0x80:
-            return value, at
+            return value, offset
 
 
 def _without_slashes(value: bytes, *, is_huffman: bool) -> bytes:
@@ -145,18 +157,22 @@ def _without_slashes(value: bytes, *, is_huffman: bool) -> bytes:
         return value.replace(b"/", b"-")
     bits = int.from_bytes(value, "big")
     remaining_bits = len(value) * 8
-    while remaining_bits >= LAST_CODES[0][0]:
-        for length, last in LAST_CODES:
-            code = (
-                bits >> (remaining_bits - length) & ((1 << length) - 1)
-                if remaining_bits >= length
-                else last + 1
-            )
-            if code <= last:
-                break
-        else:
-            break  # padding, or a character that cannot be in a URL
+    while symbol := _next_code(bits, remaining_bits):
+        length, code = symbol
         remaining_bits -= length
-        if (length, code) == (6, SLASH):
+        if code == SLASH:  # codes of different lengths have different values
             bits ^= (SLASH ^ DASH) << remaining_bits
     return bits.to_bytes(len(value), "big")
+
+
+def _next_code(bits: int, remaining_bits: int) -> tuple[int, int] | None:
+    """Return the length and the value of the Huffman code that starts the remaining bits.
+
+    None means padding, or a character that cannot be in a URL.
+    """
+    for length, last_code in LAST_CODES:
+        if length <= remaining_bits:
+            code = (bits >> (remaining_bits - length)) & ((1 << length) - 1)
+            if code <= last_code:
+                return length, code
+    return None

@@ -41,7 +41,8 @@ class CaBundle:
             except OSError:  # out of descriptors, for example: try again next time
                 return self._pem
             else:
-                self._removals += not distinct(self._pem) <= distinct(pem)
+                if distinct(self._pem) - distinct(pem):
+                    self._removals += 1
                 self._pem = pem
             self._stamp = stamp
         return self._pem
@@ -69,6 +70,7 @@ class CaBundle:
         return self.newest(), self._removals
 
     def _stamp_now(self) -> object:
+        """Return a value that changes when the file does; None if it is missing."""
         try:
             file_stat = self._file.stat()
         except OSError:
@@ -92,6 +94,7 @@ class _Poller:
         self.timer = self._schedule()
         version = self._version()
         for on_change in list(self.followers):
+            # An earlier follower may have removed this one.
             if self.followers.get(on_change, version) != version:
                 self.followers[on_change] = version
                 on_change()
@@ -109,10 +112,10 @@ def _shared(file: Path) -> CaBundle:
 
 def distinct(pem: bytes) -> set[bytes]:
     """Return the certificates of a bundle in a form that can be compared."""
-    return {b"".join(each.split()) for each in certificates_in(pem)}
+    return {b"".join(certificate.split()) for certificate in certificates_in(pem)}
 
 
 def trust(context: ssl.SSLContext, pem: bytes) -> None:
-    """Add CAs to a context. Raises OSError, of which ssl.SSLError is one."""
+    """Add CAs to a context. Raises OSError, including ssl.SSLError."""
     with path_to(pem) as path:  # `cadata` refuses comments that are not ASCII
         context.load_verify_locations(path)

@@ -1,4 +1,10 @@
-"""Client-side calls: grpc.aio's call objects on our own HTTP/2."""
+"""Client-side calls: grpc.aio's call objects on our own HTTP/2.
+
+`channel.py` creates a call. It may wait for a connection (`begin`, `unavailable`), then opens a
+stream (`send`), and gets that stream's events (`headers_received` and so on). It finishes exactly
+once, when `_code` is set: by the server's status, its deadline, a local error or `cancel`.
+`stream_calls.py` has the four concrete kinds of call.
+"""
 
 import asyncio
 from collections.abc import Callable, Generator
@@ -16,8 +22,6 @@ LOCALLY_CANCELLED = "Locally cancelled by application!"
 DEADLINE_EXCEEDED = "Deadline Exceeded"
 FINISHED = "RPC already finished."
 HALF_CLOSED = 'RPC is half closed after calling "done_writing".'
-SMALL_BYTES = 16 << 10
-"""A request up to this size is copied after its prefix and sent in one write."""
 
 Headers = tuple[tuple[bytes, bytes], ...]
 
@@ -178,18 +182,14 @@ class Call:
             error_code == ErrorCode.REFUSED_STREAM
             and not self._was_refused
             and self._headers is None
-            and self.can_retry()
         ):
+            # The server has not processed the request, so it is safe to send it once more.
             self._was_refused = True
             self._route.wait(self)
         else:
             self._finish(
                 code_of_reset(error_code), f"Received RST_STREAM with error code {error_code}"
             )
-
-    def can_retry(self) -> bool:
-        """Return whether a request that the server refused unprocessed can be resent."""
-        return True
 
     # --- completion ---
 
@@ -260,12 +260,12 @@ class Call:
             debug_error_string=self._details,
         )
 
-    def parsed(self, raw: bytes) -> Any:
+    def parse_response(self, raw: bytes) -> Any:
         """Deserialize a response; on failure, fail the call and raise its error."""
         try:
             return self._route.parse(raw)
         except Exception as error:
-            self._code = None
+            self._code = None  # the call may have finished with OK, which this error replaces
             self.fail(
                 RpcStatus(grpc.StatusCode.INTERNAL, f"Exception deserializing response: {error}")
             )
@@ -346,6 +346,7 @@ class OneResponse(Call):
         if self._code is not None:
             return
         if self._reader is None and self._raw is None:
+            # Fast path: the chunk is exactly one uncompressed message.
             size = len(data) - PREFIX_BYTES
             if (
                 size >= 0
@@ -391,4 +392,4 @@ class OneResponse(Call):
                 raise
         if self._code is not OK:
             raise self.error()
-        return self.parsed(self._raw or b"")
+        return self.parse_response(self._raw or b"")

@@ -165,7 +165,7 @@ class _Ready:
 
 
 class MultiCallable:
-    """One method of one channel."""
+    """One gRPC method on one channel, as a stub holds it. It implements `call.Route`."""
 
     def __init__(self, channel: Channel, method: str, serializer: Any, deserializer: Any) -> None:
         self.channel = channel

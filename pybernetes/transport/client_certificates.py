@@ -28,8 +28,10 @@ CACHE_TTL_S: Final = 600.0
 
 _NO_CHECK_TIME: Final = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME: validity periods are checked beforehand."""
-_HANDSHAKE = 22
-_CERTIFICATE = 11
+_HANDSHAKE = 22  # the content type of a TLS record
+_CERTIFICATE = 11  # the type of a handshake message
+_RECORD_START: Final = b"\x16\x03\x03"  # a handshake record of TLS 1.2
+_LENGTH_BYTES: Final = 3
 _RECORD_BYTES_MAX: Final = 1 << 14
 _FOR_ANY_USE: Final = bytes.fromhex("300830060604551d2500")
 """The trust data that OpenSSL appends to a certificate that is trusted for any usage."""
@@ -102,7 +104,7 @@ class ClientCertVerifier:
         context.verifier = self
         context.verify_flags |= _NO_CHECK_TIME
         context.num_tickets = 0  # a resumed session does not present its chain
-        # the certificate cannot change later
+        # Without renegotiation, the client's certificate cannot change later.
         context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
         base: Any = ssl.SSLContext.__mro__[1]  # bypass the setter that converts arguments to enums
         base._msg_callback.__set__(context, self._on_handshake_message)
@@ -125,6 +127,7 @@ class ClientCertVerifier:
             tls.context = self.context_for(chain)  # the new context has no callback
 
     def _verify(self, chain: Sequence[bytes]) -> str:
+        """Replay a chain to the strict context; return the error, or "" if it is valid."""
         incoming = ssl.MemoryBIO()
         server = self._strict.wrap_bio(incoming, ssl.MemoryBIO(), server_side=True)
         self._hello = self._hello or _client_hello()
@@ -149,7 +152,7 @@ def client_certificate_of(tls: ssl.SSLObject | None) -> tuple[bytes | None, byte
 
     Call this after the handshake.
     """
-    certificate = tls.getpeercert(True) if tls is not None else None
+    certificate = tls.getpeercert(binary_form=True) if tls is not None else None
     if tls is None or certificate is None:
         return None, None, ""
     if isinstance(tls.context, _InitialContext):  # a resumed session: no certificate was sent
@@ -162,9 +165,10 @@ def chain_of(tls: ssl.SSLObject) -> list[bytes]:
     """Return a peer's certificate (DER) and the intermediates that it has sent."""
     inner: Any = tls._sslobj  # type: ignore[attr-defined]  # public from Python 3.13 on
     sent = [
-        ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in inner.get_unverified_chain() or ()
+        ssl.PEM_cert_to_DER_cert(certificate.public_bytes())
+        for certificate in inner.get_unverified_chain() or ()
     ]
-    return sent or [tls.getpeercert(True) or b""]
+    return sent or [tls.getpeercert(binary_form=True) or b""]
 
 
 def _trust(context: ssl.SSLContext, certificate: bytes) -> None:
@@ -192,14 +196,14 @@ def _certificate_message(chain: Sequence[bytes]) -> bytes:
     certificate_list = b"".join(_length_prefixed(certificate) for certificate in chain)
     message = bytes([_CERTIFICATE]) + _length_prefixed(_length_prefixed(certificate_list))
     records = []
-    for at in range(0, len(message), _RECORD_BYTES_MAX):
-        part = message[at : at + _RECORD_BYTES_MAX]
-        records.append(b"\x16\x03\x03" + len(part).to_bytes(2, "big") + part)
+    for offset in range(0, len(message), _RECORD_BYTES_MAX):
+        part = message[offset : offset + _RECORD_BYTES_MAX]
+        records.append(_RECORD_START + len(part).to_bytes(2, "big") + part)
     return b"".join(records)
 
 
 def _length_prefixed(content: bytes) -> bytes:
-    return len(content).to_bytes(3, "big") + content
+    return len(content).to_bytes(_LENGTH_BYTES, "big") + content
 
 
 def _certificates(message: bytes, *, is_tls13: bool) -> list[bytes]:
@@ -207,16 +211,19 @@ def _certificates(message: bytes, *, is_tls13: bool) -> list[bytes]:
 
     Source: RFC 5246, section 7.4.2, and RFC 8446, section 4.4.2.
     """
-    at = 4  # the message's type and length
+    offset = 4  # the message's type and length
     if is_tls13:
-        at += 1 + message[at]
-    end = at + 3 + int.from_bytes(message[at : at + 3], "big")
-    at += 3
+        offset += 1 + message[offset]  # the request context
+    list_size = int.from_bytes(message[offset : offset + _LENGTH_BYTES], "big")
+    offset += _LENGTH_BYTES
+    end = offset + list_size
     certificates = []
-    while at + 3 <= end:
-        size = int.from_bytes(message[at : at + 3], "big")
-        certificates.append(message[at + 3 : at + 3 + size])
-        at += 3 + size
+    while offset + _LENGTH_BYTES <= end:
+        size = int.from_bytes(message[offset : offset + _LENGTH_BYTES], "big")
+        offset += _LENGTH_BYTES
+        certificates.append(message[offset : offset + size])
+        offset += size
         if is_tls13:
-            at += 2 + int.from_bytes(message[at : at + 2], "big")
+            extensions_size = int.from_bytes(message[offset : offset + 2], "big")
+            offset += 2 + extensions_size
     return certificates

@@ -1,4 +1,13 @@
-"""Connects on demand to the first of several targets that responds, and reconnects."""
+"""Keeps a gRPC channel connected to one of its servers, which are called targets.
+
+The connector is IDLE until a call waits for a connection. It is then CONNECTING: it tries the
+targets in order, and the first to respond makes it READY. If none does, it backs off in
+TRANSIENT_FAILURE. When the connection is lost or starts to drain, it is IDLE again. A draining
+connection gets no new calls, but stays open for those in flight. SHUTDOWN is final.
+
+When a ping is overdue, the connector probes the other targets, and drops the silent connection only
+if one of them responds.
+"""
 
 import asyncio
 import ssl
@@ -66,7 +75,9 @@ class Connector:
         self._check_at = 0.0
         self._server_name = server_name
         self._connection: ClientConnection | None = None
+        """The connection for new calls."""
         self._connections: dict[ClientConnection, str] = {}
+        """The target of every open connection, including the draining ones."""
         self._waiting: dict[Waiter, None] = {}
         self._task: asyncio.Task[None] | None = None
         self._probes: dict[ClientConnection, asyncio.Task[None]] = {}
@@ -84,7 +95,7 @@ class Connector:
 
     @property
     def connection(self) -> ClientConnection | None:
-        """The connection, if one is ready for requests."""
+        """The connection, if one is ready for requests and has the current certificate."""
         if self._tls is not None and (now := time.monotonic()) >= self._check_at:
             self._check_at = now + CERTIFICATE_CHECK_S
             if self._connection is not None and self._tls() is not self._context:
@@ -223,21 +234,22 @@ class Connector:
         attempts: list[asyncio.Task[ClientConnection | None]] = []
         first: ClientConnection | None = None
         try:
-            while first is None and (targets or not all(each.done() for each in attempts)):
+            while first is None and (targets or not all(task.done() for task in attempts)):
                 if targets:
                     attempts.append(loop.create_task(self._attempt(loop, targets.pop(0))))
                 await asyncio.wait(
-                    [each for each in attempts if not each.done()],
+                    [task for task in attempts if not task.done()],
                     timeout=STAGGER_S if targets else None,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
-                first = next(
-                    filter(None, (each.result() for each in attempts if each.done())), None
-                )
+                results = (task.result() for task in attempts if task.done())
+                first = next(filter(None, results), None)
         finally:
             for attempt in attempts:
-                if not attempt.cancel() and (other := attempt.result()) and other is not first:
-                    other.close()
+                was_running = attempt.cancel()
+                connection = None if was_running else attempt.result()
+                if connection is not None and connection is not first:
+                    connection.close()
         return first if first is not None and first.is_usable else None
 
     async def _attempt(
@@ -336,7 +348,7 @@ class Connector:
     async def _probe(self, silent: ClientConnection) -> None:
         """Abort an unresponsive connection, but only if another server responds first."""
         target = self._connections.get(silent)
-        others = [each for each in self._targets.in_order() if each != target]
+        others = [address for address in self._targets.in_order() if address != target]
         other = await self._connect_first(silent.loop, others)
         if other is not None:
             other.close()
@@ -358,7 +370,7 @@ class Connector:
             if target is not None:
                 self._targets.failed(target)
         elif self._state is State.SHUTDOWN:
-            self._set_state(State.SHUTDOWN)
+            self._set_state(State.SHUTDOWN)  # wakes `_wait_all_closed`
 
     def _set_state(self, state: grpc.ChannelConnectivity) -> None:
         if self._state is not State.SHUTDOWN:

@@ -1,4 +1,7 @@
-"""The servicer context of a call, compatible with grpc.aio's."""
+"""The context that a gRPC handler gets with each call, compatible with grpc.aio's.
+
+Its subclass in `server_call.py` connects it to the stream, and runs the handler.
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -98,8 +101,9 @@ class Context:
 
     def _send(self, raw: Any) -> None:
         """Queue one message, given as bytes or chunks; raise RpcStatus if it is too large."""
-        chunks = raw if type(raw) is list or type(raw) is tuple else (raw,)
-        size = len(raw) if chunks is not raw else sum(map(len, raw))
+        is_chunked = type(raw) is list or type(raw) is tuple
+        chunks = raw if is_chunked else (raw,)
+        size = sum(map(len, raw)) if is_chunked else len(raw)
         if size > self._send_max:
             raise too_large("SERVER", "Sent", size, self._send_max)
         if not self._has_responded:
@@ -107,7 +111,7 @@ class Context:
         stream = self._stream
         head = prefix(0, size)
         if size <= SMALL_BYTES:
-            stream.send(head + raw if chunks is not raw else b"".join((head, *chunks)))
+            stream.send(b"".join((head, *chunks)) if is_chunked else head + raw)
             return
         stream.send(head)
         for chunk in chunks:
@@ -144,7 +148,7 @@ class Context:
     def set_trailing_metadata(self, trailing_metadata: Pairs) -> None:
         """Set the trailing metadata; raise ValueError if it is invalid."""
         pairs = tuple(trailing_metadata)
-        to_headers(pairs)
+        to_headers(pairs)  # only to validate them
         self._trailing = pairs
 
     def code(self) -> grpc.StatusCode | None:

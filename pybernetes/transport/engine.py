@@ -1,11 +1,11 @@
 """One HTTP/2 connection on an asyncio transport: the only module that imports ngh2.
 
-`ngh2` turns bytes into events and calls into bytes. This class adds what both client and server
-need: write batching, backpressure, error handling, keepalive and rate limits.
+ngh2's `Connection`, here called the engine, turns bytes into events and calls into bytes. This
+module adds what both client and server need: write batching, backpressure, error handling,
+keepalive and rate limits.
 """
 
 import asyncio
-import struct
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final, cast
@@ -70,15 +70,15 @@ WRITE_CHUNK_BYTES: Final = 256 << 10
 """Maximum size of one transport write: a huge write costs TLS three times as much."""
 
 WRITE_BUFFER_BYTES: Final = 1 << 20
-"""The transport's write buffer limit; further data stays in the engine, where it can be
-cancelled.
-"""
+"""The limit of the transport's buffer. More data stays in the engine, where it can be dropped."""
 
 HEADER_BLOCK_BYTES_MAX: Final = 1 << 20
 """Maximum size of outgoing headers: a failed call's trailers may hold a whole Status."""
 
-GOAWAY = struct.Struct(">HBBBLLL")
+_GOAWAY_START: Final = bytes.fromhex("000008 07 00 00000000 00000000")
+"""A GOAWAY frame up to its error code: length, type, flags, stream ID and last stream ID."""
 KEEPALIVE: Final = b"keepaliv"
+"""The payload of our pings, which must have eight bytes."""
 
 
 class Http2Connection(asyncio.Protocol):
@@ -107,9 +107,11 @@ class Http2Connection(asyncio.Protocol):
         self._is_scheduled = False
         self._is_write_paused = False
         self._has_received = False
+        """Whether any bytes have arrived in the current keepalive period."""
         self._has_settings = False
         self._is_ping_pending = False
         self._controls = 0.0
+        """A leaky bucket of the peer's PING and SETTINGS frames, as of `_controls_at`."""
         self._controls_at = 0.0
         self._stalled_s = 0.0
         self._is_suspected = False
@@ -200,8 +202,9 @@ class Http2Connection(asyncio.Protocol):
             self.loop.call_soon(self.flush)
 
     def schedule_data_flush(self) -> None:
-        """Schedule a flush of message data, and reset the ping budget: Go pings to estimate the
-        BDP.
+        """Schedule a flush of message data, and reset the peer's ping budget.
+
+        Go's gRPC pings whenever it receives data, to estimate the bandwidth-delay product.
         """
         self._controls = 0.0
         if not self._is_receiving and not self._is_scheduled:
@@ -263,9 +266,7 @@ class Http2Connection(asyncio.Protocol):
         self.schedule_flush()
 
     def _fail(self, error: NGH2Error) -> None:
-        """Close after a fatal engine error, writing the GOAWAY that the engine can no
-        longer send.
-        """
+        """Close after a fatal engine error, with a GOAWAY that the engine can no longer send."""
         if not self.is_open:
             return
         log.info("connection failed", error=str(error))
@@ -278,7 +279,7 @@ class Http2Connection(asyncio.Protocol):
         if self._is_write_paused:
             self._transport.abort()
         else:
-            self._transport.write(GOAWAY.pack(0, 8, 7, 0, 0, 0, code))
+            self._transport.write(_GOAWAY_START + code.to_bytes(4, "big"))
             self._transport.close()
 
     # --- connection-level events ---
@@ -314,7 +315,12 @@ class Http2Connection(asyncio.Protocol):
             self._tick()
 
     def _tick(self) -> None:
-        """Check the peer's liveness, once per keepalive period."""
+        """Check the peer's liveness, once per keepalive period.
+
+        After a period without input, a ping is sent. If the silence lasts, the peer first becomes a
+        suspect (only with `Limits.suspect_s`), and then the connection is aborted. While writing is
+        paused no ping gets through, so the stall timeout applies instead.
+        """
         self._timer = None
         limits = self.limits
         if not self._has_settings or not self.is_open:

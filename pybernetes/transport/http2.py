@@ -31,6 +31,7 @@ from .streams import MultiplexedConnection, Stream
 log = get_logger("http2")
 
 DRAIN: Final = b"draining"
+"""The payload of the ping whose acknowledgement shows that the peer has the shutdown notice."""
 DRAIN_TIMEOUT_S: Final = 1.0
 """How long to wait for the peer to acknowledge the shutdown notice before refusing new streams."""
 
@@ -48,8 +49,9 @@ class StreamHandler(Protocol):
         """Resume sending: the send queue has drained."""
 
     def closed(self, error_code: int | None) -> None:
-        """Handle the stream's end: 0 is success, else an HTTP/2 error code; None is a lost
-        connection.
+        """Handle the stream's end.
+
+        The code is 0 for success, an HTTP/2 error code, or None for a lost connection.
         """
 
 
@@ -86,6 +88,7 @@ class ServerStream(Stream):
     def __init__(
         self, connection: "ServerConnection", stream_id: int, headers: tuple[Any, ...]
     ) -> None:
+        # This does the work of `Stream.__init__` too, which saves a call per request.
         self._carrier = self._connection = connection
         self.engine = connection.engine
         self.stream_id = stream_id
@@ -136,7 +139,7 @@ class ServerStream(Stream):
         if end:
             self.is_ended = True
             if not self.is_complete:
-                connection.ended(self)
+                connection.reset_after_flush(self)
 
     def drained(self) -> None:
         """Notify the handler that the stream is writable."""
@@ -179,6 +182,7 @@ class ServerConnection(MultiplexedConnection):
         self._streams: dict[int, ServerStream] = {}
         self._waiting = {}
         self._ending: dict[int, ServerStream] = {}
+        """The streams to reset once their early response has been written."""
         self._peer: Peer | None = None
         self._is_draining = False
         self._is_refusing = False
@@ -207,19 +211,20 @@ class ServerConnection(MultiplexedConnection):
     def handle(self, events: list[Event]) -> None:
         """Dispatch each event to its stream."""
         streams = self._streams
+        event: Any
         for event in events:
             kind = type(event)
             if kind is DataReceived:
-                stream = streams.get(event.stream_id)  # type: ignore[attr-defined]
+                stream = streams.get(event.stream_id)
                 if stream is not None:
                     self._on_data(stream, event)
             elif kind is RequestReceived:
-                self._on_request(event)  # type: ignore[arg-type]
+                self._on_request(event)
             elif kind is StreamClosed:
-                stream = streams.pop(event.stream_id, None)  # type: ignore[attr-defined]
+                stream = streams.pop(event.stream_id, None)
                 if stream is not None:
-                    self._on_stream_closed(stream, event.error_code)  # type: ignore[attr-defined]
-            elif kind is PingAcknowledged and event.opaque_data == DRAIN:  # type: ignore[attr-defined]
+                    self._on_stream_closed(stream, event.error_code)
+            elif kind is PingAcknowledged and event.opaque_data == DRAIN:
                 self._send_final_goaway()
             else:
                 self.control(event)
@@ -271,7 +276,7 @@ class ServerConnection(MultiplexedConnection):
 
     # --- called by streams ---
 
-    def ended(self, stream: ServerStream) -> None:
+    def reset_after_flush(self, stream: ServerStream) -> None:
         """Record a stream whose response is complete before its request."""
         self._ending[stream.stream_id] = stream
 
@@ -290,7 +295,11 @@ class ServerConnection(MultiplexedConnection):
     # --- shutdown ---
 
     def drain(self) -> None:
-        """Refuse new streams, finish the open ones, then close."""
+        """Refuse new streams, finish the open ones, then close.
+
+        A first GOAWAY is only a notice. The final one follows after a round trip, so requests that
+        were already on their way are still served.
+        """
         if self._is_draining or not self.is_open:
             return
         self._is_draining = True

@@ -35,8 +35,9 @@ class ResponseHandler(Protocol):
         """Resume sending: the send queue has drained."""
 
     def closed(self, error_code: int | None) -> None:
-        """Handle the stream's end: 0 is success, else an HTTP/2 error code; None is a lost
-        connection.
+        """Handle the stream's end.
+
+        The code is 0 for success, an HTTP/2 error code, or None for a lost connection.
         """
 
 
@@ -109,6 +110,8 @@ class ClientConnection(MultiplexedConnection):
             engine.send_data(stream_id, body, end_stream=True)
             stream.is_ended = True
         self.schedule_data_flush()
+        # After an answered ping, the timer still runs to that ping's timeout. Restarting it lets a
+        # client that can fail over notice a silent server sooner.
         if self._is_ping_pending and self._has_received and self.limits.suspect_s is not None:
             self.restart_keepalive()
         return stream

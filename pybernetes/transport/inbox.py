@@ -41,7 +41,9 @@ class Inbox:
         self._waiter: asyncio.Future[None] | None = None
         self._has_ended = False
         self._unreported = 0
+        """The bytes that were read, but not yet reported to the stream as consumed."""
         self._credited = 0
+        """The bytes of the next message that were reported in advance, while it was incomplete."""
 
     @property
     def encoding(self) -> bytes:
@@ -92,7 +94,7 @@ class Inbox:
         credited = min(self._credited, size)
         self._credited -= credited
         self._unreported += size - credited
-        if not messages:
+        if not messages:  # an incomplete message is now at the head
             self._credited = self._reader.pending_bytes
             self._unreported += self._credited
         if not messages or self._unreported >= REPORT_BYTES:

@@ -19,6 +19,7 @@ _SETTINGS = (
     "maximum_version",
     "options",
 )
+"""The attributes that a context's successor inherits."""
 
 log = get_logger("tls")
 
@@ -50,6 +51,7 @@ class KeyPair:
         return self._pem
 
     def _stamp_now(self) -> object:
+        """Return a value that changes when either file does; None if one is missing."""
         try:
             return [
                 (stat.st_ino, stat.st_size, stat.st_mtime_ns) for stat in map(os.stat, self._files)
@@ -60,7 +62,8 @@ class KeyPair:
 
 def load(context: ssl.SSLContext, pem: tuple[bytes, bytes]) -> None:
     """Load a certificate and key into a context. Raises OSError, including ssl.SSLError."""
-    with path_to(pem[0]) as cert, path_to(pem[1]) as key:
+    cert_pem, key_pem = pem
+    with path_to(cert_pem) as cert, path_to(key_pem) as key:
         context.load_cert_chain(cert, key, password="")
 
 
@@ -84,7 +87,8 @@ class ReloadingContext(ssl.SSLContext):
 
     def follow_ca(self, bundle: CaBundle) -> None:
         """Trust the CAs of a bundle, now and whenever it changes. Raises OSError."""
-        self.bundle, self._trusted = bundle, bundle.newest()
+        self._trusted = bundle.newest()
+        self.bundle = bundle
         trust(self, self._trusted)
 
     def version(self) -> object:
@@ -100,11 +104,11 @@ class ReloadingContext(ssl.SSLContext):
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
         """Start an event loop's connection with the current context."""
-        return ssl.SSLContext.wrap_bio(self._current(), *arguments, **options)
+        return ssl.SSLContext.wrap_bio(self._refresh(), *arguments, **options)
 
     def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:
         """Start a blocking connection with the current context."""
-        return ssl.SSLContext.wrap_socket(self._current(), *arguments, **options)
+        return ssl.SSLContext.wrap_socket(self._refresh(), *arguments, **options)
 
     def successor(self, ca: bytes) -> "ReloadingContext":
         """Return a context like this one that trusts other CAs."""
@@ -115,7 +119,8 @@ class ReloadingContext(ssl.SSLContext):
         context.follow(self.pair)
         return context
 
-    def _current(self) -> "ReloadingContext":
+    def _refresh(self) -> "ReloadingContext":
+        """Pick up changed files, and return the context for a new connection."""
         if self.bundle is not None and (ca := self.bundle.newest()) != self._trusted:
             self._successor = self.successor(ca)
             self._trusted = ca

@@ -7,8 +7,9 @@ from pybernetes.primitives.dataclass import dataclass
 from .anonymous import ANONYMOUS_IDLE_S
 
 CONNECT_TIMEOUT_S: Final = 2.0
-"""The connect timeout per target, including TLS and the first SETTINGS: a frozen process still
-accepts connections.
+"""The connect timeout per target.
+
+It includes TLS and the first SETTINGS, because a frozen process still accepts connections.
 """
 
 

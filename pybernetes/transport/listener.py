@@ -1,8 +1,9 @@
-"""A listener whose unfinished TLS handshakes count as anonymous connections.
+"""Listening sockets for our HTTP and gRPC servers, with or without TLS.
 
-The event loop's own server hides a connection until its handshake is done, so with TLS this module
-accepts connections itself. A connection is closed when the CA of its client's certificate is
-removed from the bundle.
+An unfinished TLS handshake must count towards the limit on unauthenticated connections. The event
+loop's own server hides a connection until its handshake is done, so with TLS this module accepts
+connections itself. It also closes a connection when the CA of its client's certificate is removed
+from the bundle.
 """
 
 import asyncio
@@ -37,7 +38,10 @@ Distributor = Callable[[str, socket.socket], socket.socket | None]
 distributor: Final[ContextVar[Distributor]] = ContextVar(
     "distributor", default=lambda _address, connection: connection
 )
-"""Gets each new connection of a TLS listener; returns None if another process will serve it."""
+"""The hook with which a service that has several worker processes spreads its connections.
+
+It gets each new connection of a TLS listener, and returns None if another process will serve it.
+"""
 
 log = get_logger("connections")
 
@@ -104,7 +108,7 @@ def _bind(host: str | None, port: int) -> list[socket.socket]:
                 sock = socket.create_server(address, family=family, backlog=BACKLOG)
             except OSError as error:
                 has_no_ipv6 = error.errno in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
-                has_ipv4 = any(each == socket.AF_INET for each, _ in addresses)
+                has_ipv4 = any(other_family == socket.AF_INET for other_family, _ in addresses)
                 if not (family == socket.AF_INET6 and has_no_ipv6 and has_ipv4):
                     raise
             else:
@@ -182,18 +186,21 @@ class _TlsListener:
             handshake.add_done_callback(self._on_handshake_done)
 
     def _on_handshake_done(self, handshake: "asyncio.Task[Any]") -> None:
-        self._anonymous.discard(connection := self._handshakes.pop(handshake))
+        connection = self._handshakes.pop(handshake)
+        self._anonymous.discard(connection)
         if handshake.cancelled():
             return
         if (error := handshake.exception()) is not None:
             if not isinstance(error, OSError):  # OSError: the client's failure
                 log.error("TLS handshake failed", exc_info=error)
-        elif (
-            self._revocations is not None and not (transport := handshake.result()[0]).is_closing()
-        ):
-            self._open[tls := transport.get_extra_info("ssl_object")] = connection
-            if self._revocations.any:  # the handshake may have begun before the removal
-                self._close_if_revoked(tls, connection)
+            return
+        transport, _ = handshake.result()
+        if self._revocations is None or transport.is_closing():
+            return
+        tls = transport.get_extra_info("ssl_object")
+        self._open[tls] = connection
+        if self._revocations.has_removals:  # the handshake may have begun before the removal
+            self._close_if_revoked(tls, connection)
 
     def _close_revoked(self) -> None:
         for tls, connection in list(self._open.items()):
@@ -201,7 +208,8 @@ class _TlsListener:
 
     def _close_if_revoked(self, tls: ssl.SSLObject, connection: socket.socket) -> None:
         assert self._revocations is not None
-        if client_certificate_of(tls)[0] is not None and self._revocations.refuses(chain_of(tls)):
+        verified, _, _ = client_certificate_of(tls)
+        if verified is not None and self._revocations.refuses(chain_of(tls)):
             log.info("closing a connection: the CA of its client certificate was removed")
             _shut_down(connection)
 

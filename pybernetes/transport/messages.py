@@ -12,7 +12,9 @@ from .status import RpcStatus
 PREFIX_BYTES: Final = 5
 ACCEPTED_ENCODINGS: Final = (b"identity", b"gzip")
 
-Frame = bytes | bytearray | memoryview
+_GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
+"""The value with which zlib expects a gzip header."""
+
 prefix = Struct(">BI").pack
 """`prefix(0, length)` is the header of an uncompressed message."""
 
@@ -23,6 +25,7 @@ class MessageReader:
     __slots__ = ("_bytes_max", "_chunks", "_needed", "_side", "_size", "encoding")
 
     def __init__(self, side: str, bytes_max: int, encoding: bytes = b"identity") -> None:
+        """`side` is `CLIENT` or `SERVER`, for error messages."""
         self._side = side
         self._bytes_max = bytes_max
         self.encoding = encoding
@@ -75,7 +78,7 @@ class MessageReader:
                 grpc.StatusCode.INTERNAL,
                 "Compressed flag set with identity or empty encoding",
             )
-        inflater = zlib.decompressobj(31)
+        inflater = zlib.decompressobj(_GZIP_WBITS)
         try:
             decompressed = inflater.decompress(message, self._bytes_max + 1)
         except zlib.error as error:

@@ -12,6 +12,7 @@ Pairs = Iterable[tuple[str, str | bytes]]
 
 _KEY = re.compile(r"[0-9a-z_.-]+")
 _VALUE = re.compile(r"[ -~]*")
+_PSEUDO_HEADER_START: Final = ord(":")
 
 _RESERVED: Final = frozenset(
     {
@@ -50,15 +51,14 @@ def from_headers(headers: Iterable[tuple[bytes, bytes]]) -> tuple[tuple[str, Any
     """Extract the application metadata from headers, in order; -bin values are bytes."""
     pairs: list[tuple[str, Any]] = []
     for key, value in headers:
-        if key in _RESERVED or key[0] == 58:  # a colon: pseudo-headers
+        if key in _RESERVED or key[0] == _PSEUDO_HEADER_START:
             continue
         name = key.decode("latin-1")
         if key.endswith(b"-bin"):
-            pairs += [
-                (name, raw)
-                for part in value.split(b",")
-                if (raw := _decode_base64(part)) is not None
-            ]
+            for part in value.split(b","):
+                raw = _decode_base64(part)
+                if raw is not None:
+                    pairs.append((name, raw))
         else:
             pairs.append((name, value.decode("latin-1")))
     return tuple(pairs)

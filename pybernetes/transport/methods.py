@@ -7,8 +7,6 @@ import grpc
 
 from .status import OK
 
-Parse = Callable[[bytes], Any]
-
 
 class Method:
     """One gRPC method: its handler, serializers and call counters."""

@@ -44,9 +44,8 @@ def peer_of(
         host = str(name[0])
         port = name[1]
         address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-    return Peer(
-        address, *client_certificate_of(transport.get_extra_info("ssl_object")), authenticated
-    )
+    certificate, refused, refusal = client_certificate_of(transport.get_extra_info("ssl_object"))
+    return Peer(address, certificate, refused, refusal, authenticated)
 
 
 AuthContext = Mapping[str, list[bytes]]

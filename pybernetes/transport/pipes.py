@@ -62,7 +62,7 @@ class SocketPipe:
 P = TypeVar("P", bound=Pipe)
 
 
-async def relay(one: P, other: P, half_close: Callable[[P], None] | None = None) -> bool:
+async def relay(left: P, right: P, half_close: Callable[[P], None] | None = None) -> bool:
     """Copy in both directions until one fails or ends; return whether both reached their end.
 
     With `half_close`, which passes an EOF on, the other direction continues after an end.
@@ -78,8 +78,8 @@ async def relay(one: P, other: P, half_close: Callable[[P], None] | None = None)
     is_complete = True
     try:
         async with TaskGroup() as tasks:
-            tasks.create_task(copy(one, other))
-            tasks.create_task(copy(other, one))
+            tasks.create_task(copy(left, right))
+            tasks.create_task(copy(right, left))
     except* OSError:
         is_complete = False
     return is_complete

@@ -38,7 +38,8 @@ def _random_name() -> str:
 def _bind_privately(bind: Callable[[str], object], resources: ExitStack) -> str:
     """Have the server bind a Unix socket; return an address that only this process can use.
 
-    The file is removed at once, so a crash leaves nothing behind. Raises OSError.
+    The address is the /proc path of an open descriptor. The file is removed at once, so a crash
+    leaves nothing behind. Raises OSError.
     """
     with temporary_directory() as directory, short_path(directory) as short_directory:
         bind(f"unix:{short_directory}/grpc")
@@ -173,7 +174,7 @@ class RelayedConnection(_End):
         release: "Callable[[RelayedConnection], None]" = lambda connection: None,
         is_trusted: bool = False,
     ) -> None:
-        """`release` notifies the front that it need not wait for this connection.
+        """`release` tells the HTTP front end that its drain need not wait for this connection.
 
         `is_trusted` means that TLS has verified the client, or that the listener trusts everyone.
         """
@@ -207,7 +208,8 @@ class RelayedConnection(_End):
         if self.transport.is_closing():
             server.transport.close()
             return
-        self.other, server.other = server, self
+        self.other = server
+        server.other = self
         server.transport.writelines(early or ())
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -13,23 +13,21 @@ class Revocations:
     def __init__(self, bundle: CaBundle, key_pair: KeyPair, on_removal: Callable[[], None]) -> None:
         """Follow the bundle until `close`. `key_pair` is the server's certificate."""
         self._bundle = bundle
-        self._own = key_pair
+        self._key_pair = key_pair
         self._on_removal = on_removal
         self._removals = bundle.removals()
         self._verifier: ClientCertVerifier | None = None
         self._trusted = b""
         self._unfollow = bundle.follow(self._check)
-        self.any = False
-        """Whether a CA has been removed; until then, the handshake's verification is still
-        valid.
-        """
+        self.has_removals = False
+        """Whether a CA has been removed. Until then, each handshake's verification holds."""
 
     def refuses(self, chain: list[bytes]) -> bool:
         """Return whether a certificate (DER), with its intermediates, is no longer trusted."""
         if self._verifier is None or not self._verifier.refusal(chain):
             return False
         if (ca := self._bundle.newest()) != self._trusted:  # its CA may have been added since
-            self._verifier = ClientCertVerifier(ca, self._own)
+            self._verifier = ClientCertVerifier(ca, self._key_pair)
             self._trusted = ca
         return bool(self._verifier.refusal(chain))
 
@@ -40,8 +38,8 @@ class Revocations:
     def _check(self) -> None:
         if (removals := self._bundle.removals()) != self._removals:
             ca = self._bundle.newest()
-            self._verifier = ClientCertVerifier(ca, self._own)
+            self._verifier = ClientCertVerifier(ca, self._key_pair)
             self._trusted = ca
-            self.any = True
+            self.has_removals = True
             self._removals = removals
             self._on_removal()

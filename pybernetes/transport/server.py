@@ -27,9 +27,11 @@ Failure = Callable[[Exception, str], tuple[grpc.StatusCode, str, Iterable[tuple[
 CLOSE_TIMEOUT_S = 1.0
 """Time to flush a closing connection's last bytes; a frozen peer is then disconnected."""
 
+_GRPC_TYPE = b"application/grpc"
+_UNIMPLEMENTED = (b"grpc-status", b"12")
 METHOD_NOT_FOUND = (
     *RESPONSE_HEADERS,
-    (b"grpc-status", b"12"),
+    _UNIMPLEMENTED,
     (b"grpc-message", b"Method not found!"),
 )
 
@@ -59,6 +61,7 @@ class Server:
         """
         self.receive_max = receive_max
         self.send_max = send_max
+        # The last message that `ServerCall.write_now` has broadcast, and its framed bytes.
         self.shared = (b"", b"")
         self.failure = failure
         self._limits = limits or Limits()
@@ -174,7 +177,7 @@ class Server:
         """Return the call for a stream, or reject a request that is not a valid gRPC call."""
         method = self.methods.find(stream.path)
         fields = stream.fields
-        if method is not None and fields.get(b"content-type") == b"application/grpc":
+        if method is not None and fields.get(b"content-type") == _GRPC_TYPE:
             encoding = fields.get(b"grpc-encoding")
             if stream.method == b"POST" and (encoding is None or encoding in ACCEPTED_ENCODINGS):
                 return ServerCall(stream, method, self)
@@ -185,9 +188,10 @@ class Server:
         fields = stream.fields
         content_type = fields.get(b"content-type", b"")
         encoding = fields.get(b"grpc-encoding", b"identity")
+        has_suffix = content_type.startswith((_GRPC_TYPE + b"+", _GRPC_TYPE + b";"))
         if stream.method != b"POST":
             stream.respond([(b":status", b"405"), (b"allow", b"POST")], end=True)
-        elif not content_type.startswith(b"application/grpc") or content_type[16:17] not in b"+;":
+        elif content_type != _GRPC_TYPE and not has_suffix:
             stream.respond([(b":status", b"415")], end=True)
         elif method is None:
             stream.respond(METHOD_NOT_FOUND, end=True)
@@ -195,7 +199,7 @@ class Server:
             name = encoding.decode("latin-1")
             text = f'grpc: Decompressor is not installed for grpc-encoding "{name}"'
             error_headers = [
-                (b"grpc-status", b"12"),
+                _UNIMPLEMENTED,
                 (b"grpc-message", encode_details(text)),
                 (b"grpc-accept-encoding", b",".join(ACCEPTED_ENCODINGS)),
             ]

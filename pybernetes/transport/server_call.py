@@ -1,4 +1,9 @@
-"""One call on the server: from the stream's bytes to the handler, and back."""
+"""One gRPC call on the server: from the stream's bytes to the handler, and back.
+
+A method with a single request starts when that request is complete. One with a stream of requests
+starts at once. The base class, `Context`, is what the handler sees; its `_end` sends the status,
+and `_finish` cleans up.
+"""
 
 import asyncio
 from typing import Any, Protocol
@@ -54,7 +59,7 @@ class ServerCall(Context):
         if method.streams_requests:
             encoding = fields.get(b"grpc-encoding", b"identity")
             self._inbox = Inbox(self._loop, MessageReader("SERVER", owner.receive_max, encoding))
-            self._start(self)
+            self._start(self)  # the context is also the iterator of the requests
 
     # --- stream callbacks ---
 
@@ -63,6 +68,7 @@ class ServerCall(Context):
         if self._is_finished:
             return
         if self._reader is None and self._inbox is None and self._request is None:
+            # Fast path: the chunk is exactly one uncompressed message.
             size = len(data) - PREFIX_BYTES
             if (
                 size >= 0
@@ -197,8 +203,9 @@ class ServerCall(Context):
         if self._is_finished or not stream.is_writable or not stream.is_open:
             return False
         owner = self._owner
-        if owner.shared[0] is message and self._has_responded:
-            stream.send(owner.shared[1])
+        last_message, last_frame = owner.shared
+        if message is last_message and self._has_responded:
+            stream.send(last_frame)
             return True
         if type(message) is bytes and len(message) <= min(SMALL_BYTES, self._send_max):
             owner.shared = (message, prefix(0, len(message)) + message)
@@ -219,14 +226,8 @@ class ServerCall(Context):
                 self._end()
                 return
             raw = self._method.format(response)
-            if (
-                type(raw) is bytes
-                and len(raw) <= SMALL_BYTES
-                and not self._has_responded
-                and not self._trailing
-                and not self._details
-                and len(raw) <= self._send_max
-            ):
+            is_small = type(raw) is bytes and len(raw) <= SMALL_BYTES and len(raw) <= self._send_max
+            if is_small and not (self._has_responded or self._trailing or self._details):
                 self._has_responded = True
                 self._stream.respond_complete(
                     RESPONSE_HEADERS, prefix(0, len(raw)) + raw, OK_TRAILERS

@@ -43,8 +43,11 @@ _UNIT_S: Final = {
     b"n": 1e-9,
 }
 
+_TIMEOUT_DIGITS_MAX: Final = 8
+_TIMEOUT_COUNT_MAX: Final = 99_999_999
+
 _PLAIN = re.compile(r"([!-$&-~]([ -$&-~]*[!-$&-~])?)?")
-"""Printable ASCII except `%`; a leading or trailing space would be lost."""
+"""Text that needs no escapes: printable ASCII without `%`, and without a space at either end."""
 
 
 class RpcStatus(Exception):
@@ -80,12 +83,16 @@ def encode_details(details: str) -> bytes:
         return details.encode("ascii")
     raw = details.encode("utf-8", "replace")
     ends = (0, len(raw) - 1)
-    return b"".join(
-        b"%c" % byte
-        if (0x20 < byte <= 0x7E and byte != 0x25) or (byte == 0x20 and at not in ends)
-        else b"%%%02X" % byte
-        for at, byte in enumerate(raw)
-    )
+    encoded = bytearray()
+    for index, byte in enumerate(raw):
+        character = chr(byte)
+        is_visible = "!" <= character <= "~" and character != "%"
+        is_inner_space = character == " " and index not in ends  # HTTP strips the outer ones
+        if is_visible or is_inner_space:
+            encoded.append(byte)
+        else:
+            encoded += b"%%%02X" % byte
+    return bytes(encoded)
 
 
 def decode_details(text: bytes) -> str:
@@ -97,17 +104,17 @@ def decode_timeout(text: bytes) -> float | None:
     """Parse a `grpc-timeout` header into seconds; return None if it is invalid."""
     unit_s = _UNIT_S.get(text[-1:])
     digits = text[:-1]
-    if unit_s is None or len(digits) > 8 or not digits.isdigit():
+    if unit_s is None or len(digits) > _TIMEOUT_DIGITS_MAX or not digits.isdigit():
         return None
     return int(digits) * unit_s
 
 
 def encode_timeout(seconds: float) -> bytes:
     """Return a `grpc-timeout` header, rounded up in a unit that fits."""
-    if 1e-3 < seconds < 99:
+    if 1e-3 < seconds < 99:  # the usual case, which fits in microseconds
         return b"%du" % (seconds * 1e6 + 1)
     for unit, per_s in ((b"n", 1e9), (b"u", 1e6), (b"m", 1e3), (b"S", 1.0)):
         count = math.ceil(max(0.0, seconds) * per_s)
-        if count < 100_000_000:
+        if count <= _TIMEOUT_COUNT_MAX:
             return b"%d%b" % (count, unit)
-    return b"%dH" % min(99_999_999, math.ceil(seconds / 3600))
+    return b"%dH" % min(_TIMEOUT_COUNT_MAX, math.ceil(seconds / 3600))

@@ -1,4 +1,7 @@
-"""Client-side streaming calls."""
+"""The four kinds of client-side gRPC calls: one or many requests, with one or many responses.
+
+`call.py` has what they share, and the handling of a single response.
+"""
 
 import asyncio
 from collections.abc import AsyncIterable, Iterable
@@ -17,10 +20,9 @@ Requests = AsyncIterable[Any] | Iterable[Any]
 class ManyResponses(Call):
     """A call with many responses: iterate it, or `read` it."""
 
-    def __init__(self, *arguments: Any) -> None:
-        route: Route = arguments[0]
+    def __init__(self, route: Route, *arguments: Any) -> None:
         self._inbox = Inbox(route.loop, MessageReader("CLIENT", route.receive_max))
-        super().__init__(*arguments)
+        super().__init__(route, *arguments)
 
     def headers_received(self, headers: Headers) -> None:
         """Record the response's compression algorithm."""
@@ -50,7 +52,7 @@ class ManyResponses(Call):
         self._inbox.end()
 
     async def read(self) -> Any:
-        """Return the next response, `grpc.aio.EOF` after the last; the call's error if it failed.
+        """Return the next response, or `grpc.aio.EOF` after the last; raise if the call failed.
 
         Cancelling the reader cancels the call.
         """
@@ -64,7 +66,7 @@ class ManyResponses(Call):
         if self._is_cancelled:
             raise self.error()
         if raw is not None:
-            return self.parsed(raw)
+            return self.parse_response(raw)
         if self._code is not OK:
             raise self.error()
         return grpc.aio.EOF

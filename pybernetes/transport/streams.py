@@ -27,7 +27,8 @@ class Stream:
     is_writable = True
     unconsumed = 0
     """Body bytes passed to the handler but not yet reported as consumed."""
-    _unmeasured = 0
+    _queued_estimate = 0
+    """An upper bound of the queued bytes, so that the engine is asked only when it matters."""
 
     def __init__(self, carrier: "MultiplexedConnection", stream_id: int) -> None:
         self._carrier = carrier
@@ -50,12 +51,12 @@ class Stream:
             except NGH2Error as error:
                 self.lost(error)
                 return
-            self._unmeasured += len(data)
-            if self._unmeasured > HIGH_WATER_BYTES:
-                self._unmeasured = self.engine.queued_body_size(self.stream_id)
-                if self._unmeasured > HIGH_WATER_BYTES:
+            self._queued_estimate += len(data)
+            if self._queued_estimate > HIGH_WATER_BYTES:
+                self._queued_estimate = self.engine.queued_body_size(self.stream_id)
+                if self._queued_estimate > HIGH_WATER_BYTES:
                     self.is_writable = False
-                    self._carrier.blocked(self)
+                    self._carrier.add_blocked_stream(self)
             if end:
                 self.sent(end=True)
             else:
@@ -107,12 +108,12 @@ class Stream:
         """Hook called when the send queue has drained."""
         raise NotImplementedError
 
-    def has_drained(self) -> bool:
+    def unblock_if_drained(self) -> bool:
         """Return whether the send queue is below the low-water mark; if so, become writable."""
         queued = self.engine.queued_body_size(self.stream_id)
         if queued > LOW_WATER_BYTES:
             return False
-        self._unmeasured = queued
+        self._queued_estimate = queued
         self.is_writable = True
         return True
 
@@ -130,8 +131,9 @@ class MultiplexedConnection(Http2Connection):
     """A connection that tracks which of its streams are waiting for their send queue to drain."""
 
     _waiting: dict[int, Stream]
+    """The blocked streams by ID. Subclasses create it."""
 
-    def blocked(self, stream: Stream) -> None:
+    def add_blocked_stream(self, stream: Stream) -> None:
         """Track a blocked stream; abort the connection if the total queue exceeds its limit."""
         self._waiting[stream.stream_id] = stream
         if self.engine.queued_body_size() > self.limits.queued_bytes_max:
@@ -141,6 +143,8 @@ class MultiplexedConnection(Http2Connection):
     def flushed(self) -> None:
         """Wake the streams whose send queue has drained."""
         if self._waiting:
-            for stream in [stream for stream in self._waiting.values() if stream.has_drained()]:
+            for stream in [
+                stream for stream in self._waiting.values() if stream.unblock_if_drained()
+            ]:
                 del self._waiting[stream.stream_id]
                 stream.drained()

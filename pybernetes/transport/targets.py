@@ -32,26 +32,30 @@ def check(target: str) -> None:
     if target in (FILE, "unix:"):
         raise ValueError("the path is missing")
     if not target.startswith((FILE, "unix:")):
-        _checked(target.split(","))
+        _check_addresses(target.split(","))
 
 
-def _checked(addresses: list[str]) -> list[str]:
+def _check_addresses(addresses: list[str]) -> None:
     if not addresses:
         raise ValueError("no address")
     for address in addresses:
         host, _, port = address.rpartition(":")
         is_port = port.isascii() and port.isdigit() and 0 < int(port) <= PORT_MAX
-        if not is_port or host.split() != [host] or not host.isprintable():
+        is_host = host.split() == [host] and host.isprintable()  # not empty, and without spaces
+        if not (is_port and is_host):
             raise ValueError(f"{address!r} is not host:port")
-    return addresses
 
 
 class Targets:
     """One address, a comma-separated list, or `file:PATH` with one address on each line."""
 
     def __init__(self, target: str) -> None:
-        self._file = Path(target.removeprefix(FILE)) if target.startswith(FILE) else None
-        self._addresses = [] if self._file else target.split(",") if is_list(target) else [target]
+        self._file: Path | None = None
+        self._addresses: list[str] = []
+        if target.startswith(FILE):
+            self._file = Path(target.removeprefix(FILE))
+        else:
+            self._addresses = target.split(",") if is_list(target) else [target]
         self._failed_at: dict[str, float] = {}
         self._connected_at = 0.0
         self.problem = ""
@@ -73,8 +77,10 @@ class Targets:
                 log.warning("cannot read the list of servers", error=problem)
             self.problem = problem
         since = time.monotonic() - AVOIDED_S
-        self._failed_at = {each: at for each, at in self._failed_at.items() if at > since}
-        return sorted(self._addresses, key=lambda each: self._failed_at.get(each, since))
+        self._failed_at = {
+            address: failed_s for address, failed_s in self._failed_at.items() if failed_s > since
+        }
+        return sorted(self._addresses, key=lambda address: self._failed_at.get(address, since))
 
     def failed(self, address: str) -> None:
         """Try this address last for a while."""
@@ -93,4 +99,6 @@ class Targets:
 
     def _read(self) -> None:
         if self._file is not None:
-            self._addresses = _checked(list(dict.fromkeys(self._file.read_text().split())))
+            addresses = list(dict.fromkeys(self._file.read_text().split()))
+            _check_addresses(addresses)
+            self._addresses = addresses

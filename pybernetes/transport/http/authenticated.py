@@ -14,14 +14,14 @@ from ..http2 import CLOSED_HANDLER, Accept, ServerStream, StreamHandler
 from ..peer import Check
 from ..status import NO_CREDENTIALS
 
+_GRPC_RESPONSE: Final = ((b":status", b"200"), (b"content-type", b"application/grpc"))
 _UNAUTHENTICATED: Final = (
-    (b":status", b"200"),
-    (b"content-type", b"application/grpc"),
+    *_GRPC_RESPONSE,
     (b"grpc-status", b"16"),
     (b"grpc-message", NO_CREDENTIALS.encode()),
 )
 _UNAVAILABLE: Final = (
-    *_UNAUTHENTICATED[:2],
+    *_GRPC_RESPONSE,
     (b"grpc-status", b"14"),
     (b"grpc-message", b"the credentials cannot be checked now"),
 )
@@ -47,7 +47,8 @@ def authenticated(
             peer = await check(stream.peer, stream.path.decode("latin-1"), stream.headers)
             buffer.task = None
             stream.checked_peer = peer
-            buffer.release(grpc(stream) if peer is not None and stream.is_open else refuse(stream))
+            handler = grpc(stream) if peer is not None and stream.is_open else refuse(stream)
+            buffer.release(handler)
         except Exception as error:
             log.warning("cannot authenticate a call", error=repr(error))
             stream.respond(_UNAVAILABLE, end=True)

@@ -15,7 +15,7 @@ class Head:
 
     status: int
     fields: list[tuple[str, str]]
-    """Without the framing headers, Connection, and those that it names."""
+    """The headers, except the framing ones, Connection, and those that Connection names."""
     size: int | None
     """The Content-Length, if known."""
 

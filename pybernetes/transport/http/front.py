@@ -1,11 +1,11 @@
-"""One listener for HTTP/1.1, HTTP/2 and gRPC, with or without TLS.
+"""The front end of a server: one listener for HTTP/1.1, HTTP/2 and gRPC, with or without TLS.
 
 With TLS the client chooses by ALPN. Without TLS the protocol is sniffed: HTTP/2 begins with a
 preface that no HTTP/1.1 request can begin with.
 
-Without ngh2, HTTP/2 is for gRPC only and is relayed to grpc.aio. ALPN then prefers HTTP/1.1: gRPC
-clients offer only HTTP/2, and other clients offer both. For that mode, our own HTTP/2 is imported
-only where it is used.
+Our own HTTP/2 needs the package ngh2, so it is imported only where it is used. Without ngh2, HTTP/2
+is for gRPC only and is relayed to grpc.aio. ALPN then prefers HTTP/1.1: gRPC clients offer only
+HTTP/2, and other clients offer both.
 """
 
 import asyncio
@@ -105,7 +105,7 @@ class Front:
         self._http1: set[Http1Connection] = set()
         self._is_empty = asyncio.Event()
         self._is_empty.set()
-        self._is_used = asyncio.Event()
+        self._has_connections = asyncio.Event()
         if context is not None:
             context.set_alpn_protocols(ALPN[::-1] if isinstance(grpc, Relay) else ALPN)
 
@@ -162,7 +162,7 @@ class Front:
         """Enforce connection timeouts with one shared timer, which stops while there are none."""
         loop = asyncio.get_running_loop()
         while True:
-            await self._is_used.wait()
+            await self._has_connections.wait()
             await asyncio.sleep(until_tick_s(self.limits.sweep_s))
             self._update_date_header()
             now = loop.time()
@@ -187,18 +187,18 @@ class Front:
             return False
         if not self._connections:
             self._update_date_header()
-            self._is_used.set()
+            self._has_connections.set()
             self._is_empty.clear()
         self._connections.add(connection)
         return True
 
-    def gone(self, connection: Connection) -> None:
+    def unregister(self, connection: Connection) -> None:
         """Unregister a connection."""
         self._connections.discard(connection)
         self.anonymous.discard(connection)
         if not self._connections:
             self._is_empty.set()
-            self._is_used.clear()
+            self._has_connections.clear()
 
     def take(self, transport: asyncio.Transport, *, is_http2: bool) -> asyncio.Protocol | None:
         """Return the protocol for a new connection, or None if it is rejected."""
@@ -206,7 +206,7 @@ class Front:
         if not is_http2:
             connection = Http1Connection(self, peer_of(transport))
         elif isinstance(self._grpc, Relay):
-            connection = RelayedConnection(self._grpc, self.anonymous, release=self.gone)
+            connection = RelayedConnection(self._grpc, self.anonymous, release=self.unregister)
         else:
             connection = self._http2_connection(self._grpc)
         return connection if self.admit(connection) else None
@@ -225,7 +225,7 @@ class Front:
     def closed(self, connection: Http1Connection) -> None:
         """Unregister an HTTP/1.1 connection."""
         self._http1.discard(connection)
-        self.gone(connection)
+        self.unregister(connection)
 
     def _http2_connection(
         self, grpc: "Callable[[ServerStream], StreamHandler] | None"
@@ -243,7 +243,7 @@ class Front:
             return Http2Exchange(self, stream)
 
         return ServerConnection(
-            accept, self._http2_limits, on_closed=self.gone, anonymous=self.anonymous
+            accept, self._http2_limits, on_closed=self.unregister, anonymous=self.anonymous
         )
 
 
@@ -281,7 +281,7 @@ class _ProtocolSniffer(asyncio.Protocol):
         """Unregister a connection that closed before its protocol was known."""
         if self._timer is not None:
             self._timer.cancel()
-        self._front.gone(self)
+        self._front.unregister(self)
 
     def drain(self) -> None:
         """Close: nothing is in flight."""
@@ -294,7 +294,7 @@ class _ProtocolSniffer(asyncio.Protocol):
     def _hand_over(self, *, is_http2: bool) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._front.gone(self)
+        self._front.unregister(self)
         protocol = self._front.take(self._transport, is_http2=is_http2)
         if protocol is None:
             self._transport.abort()

@@ -59,21 +59,27 @@ class Http1Connection(asyncio.Protocol):
     def __init__(self, owner: Owner, peer: Peer) -> None:
         self.owner = owner
         self._key = object()
-        self.peer = peer = replace(peer, authenticated=partial(owner.anonymous.discard, self._key))
+        """This connection's key among the anonymous ones; `self` would make a cycle via `peer`."""
+        peer = replace(peer, authenticated=partial(owner.anonymous.discard, self._key))
+        self.peer = peer
         self.transport = CLOSED
         self.is_lost = False
         self.is_draining = False
         self.is_writable = True
         """Whether the write buffer is below its limit."""
         self.duplex: Http1Duplex | None = None
+        """The raw byte stream, once the connection has been upgraded."""
         self.keeps_handler = False
+        """Whether the handler of an upgraded connection keeps running after a disconnect."""
         self._loop = asyncio.get_running_loop()
         self._limits = owner.limits
         self._parser = RequestParser(owner.limits, peer, self)
         self._task: asyncio.Task[None] | None = None
         self._is_busy = False
+        """Whether a task is handling requests."""
         self._awaited_body: Body | None = None
         self._is_in_head = False
+        """Whether the read deadline is that of an incomplete head, not the idle timeout."""
         self._is_lingering = False
         self._is_reading = True
         self._allows_pauses = False
@@ -94,7 +100,8 @@ class Http1Connection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel the handler of the current request."""
-        self.is_lost = self.is_writable = True
+        self.is_lost = True
+        self.is_writable = True  # so that writers go on, and get Disconnected
         self.transport = CLOSED
         self._writable.set()
         self._parser.detach()
@@ -178,8 +185,9 @@ class Http1Connection(asyncio.Protocol):
                     self.on_consumed(request.body.discard())
                 if request.upgrade:
                     parser.resume()
-            else:
-                if not parser.is_over and (parser.in_head or not self.is_draining):
+            else:  # every request was handled, and no response has ended the connection
+                expects_more = parser.in_head or not self.is_draining
+                if expects_more and not parser.is_over:
                     self._become_idle()
                     return
                 if parser.error is not None:
@@ -226,9 +234,7 @@ class Http1Connection(asyncio.Protocol):
             await asyncio.sleep(SENT_POLL_S)
 
     async def _linger(self) -> None:
-        """Keep reading so that a peer that is still sending gets the last response before the
-        close.
-        """
+        """Keep reading before the close, so that a peer that still sends gets the response."""
         if self.is_lost or not (self._parser.is_over or self._parser.has_open_body):
             return
         self._parser.close(HttpError(400, "the response was already sent"))
@@ -243,8 +249,8 @@ class Http1Connection(asyncio.Protocol):
         """Resume reading because a handler is waiting for the body."""
         self._awaited_body = body
         self._read_deadline = self._loop.time() + self._limits.body_s
-        if body.is_expected:
-            body.is_expected = False
+        if body.expects_continue:
+            body.expects_continue = False
             self.transport.write(CONTINUE)
         self.throttle()
 
@@ -271,12 +277,13 @@ class Http1Connection(asyncio.Protocol):
                 len(parser.requests) > limits.pipelined
                 or parser.unread_bytes > limits.unread_bytes_max
             )
-        if is_full is self._is_reading and not self.is_lost:
-            self._is_reading = not is_full
-            if is_full:
-                self.transport.pause_reading()
-            else:
+        should_read = not is_full
+        if should_read is not self._is_reading and not self.is_lost:
+            self._is_reading = should_read
+            if should_read:
                 self.transport.resume_reading()
+            else:
+                self.transport.pause_reading()
 
     # --- called by the reply ---
 
@@ -293,7 +300,7 @@ class Http1Connection(asyncio.Protocol):
         if not self.is_lost:
             enable_keepalive(self.transport)
 
-    def upgraded(self) -> Http1Duplex:
+    def switch_to_duplex(self) -> Http1Duplex:
         """Switch to a raw byte stream after an upgrade."""
         self.allow_pauses()
         self.duplex = Http1Duplex(self, self._parser.take_held())

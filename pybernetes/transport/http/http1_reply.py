@@ -1,10 +1,10 @@
-"""HTTP/1.1 responses."""
+"""Writes HTTP/1.1 responses. `reply.py` documents the methods, as `Reply` and `Duplex`."""
 
 import asyncio
 from collections.abc import Iterable
 from typing import Final, Protocol
 
-from pybernetes.formats.http1 import BODILESS, HttpError
+from pybernetes.formats.http1 import BODILESS, SWITCHING_PROTOCOLS, HttpError
 from pybernetes.primitives.memo import memoized
 
 from .reply import WRITE_CHUNK_BYTES, Disconnected, Fields, reason
@@ -15,6 +15,7 @@ JOINED_BYTES_MAX: Final = 64 << 10
 
 _STATUS_LINES: dict[int, bytes] = {}
 LAST_CHUNK: Final = b"0\r\n\r\n"
+_TEXT: Final = (("Content-Type", "text/plain; charset=utf-8"),)
 
 
 class _Server(Protocol):
@@ -36,7 +37,7 @@ class _Connection(Protocol):
     async def writable(self) -> None: ...
     def throttle(self) -> None: ...
     def allow_pauses(self) -> None: ...
-    def upgraded(self) -> "Http1Duplex": ...
+    def switch_to_duplex(self) -> "Http1Duplex": ...
     def abort(self) -> None: ...
 
 
@@ -62,6 +63,7 @@ class Http1Reply:
         self.keeps_alive = False
         self._is_chunked = False
         self._closes = False
+        """Whether closing the connection marks the end of the body, as for an HTTP/1.0 stream."""
         self._has_body = True
 
     async def respond(self, status: int, headers: Fields, body: bytes = b"") -> None:
@@ -151,11 +153,11 @@ class Http1Reply:
         if request is None or not request.upgrade or request.version == "1.0":
             raise HttpError(400, "Upgrade request required")
         framing = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % request.upgrade.encode("latin-1")
-        head = self._head(101, headers, framing)
+        head = self._head(SWITCHING_PROTOCOLS, headers, framing)
         self.is_ended = True
         self.keeps_alive = False
         self._connection.transport.write(head)
-        return self._connection.upgraded()
+        return self._connection.switch_to_duplex()
 
     def allow_pauses(self) -> None:
         self._connection.allow_pauses()
@@ -164,7 +166,7 @@ class Http1Reply:
         self._connection.keeps_handler = True
         # At EOF, uvloop drops the TLS records that it has read ahead while reading was paused.
         if limit_read_ahead := getattr(self._connection.transport, "set_read_buffer_limits", None):
-            limit_read_ahead(1, 0)
+            limit_read_ahead(1, 0)  # the high and the low mark, in bytes
 
     def refuse(self, error: HttpError) -> None:
         """Send an error response; abort the connection if another response has started."""
@@ -200,7 +202,7 @@ class Http1Reply:
                 self.keeps_alive = True
                 if request.version == "1.0":
                     end = b"Connection: keep-alive\r\n\r\n"
-            elif status != 101:
+            elif status != SWITCHING_PROTOCOLS:
                 end = b"Connection: close\r\n\r\n"
         lines = _cached_lines(headers) if headers.__class__ is tuple else _lines(headers)
         line = _STATUS_LINES.get(status) or _status_line(status)
@@ -263,9 +265,6 @@ class Http1Duplex:
             self._is_ended = True
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
-
-
-_TEXT: Final = (("Content-Type", "text/plain; charset=utf-8"),)
 
 
 def _lines(headers: Fields) -> bytes:

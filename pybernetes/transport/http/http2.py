@@ -1,4 +1,4 @@
-"""One request and its response on an HTTP/2 stream."""
+"""Serves one plain HTTP request, not gRPC, on an HTTP/2 stream."""
 
 import asyncio
 from collections.abc import Coroutine, Iterable
@@ -20,9 +20,10 @@ COLON: Final = ord(":")
 """The first byte of a pseudo-header's name."""
 
 RESET_DELAY_S: Final = 0.5
-"""The delay before a stream reset: older curl (7.88) drops a response that arrives together with
-one.
-"""
+"""The delay before a stream reset: curl 7.88 drops a response that arrives together with one."""
+
+_DATE_VALUE: Final = slice(len("Date: "), -len("\r\n"))
+"""Where the value is in the listener's `date_line`."""
 
 
 @memoized
@@ -43,7 +44,11 @@ class Owner(Protocol):
 
 
 class Http2Exchange:
-    """Implements `StreamHandler`, `Flow` and `Reply` for one stream."""
+    """Runs the handler of one request.
+
+    It gets the stream's events (`StreamHandler`), controls the flow of the request body (`Flow`),
+    and is the `Reply` that the handler writes to.
+    """
 
     def __init__(self, owner: Owner, stream: ServerStream) -> None:
         self.is_started = False
@@ -87,7 +92,7 @@ class Http2Exchange:
 
     def _request(self) -> Request:
         stream = self._stream
-        pairs = [pair for pair in stream.headers if pair[0][0] != COLON]
+        pairs = [pair for pair in stream.headers if pair[0][0] != COLON]  # no pseudo-headers
         fields = stream.fields
         if b"host" not in fields:
             pairs.append((b"host", fields.get(b":authority", b"")))
@@ -228,7 +233,7 @@ class Http2Exchange:
     def _head(self, status: int, headers: Fields) -> list[tuple[bytes, bytes]]:
         assert not self.is_started
         self.is_started = True
-        head = [(b":status", b"%d" % status), (b"date", self._owner.date_line[6:-2])]
+        head = [(b":status", b"%d" % status), (b"date", self._owner.date_line[_DATE_VALUE])]
         for name, value in headers:
             head.append((_lowered(name), value.encode()))
         return head

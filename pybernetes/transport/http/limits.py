@@ -21,9 +21,7 @@ class HttpLimits:
     pipelined: int = 16
     """Requests queued on one connection; beyond this, reading pauses."""
     pipelined_max: int = 256
-    """Hard limit on queued requests from one read; beyond this, the connection closes after
-    them.
-    """
+    """The hard limit on queued requests; beyond it, the connection closes after them."""
     connections_max: int = 20_000
     """Open connections across all clients; further ones are closed immediately."""
     handshake_s: float = 10.0

@@ -13,6 +13,7 @@ from .limits import HttpLimits
 from .request import NO_BODY, Body, Flow, Headers, Request
 
 _CONSUMED: Final = FRAMING | {b"host", b"upgrade"}
+"""The headers that the reader must interpret itself."""
 
 
 class RequestParser:
@@ -119,7 +120,7 @@ class RequestParser:
         if body is not NO_BODY and b"expect" in headers.fields:
             if headers.fields[b"expect"].lower() != b"100-continue":
                 raise HttpError(417, "only Expect: 100-continue is supported")
-            body.is_expected = not reader.is_http_10
+            body.expects_continue = not reader.is_http_10
         request = Request(
             method=reader.method.decode(),
             target=reader.target,
@@ -133,5 +134,6 @@ class RequestParser:
         if body is not NO_BODY:
             self._body = body
         elif protocol := reader.upgrade:
-            request.upgrade, self.held = protocol.decode("latin-1").lower(), bytearray()
+            request.upgrade = protocol.decode("latin-1").lower()
+            self.held = bytearray()
         return request

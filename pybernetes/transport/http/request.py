@@ -92,8 +92,8 @@ class Body:
         "_limit",
         "_waiter",
         "declared",
+        "expects_continue",
         "is_complete",
-        "is_expected",
         "size",
     )
 
@@ -102,12 +102,13 @@ class Body:
         self.declared = declared
         """The Content-Length, or None if it is unknown."""
         self.is_complete = declared == 0
-        self.is_expected = False
+        self.expects_continue = False
         """The client is waiting for `100 Continue`."""
         self.size = 0
         self._chunks: list[bytes] = []
         self._error: HttpError | None = None
         self._limit = 0
+        """The size beyond which `feed` wakes the reader."""
         self._waiter: asyncio.Future[None] | None = None
 
     @property
@@ -263,10 +264,10 @@ class Request:
     def query(self) -> list[tuple[str, str]]:
         """The parameters, in their order. Raises HttpError when there are too many."""
         if self._parameters is None:
-            self._parameters = self._parsed() if self._query else []
+            self._parameters = self._parse_query() if self._query else []
         return self._parameters
 
-    def _parsed(self) -> list[tuple[str, str]]:
+    def _parse_query(self) -> list[tuple[str, str]]:
         text = self._query.decode("latin-1")
         if "%" not in text and "+" not in text and "&" not in text:
             name, _, value = text.partition("=")
@@ -290,15 +291,16 @@ class Request:
 def split_target(target: bytes) -> bytes:
     """Return the path and query of a request target in any form. Raises HttpError."""
     if target.startswith(b"/") or target == b"*":
-        found = target
+        path_and_query = target
     else:
         scheme, colon, rest = target.partition(b"://")
         if not colon or scheme.lower() not in (b"http", b"https"):
             raise HttpError(400, "malformed request target")
-        end = min((at for at in (rest.find(b"/"), rest.find(b"?")) if at >= 0), default=len(rest))
-        found = rest[end:]
-        if not found.startswith(b"/"):
-            found = b"/" + found
-    if b"#" in found:
+        positions = (rest.find(b"/"), rest.find(b"?"))
+        host_end = min((position for position in positions if position >= 0), default=len(rest))
+        path_and_query = rest[host_end:]
+        if not path_and_query.startswith(b"/"):
+            path_and_query = b"/" + path_and_query
+    if b"#" in path_and_query:
         raise HttpError(400, "a request target must not have a fragment")
-    return found
+    return path_and_query

@@ -32,7 +32,9 @@ from .request import Request
 
 GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 VERSION: Final = "13"
+KEY_BYTES: Final = 16
 
+# Close codes.
 NORMAL = 1000
 GOING_AWAY = 1001
 PROTOCOL_ERROR = 1002
@@ -109,13 +111,10 @@ class WebSocket:
         """Send a message, waiting while the write buffer is full. Raises Disconnected."""
         if self._engine.state is not ConnectionState.OPEN:
             raise Disconnected("the websocket is closed")
-        await self._duplex.write(
-            self._engine.send(
-                TextMessage(data=message)
-                if isinstance(message, str)
-                else BytesMessage(data=message)
-            )
+        event = (
+            TextMessage(data=message) if isinstance(message, str) else BytesMessage(data=message)
         )
+        await self._duplex.write(self._engine.send(event))
 
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
         """Send a close frame, and wait briefly for the peer's."""
@@ -200,6 +199,6 @@ class WebSocket:
 
 def _is_key(key: bytes) -> bool:
     try:
-        return len(base64.b64decode(key, validate=True)) == 16
+        return len(base64.b64decode(key, validate=True)) == KEY_BYTES
     except binascii.Error:
         return False

@@ -16,6 +16,9 @@ from .frames import Control, Data, FrameReader, HeaderReader, HeaderWriter, Spdy
 STREAMS_MAX: Final = 1_000
 """Maximum concurrent streams; further ones are refused."""
 ID_MASK: Final = frames.ID_MAX
+_ID_BYTES: Final = 4
+_SYN_STREAM_FIXED_BYTES: Final = 10
+"""What precedes the headers: the stream's ID, an associated stream's ID, a priority and a slot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +86,8 @@ class Connection:
         self._streams_max = streams_max
         self._next_id = 2 if is_server else 1
         self._last_id = 0
-        self._parity = 1 if is_server else 0
-        """Clients open the odd-numbered streams."""
+        self._peer_parity = 1 if is_server else 0
+        """The remainder of the peer's IDs, divided by two: clients use the odd ones."""
         self._has_sent_goaway = False
 
     @property
@@ -106,7 +109,7 @@ class Connection:
         """Process received bytes and return the events. Raises SpdyError."""
         events: list[Event] = []
         for frame in self._reader.feed(data):
-            event = self._data(frame) if isinstance(frame, Data) else self._control(frame)
+            event = self._on_data(frame) if isinstance(frame, Data) else self._on_control(frame)
             if event is not None:
                 events.append(event)
         return events
@@ -116,8 +119,9 @@ class Connection:
     def open(self, headers: Mapping[str, str], *, ends: bool = False) -> int:
         """Open a stream and return its ID."""
         stream = self._next_id
-        self._next_id = self._next_id + 2
-        payload = frames.pair(stream, 0) + b"\0\0" + self._headers_out.write(headers)
+        self._next_id += 2
+        fixed_fields = stream.to_bytes(_ID_BYTES, "big").ljust(_SYN_STREAM_FIXED_BYTES, b"\0")
+        payload = fixed_fields + self._headers_out.write(headers)
         self._out.append(frames.control(frames.SYN_STREAM, payload, frames.FIN if ends else 0))
         self._streams[stream] = _Stream(is_local_closed=ends)
         return stream
@@ -125,7 +129,7 @@ class Connection:
     def reply(self, stream: int, headers: Mapping[str, str] | None = None) -> None:
         """Accept a stream that the peer opened."""
         if stream in self._streams:
-            payload = stream.to_bytes(4, "big") + self._headers_out.write(headers or {})
+            payload = stream.to_bytes(_ID_BYTES, "big") + self._headers_out.write(headers or {})
             self._out.append(frames.control(frames.SYN_REPLY, payload))
 
     def send(self, stream: int, data: bytes, *, ends: bool = False) -> None:
@@ -133,10 +137,10 @@ class Connection:
         state = self._streams.get(stream)
         if state is None or state.is_local_closed:
             return
-        chunks = [
-            data[at : at + frames.DATA_BYTES_MAX]
-            for at in range(0, len(data), frames.DATA_BYTES_MAX)
-        ] or ([b""] if ends else [])
+        starts = range(0, len(data), frames.DATA_BYTES_MAX)
+        chunks = [data[start : start + frames.DATA_BYTES_MAX] for start in starts]
+        if ends and not chunks:
+            chunks = [b""]
         for number, chunk in enumerate(chunks, start=1):
             is_last = ends and number == len(chunks)
             self._out.append(frames.data(stream, chunk, ends=is_last))
@@ -161,7 +165,7 @@ class Connection:
 
     # --- receiving ---
 
-    def _data(self, frame: Data) -> Event | None:
+    def _on_data(self, frame: Data) -> Event | None:
         state = self._streams.get(frame.stream)
         if state is None or state.is_remote_closed:
             if frame.stream == 0 or self._is_new(frame.stream):
@@ -174,39 +178,40 @@ class Connection:
             return None
         return DataReceived(frame.stream, frame.data, frame.ends)
 
-    def _control(self, frame: Control) -> Event | None:
+    def _on_control(self, frame: Control) -> Event | None:
         payload = frame.payload
         match frame.kind:
             case frames.SYN_STREAM:
-                return self._opened(frame)
+                return self._on_syn_stream(frame)
             case frames.SYN_REPLY | frames.HEADERS:
                 (stream,) = frames.numbers(payload, 1)
-                headers = self._headers_in.read(payload[4:])
-                return self._headers(stream & ID_MASK, frame, headers)
+                headers = self._headers_in.read(payload[_ID_BYTES:])
+                return self._on_headers(stream & ID_MASK, frame, headers)
             case frames.RST_STREAM:
                 stream, status = frames.numbers(payload, 2)
                 removed_stream = self._streams.pop(stream & ID_MASK, None)
                 return StreamReset(stream & ID_MASK, status) if removed_stream is not None else None
             case frames.PING:
                 (number,) = frames.numbers(payload, 1)
-                if number % 2 == self._parity:  # else it is the reply to our own ping
+                if number % 2 == self._peer_parity:  # else it is the reply to our own ping
                     self.ping(number)
             case frames.GOAWAY:
-                return GoAwayReceived(frames.numbers(payload, 2)[1])
+                _last_stream, status = frames.numbers(payload, 2)
+                return GoAwayReceived(status)
             case frames.SETTINGS:
                 (count,) = frames.numbers(payload, 1)
-                if len(payload) != 4 + 8 * count:
+                if len(payload) != 4 + 8 * count:  # the count, then an ID and a value for each
                     raise SpdyError("malformed settings")
             case frames.WINDOW_UPDATE:
-                frames.numbers(payload, 2)
+                frames.numbers(payload, 2)  # only checked for its length
         return None  # unknown frame types must be ignored
 
-    def _opened(self, frame: Control) -> Event | None:
+    def _on_syn_stream(self, frame: Control) -> Event | None:
         number, _ = frames.numbers(frame.payload, 2)
         stream = number & ID_MASK
-        if len(frame.payload) < 10:
+        if len(frame.payload) < _SYN_STREAM_FIXED_BYTES:
             raise SpdyError("truncated control frame")
-        headers = self._headers_in.read(frame.payload[10:])
+        headers = self._headers_in.read(frame.payload[_SYN_STREAM_FIXED_BYTES:])
         if not self._is_new(stream):
             raise SpdyError(f"stream {stream} cannot be opened")
         self._last_id = stream
@@ -214,12 +219,14 @@ class Connection:
             self._send_reset(stream, frames.REFUSED_STREAM)
             return None
         ends = bool(frame.flags & frames.FIN)
-        state = _Stream(bool(frame.flags & frames.UNIDIRECTIONAL), ends)
+        state = _Stream(
+            is_local_closed=bool(frame.flags & frames.UNIDIRECTIONAL), is_remote_closed=ends
+        )
         self._streams[stream] = state
         self._remove_if_closed(stream)
         return StreamOpened(stream, headers, ends)
 
-    def _headers(self, stream: int, frame: Control, headers: Mapping[str, str]) -> Event | None:
+    def _on_headers(self, stream: int, frame: Control, headers: Mapping[str, str]) -> Event | None:
         state = self._streams.get(stream)
         if state is None:
             return None
@@ -230,7 +237,7 @@ class Connection:
 
     def _is_new(self, stream: int) -> bool:
         """Return whether the peer may open a stream of this number now."""
-        return stream % 2 == self._parity and stream > self._last_id
+        return stream % 2 == self._peer_parity and stream > self._last_id
 
     def _send_reset(self, stream: int, status: int) -> None:
         self._out.append(frames.control(frames.RST_STREAM, frames.pair(stream, status)))

@@ -16,10 +16,18 @@ _WORDS: Final = (
 )
 """Each word is length-prefixed, as in a header block; so are the phrases below."""
 
-_PHRASES: Final = ("200 OK", "version", "HTTP/1.1", "url", "public", "set-cookie", "keep-alive")
+_PHRASES: Final = (
+    "200 OK",
+    "version",
+    "HTTP/1.1",
+    "url",
+    "public",
+    "set-cookie",
+    "keep-alive",
+    "origin",
+)
 
 _REST: Final = (
-    b"origin"
     b"100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505"
     b"203 Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request"
     b"401 Unauthorized403 Forbidden404 Not Found500 Internal Server Error501 Not Implemented"
@@ -34,6 +42,4 @@ def _length_prefixed(word: str) -> bytes:
     return len(word).to_bytes(4, "big") + word.encode()
 
 
-DICTIONARY: Final = (
-    b"".join(map(_length_prefixed, (*_WORDS.split(), *_PHRASES))) + b"\0\0\0\x06" + _REST
-)
+DICTIONARY: Final = b"".join(map(_length_prefixed, (*_WORDS.split(), *_PHRASES))) + _REST

@@ -1,5 +1,9 @@
 """Encodes and decodes SPDY/3.1 frames, with size limits.
 
+A frame starts with two 32-bit words. In a control frame, the first has a set top bit, 15 bits of
+version and 16 bits of type; in a data frame, it is the stream's ID. The second has 8 bits of flags
+and 24 bits of payload length.
+
 Source: SPDY protocol draft 3.1, section 2.
 """
 
@@ -13,22 +17,27 @@ from pybernetes.primitives.dataclass import dataclass
 from .dictionary import DICTIONARY
 
 VERSION: Final = 3
-SYN_STREAM, SYN_REPLY, RST_STREAM, SETTINGS, PING, GOAWAY, HEADERS, WINDOW_UPDATE = (
-    1,
-    2,
-    3,
-    4,
-    6,
-    7,
-    8,
-    9,
-)
+
+# The types of control frames.
+SYN_STREAM = 1
+SYN_REPLY = 2
+RST_STREAM = 3
+SETTINGS = 4
+PING = 6
+GOAWAY = 7
+HEADERS = 8
+WINDOW_UPDATE = 9
+
 FIN: Final = 1
 """Flag: the sender ends its half of the stream."""
 UNIDIRECTIONAL: Final = 2
 
-PROTOCOL_ERROR, INVALID_STREAM, REFUSED_STREAM, CANCEL, INTERNAL_ERROR = 1, 2, 3, 5, 6
-"""RST_STREAM status codes."""
+# The status codes of RST_STREAM.
+PROTOCOL_ERROR = 1
+INVALID_STREAM = 2
+REFUSED_STREAM = 3
+CANCEL = 5
+INTERNAL_ERROR = 6
 
 CONTROL_BYTES_MAX: Final = 64 << 10
 """The control frame size limit; no legitimate control frame is larger."""
@@ -94,10 +103,13 @@ class FrameReader:
         first, second = _HEAD.unpack_from(buffer)
         flags = second >> 24
         size = second & 0xFFFFFF
-        if first >> 31:
+        is_control = first >> 31
+        if is_control:
             return self._control(first, flags, size)
         del buffer[: _HEAD.size]
-        self._stream, self._remaining, self._ends = first, size, bool(flags & FIN)
+        self._stream = first
+        self._remaining = size
+        self._ends = bool(flags & FIN)
         if not size:
             return Data(self._stream, b"", self._ends)
         return self._data_chunk() if buffer else None
@@ -158,10 +170,10 @@ def parse_headers(uncompressed: bytes) -> dict[str, str]:
         (count,) = _U32.unpack_from(uncompressed)
         if count > HEADERS_MAX:
             raise SpdyError("too many headers")
-        at = _U32.size
+        offset = _U32.size
         for _ in range(count):
-            name, at = _text(uncompressed, at)
-            value, at = _text(uncompressed, at)
+            name, offset = _text(uncompressed, offset)
+            value, offset = _text(uncompressed, offset)
             if not name or name in headers:
                 raise SpdyError("empty or duplicate header name")
             headers[name] = value.partition("\0")[0]
@@ -179,12 +191,12 @@ def format_headers(headers: Headers) -> bytes:
     return b"".join(parts)
 
 
-def _text(uncompressed: bytes, at: int) -> tuple[str, int]:
-    (size,) = _U32.unpack_from(uncompressed, at)
-    end = at + _U32.size + size
+def _text(uncompressed: bytes, offset: int) -> tuple[str, int]:
+    (size,) = _U32.unpack_from(uncompressed, offset)
+    end = offset + _U32.size + size
     if end > len(uncompressed):
         raise SpdyError("truncated headers")
-    return uncompressed[at + _U32.size : end].decode("latin-1"), end
+    return uncompressed[offset + _U32.size : end].decode("latin-1"), end
 
 
 def control(kind: int, payload: bytes, flags: int = 0) -> bytes:
