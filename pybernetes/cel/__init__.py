@@ -1,4 +1,7 @@
 """CEL (Common Expression Language) for validation rules and policies, as in Kubernetes 1.36.
 
-Expressions are compiled to closures, and have Kubernetes' costs (ADR 22).
+`environment.py` is the entry point. An expression passes through `lexer.py`, `parser.py` and
+`checker.py`, and `compiler.py` turns it into nested closures. An evaluation has the same cost as in
+Kubernetes, and `estimate.py` predicts the worst case (ADR 22). `standard.py` and `libraries/` have
+the functions.
 """

@@ -13,8 +13,9 @@ from .types import CelType
 from .values import NONE, Optional
 
 Frame = list[Any]
-"""An evaluation frame: the remaining cost budget, followed by the variables."""
+"""The state of one evaluation: the remaining cost budget, then one slot for each variable."""
 Run = Callable[[Frame], Any]
+"""A compiled expression: a closure that computes its value from a frame."""
 
 
 def _double(value: Any) -> Any:
@@ -54,9 +55,11 @@ def reader(kind: CelType) -> Callable[[Any], Any] | None:
     """
     if kind.kind in READ:
         return READ[kind.kind]
-    if kind.kind not in ("list", "map") or (below := reader(kind.parameters[-1])) is None:
+    if kind.kind not in ("list", "map"):
         return None
-    convert = below
+    convert = reader(kind.parameters[-1])
+    if convert is None:
+        return None
     if kind.kind == "list":
         return lambda items: [convert(item) for item in items]
     return lambda entries: {key: convert(value) for key, value in entries.items()}
@@ -74,21 +77,26 @@ def _reject_null(value: Any, key: str) -> None:
 
 
 def field(run: Run, key: str, slot: int | None) -> Run:
-    """Return a closure that reads a field of an object."""
+    """Return a closure that reads a field of an object.
+
+    `run` computes the object. If the object is a variable, its `slot` saves that call.
+    """
     if slot is not None:
-        index = slot
 
         def of_variable(frame: Frame) -> Any:
-            if (found := frame[index].get(key)) is None:
-                _reject_null(frame[index], key)
-            return found
+            value = frame[slot].get(key)
+            if value is None:
+                _reject_null(frame[slot], key)
+            return value
 
         return of_variable
 
     def of_value(frame: Frame) -> Any:
-        if (found := (value := run(frame)).get(key)) is None:
-            _reject_null(value, key)
-        return found
+        obj = run(frame)
+        value = obj.get(key)
+        if value is None:
+            _reject_null(obj, key)
+        return value
 
     return of_value
 
@@ -113,11 +121,11 @@ def item(value: Any, key: Any) -> Any:
             return value[key]
         raise EvaluationError(f"index out of bounds: {key}")
     if type(value) is Optional:
-        return found(value, key)
+        return optional_item(value, key)
     raise EvaluationError("no such overload")
 
 
-def found(value: Any, key: Any) -> Optional:
+def optional_item(value: Any, key: Any) -> Optional:
     """Optional indexing, `a[?b]` and `a.?b`: return the item, or optional.none()."""
     if type(value) is Optional:
         if not value.present:
@@ -150,7 +158,7 @@ def has(value: Any, key: str, *, of_object: bool) -> bool:
 
 def variable(slot: int, kind: CelType) -> Run:
     """Return a closure that reads a variable."""
-    if (read := READ.get(kind.kind)) is None:
+    convert = READ.get(kind.kind)
+    if convert is None:
         return itemgetter(slot)
-    convert = read
     return lambda frame: convert(frame[slot])

@@ -1,9 +1,13 @@
-"""Calls of functions and operators at run time."""
+"""Compiles CEL's function calls and operators into closures, for `compiler.py`.
+
+`runs` are the closures of a call's arguments. Each closure takes a frame, whose first item,
+`frame[0]`, is the remaining cost budget. A constant cost is returned to the compiler, which adds it
+up; a cost that depends on the values is charged to the frame at run time.
+"""
 
 from collections.abc import Callable
 from functools import partial
 from math import ceil
-from operator import eq
 from typing import Any, Final
 
 from . import schematic
@@ -28,9 +32,10 @@ def spender(frame: Frame) -> Spend:
     """Return a function that charges costs to a frame's budget."""
 
     def spend(cost: int) -> None:
-        if (left := frame[0] - cost) < 0:
+        remaining = frame[0] - cost
+        if remaining < 0:
             raise CostExceeded
-        frame[0] = left
+        frame[0] = remaining
 
     return spend
 
@@ -47,16 +52,14 @@ def _size(value: Any) -> int:
 def call(node: Call, runs: list[Run]) -> tuple[Run, int]:
     """Compile a function call; return its closure and its constant cost, or 0."""
     actual = [argument.type for argument in node.arguments]
-    if node.function == "_+_" and (keys := node.arguments[0].type.keys) is not None:
-        merge = partial(schematic.merged, keys)
-        return _counted(merge, lambda result, one, other: 1 + len(result) // 16, runs), 0
-    if len(node.overloads) == 1 and all(
-        map(_matches_statically, actual, node.overloads[0].parameters)
-    ):
-        overload = node.overloads[0]
+    if node.function == "_+_" and actual[0].keys is not None:  # a list of type set or map
+        merge = partial(schematic.merged, actual[0].keys)
+        return _call_and_charge(merge, lambda result, left, right: 1 + len(result) // 16, runs), 0
+    overload = node.overloads[0] if len(node.overloads) == 1 else None
+    if overload and all(map(_matches_statically, actual, overload.parameters)):
         if isinstance(overload.cost, int):
-            return _plain(overload.function, runs), overload.cost
-        return _counted(overload.function, overload.cost, runs), 0
+            return _call_without_charge(overload.function, runs), overload.cost
+        return _call_and_charge(overload.function, overload.cost, runs), 0
     return _dynamic_dispatch(node.overloads, runs), 0
 
 
@@ -69,22 +72,25 @@ def _matches_statically(actual: CelType, expected: CelType) -> bool:
     return all(map(_matches_statically, actual.parameters, expected.parameters))
 
 
-def _plain(function: Callable[..., Any], runs: list[Run]) -> Run:
+def _call_without_charge(function: Callable[..., Any], runs: list[Run]) -> Run:
     match runs:
         case [only]:
             return lambda frame: function(only(frame))
-        case [one, other]:
-            return lambda frame: function(one(frame), other(frame))
+        case [first, second]:
+            return lambda frame: function(first(frame), second(frame))
     return lambda frame: function(*[run(frame) for run in runs])
 
 
-def _counted(function: Callable[..., Any], cost_of: Callable[..., int], runs: list[Run]) -> Run:
+def _call_and_charge(
+    function: Callable[..., Any], cost_of: Callable[..., int], runs: list[Run]
+) -> Run:
     def run(frame: Frame) -> Any:
         values = [run(frame) for run in runs]
         result = function(*values)
-        if (left := frame[0] - cost_of(result, *values)) < 0:
+        remaining = frame[0] - cost_of(result, *values)
+        if remaining < 0:
             raise CostExceeded
-        frame[0] = left
+        frame[0] = remaining
         return result
 
     return run
@@ -99,15 +105,16 @@ def _dynamic_dispatch(overloads: tuple[Overload, ...], runs: list[Run]) -> Run:
         kinds = (*map(type, values),)
         if (implementation := cache.get(kinds)) is None:
             implementation = _matching_overload(overloads, values)
-            if _CONTAINERS.isdisjoint(kinds):
+            if _CONTAINERS.isdisjoint(kinds):  # otherwise the choice depends on the elements too
                 cache[kinds] = implementation
         result = implementation.function(*values)
-        cost_of = implementation.cost
-        if (
-            left := frame[0] - (cost_of if isinstance(cost_of, int) else cost_of(result, *values))
-        ) < 0:
+        cost = implementation.cost
+        if not isinstance(cost, int):
+            cost = cost(result, *values)
+        remaining = frame[0] - cost
+        if remaining < 0:
             raise CostExceeded
-        frame[0] = left
+        frame[0] = remaining
         return result
 
     return run
@@ -131,25 +138,24 @@ def _matching_overload(overloads: tuple[Overload, ...], values: list[Any]) -> Ov
 
 def equality(node: Call, runs: list[Run]) -> tuple[Run, int]:
     """Compile `==` or `!=`; return its closure and its constant cost, or 0."""
-    one, other = runs
+    run_left, run_right = runs
     kind = node.arguments[0].type
-    left, right = (argument.type.kind for argument in node.arguments)
+    left_kind, right_kind = (argument.type.kind for argument in node.arguments)
     is_equal = node.function == "_==_"
-    if (left == right and left in _SCALARS) or {left, right} <= _NUMBERS:
+    are_scalars = left_kind == right_kind and left_kind in _SCALARS
+    are_numbers = {left_kind, right_kind} <= _NUMBERS
+    has_short_string = left_kind == right_kind == "string" and any(map(_is_short, node.arguments))
+    if are_scalars or are_numbers or has_short_string:
         if is_equal:
-            return lambda frame: eq(one(frame), other(frame)), 1
-        return lambda frame: one(frame) != other(frame), 1
-    if left == right == "string" and any(map(_is_short, node.arguments)):
-        if is_equal:
-            return lambda frame: one(frame) == other(frame), 1
-        return lambda frame: one(frame) != other(frame), 1
+            return lambda frame: run_left(frame) == run_right(frame), 1
+        return lambda frame: run_left(frame) != run_right(frame), 1
 
     def run(frame: Frame) -> bool:
-        value = one(frame)
-        match = other(frame)
+        left = run_left(frame)
+        right = run_right(frame)
         spend = spender(frame)
-        spend(ceil(min(_size(value), _size(match)) * TRAVERSAL))
-        return schematic.same(kind, value, match, spend) is is_equal
+        spend(ceil(min(_size(left), _size(right)) * TRAVERSAL))
+        return schematic.same(kind, left, right, spend) is is_equal
 
     return run, 0
 
@@ -159,27 +165,32 @@ def _is_short(node: object) -> bool:
 
 
 def membership(node: Call, runs: list[Run], *, constant: bool) -> tuple[Run, int]:
-    """Compile `a in b`; return its closure and its constant cost, or 0."""
-    one, other = runs
-    value, within = (argument.type for argument in node.arguments)
-    of_same = within.kind == "list" and within.parameters[0].kind == value.kind
-    if constant and of_same and value.kind in _HASHED:
-        members = frozenset(other([0]))
-        return lambda frame: one(frame) in members, 0
+    """Compile `a in b`; return its closure and its constant cost, or 0.
 
-    if of_same and value.kind == "string":
+    `constant` says that `b` is a constant, which can be evaluated now, with an empty frame.
+    """
+    run_needle, run_container = runs
+    needle_type, container_type = (argument.type for argument in node.arguments)
+    is_list_of_same_kind = (
+        container_type.kind == "list" and container_type.parameters[0].kind == needle_type.kind
+    )
+    if constant and is_list_of_same_kind and needle_type.kind in _HASHED:
+        members = frozenset(run_container([0]))
+        return lambda frame: run_needle(frame) in members, 0
 
-        def listed(frame: Frame) -> bool:
-            needle = one(frame)
-            container = other(frame)
+    if is_list_of_same_kind and needle_type.kind == "string":
+
+        def in_strings(frame: Frame) -> bool:
+            needle = run_needle(frame)
+            container = run_container(frame)
             spender(frame)(len(container))
             return needle in container
 
-        return listed, 0
+        return in_strings, 0
 
     def run(frame: Frame) -> bool:
-        needle = one(frame)
-        container = other(frame)
+        needle = run_needle(frame)
+        container = run_container(frame)
         spend = spender(frame)
         if type(container) is not list:
             spend(1)

@@ -1,4 +1,11 @@
-"""The CEL type checker. Source: cel-go checker/checker.go."""
+"""The CEL type checker: it annotates the parser's tree with types and overloads, in place.
+
+It works from the leaves up. A type that is not known yet, such as that of the items of `[]`, is a
+type parameter, which `bindings.fits` binds when it compares types. A node with an error gets the
+type ERROR, which fits everything, so that one mistake is reported once.
+
+Source: cel-go checker/checker.go.
+"""
 
 from collections.abc import Mapping
 from typing import Final
@@ -62,8 +69,8 @@ class _Checker:
         self.used: set[str] = set()
         self.uniform: list[List | Map] = []
         """Lists and maps whose items must be of one type."""
-        self.lenient = 0
-        """Nesting depth of calls whose arguments may be heterogeneous."""
+        self.allows_mixed_types = False
+        """Whether the current node is inside a call whose arguments may be heterogeneous."""
 
     def type_of(self, node: Node) -> CelType:
         """Check a node and return its type, which may contain unresolved type parameters."""
@@ -71,39 +78,38 @@ class _Checker:
             case Literal():
                 pass
             case Call():
-                node.type = self.call(node)
+                node.type = self.check_call(node)
             case Select():
-                node.type = self.select(node)
+                node.type = self.check_select(node)
             case Name():
-                node.type = self.name(node)
+                node.type = self.check_name(node)
             case Logic():
-                node.type = self.logic(node)
+                node.type = self.check_logic(node)
             case Choice():
-                node.type = self.choice(node)
+                node.type = self.check_choice(node)
             case List():
-                node.type = types.list_of(self.joined(node.items) or self.bindings.new())
-                if not self.lenient:
+                node.type = types.list_of(self.common_item_type(node.items) or self.bindings.new())
+                if not self.allows_mixed_types:
                     self.uniform.append(node)
             case Map():
-                keys = [Entry(one.key.at, None, one.key, optional=False) for one in node.entries]
-                key, value = self.joined_pairs(node.entries, keys)
+                key, value = self.common_entry_types(node.entries)
                 node.type = types.map_of(key, value)
-                if not self.lenient:
+                if not self.allows_mixed_types:
                     self.uniform.append(node)
             case Loop():
-                node.type = self.loop(node)
+                node.type = self.check_loop(node)
             case Bind():
-                node.type = self.bind(node)
+                node.type = self.check_bind(node)
             case Make():
-                node.type = self.make(node)
+                node.type = self.check_make(node)
         self.nodes.append(node)
         return node.type
 
-    def resolved(self, node: Node) -> CelType:
+    def resolved_type_of(self, node: Node) -> CelType:
         """Check a node and return its type with the bound type parameters substituted."""
         return self.bindings.resolved(self.type_of(node))
 
-    def name(self, node: Name) -> CelType:
+    def check_name(self, node: Name) -> CelType:
         name = node.name
         if (local := self.locals.get(name)) is not None:
             return local
@@ -115,23 +121,25 @@ class _Checker:
         self.used.add(node.name)
         return declared
 
-    def select(self, node: Select) -> CelType:
-        if not node.test and not node.optional and (dotted := self.dotted(node)):
+    def check_select(self, node: Select) -> CelType:
+        if not node.test and not node.optional and (dotted := self.qualified_name(node)):
             declared = self.scope.named(dotted)
             if declared is not None:
+                # `a.b.c` is one qualified name. An empty `field` tells the compiler to read only
+                # the operand.
                 self.used.add(dotted)
                 node.key = dotted
                 node.operand = Name(at=node.at, name=dotted, type=declared)
                 node.field = ""
                 return declared
-        operand = self.resolved(node.operand)
+        operand = self.resolved_type_of(node.operand)
         wrapped = operand.kind == "optional"
-        field_type = self.field(node, operand.parameters[0] if wrapped else operand)
+        field_type = self.check_field(node, operand.parameters[0] if wrapped else operand)
         if node.test:
             return BOOL
         return types.optional_of(field_type) if wrapped or node.optional else field_type
 
-    def field(self, node: Select, target: CelType) -> CelType:
+    def check_field(self, node: Select, target: CelType) -> CelType:
         node.key = node.field
         if target.kind == "map":
             return target.parameters[1]
@@ -148,7 +156,7 @@ class _Checker:
             self.issues.report(node.at, f"type '{target}' does not support field selection")
         return DYN
 
-    def dotted(self, node: Node) -> str:
+    def qualified_name(self, node: Node) -> str:
         """Return the qualified name `a.b.c` of a select chain, unless `a` is a macro variable."""
         names: list[str] = []
         while isinstance(node, Select) and not node.optional and not node.test:
@@ -158,18 +166,21 @@ class _Checker:
             return ""
         return ".".join([node.name.removeprefix("."), *names[::-1]])
 
-    def call(self, node: Call) -> CelType:
+    def check_call(self, node: Call) -> CelType:
         target = node.arguments[0] if node.member else None
-        if target is not None and (prefix := self.dotted(target)):
+        # `a.b.f(x)` may be a call of the function `a.b.f`, and not of a member of `a.b`.
+        if target is not None and (prefix := self.qualified_name(target)):
             qualified = f"{prefix}.{node.function}"
             if self.scope.overloads.get(qualified):
                 node.function = qualified
                 node.member = False
                 del node.arguments[0]
-        self.lenient += node.function in _MIXED
-        for argument in self.spine(node):
+        outer_lenient = self.allows_mixed_types
+        if node.function in _MIXED:
+            self.allows_mixed_types = True
+        for argument in self.check_left_chain(node):
             self.type_of(argument)
-        self.lenient -= node.function in _MIXED
+        self.allows_mixed_types = outer_lenient
         node.function = node.function.removeprefix(".")
         overloads = self.scope.overloads.get(node.function)
         if not overloads:
@@ -177,10 +188,13 @@ class _Checker:
                 node.at, f"undeclared reference to '{node.function}' (in container '')"
             )
             return ERROR
-        return self.overload(node, overloads)
+        return self.select_overloads(node, overloads)
 
-    def spine(self, node: Call) -> list[Node]:
-        """Iteratively check the left operands of a chain like `a + b + c`; return the rest."""
+    def check_left_chain(self, node: Call) -> list[Node]:
+        """Check the left operands of a chain like `a + b + c`; return the unchecked arguments.
+
+        A long chain is a deep tree, so this uses a loop instead of recursion.
+        """
         calls: list[Call] = []
         first = node.arguments[0] if node.arguments else None
         while isinstance(first, Call) and first.function in ("_+_", "_-_", "_*_"):
@@ -191,30 +205,30 @@ class _Checker:
         self.type_of(first)
         for call in reversed(calls):
             self.type_of(call.arguments[1])
-            call.type = self.overload(call, self.scope.overloads[call.function])
+            call.type = self.select_overloads(call, self.scope.overloads[call.function])
             self.nodes.append(call)
         return node.arguments[1:]
 
-    def overload(self, node: Call, overloads: tuple[Overload, ...]) -> CelType:
+    def select_overloads(self, node: Call, overloads: tuple[Overload, ...]) -> CelType:
         """Select the matching overloads and return their result type."""
         actual = [argument.type for argument in node.arguments]
         matches: list[Overload] = []
         result: CelType | None = None
-        for one in overloads:
-            if one.member != node.member or len(one.parameters) != len(actual):
+        for overload in overloads:
+            if overload.member != node.member or len(overload.parameters) != len(actual):
                 continue
-            if any(map(_differ, actual, one.parameters)):
+            if any(map(_differ, actual, overload.parameters)):
                 continue
-            *expected, returned = self.bindings.instance([*one.parameters, one.result])
+            *expected, returned = self.bindings.instance([*overload.parameters, overload.result])
             if self.bindings.fits(actual, expected):
-                matches.append(one)
+                matches.append(overload)
                 returned = self.bindings.resolved(returned)
                 if result is None:
                     result = returned
                 elif result.kind != "dyn" and returned != result:
                     result = DYN
         if result is None:
-            type_names = [str(self.bindings.resolved(one, final=True)) for one in actual]
+            type_names = [str(self.bindings.resolved(kind, final=True)) for kind in actual]
             receiver = f"{type_names.pop(0)}." if node.member else ""
             self.issues.report(
                 node.at,
@@ -223,11 +237,13 @@ class _Checker:
             )
             return ERROR
         node.overloads = tuple(matches)
-        if node.function == "_+_" and actual[0].keys is not None:
+        if (
+            node.function == "_+_" and actual[0].keys is not None
+        ):  # keep the list's type: set or map
             return actual[0]
         return result
 
-    def logic(self, node: Logic) -> CelType:
+    def check_logic(self, node: Logic) -> CelType:
         for term in node.terms:
             self.expect(term, BOOL)
         return BOOL
@@ -238,32 +254,34 @@ class _Checker:
             actual_type = self.bindings.resolved(node.type)
             self.issues.report(node.at, f"expected type '{expected}' but found '{actual_type}'")
 
-    def choice(self, node: Choice) -> CelType:
+    def check_choice(self, node: Choice) -> CelType:
         actual = [self.type_of(part) for part in (node.test, node.yes, node.no)]
-        one = self.bindings.new()
-        if not self.bindings.fits(actual, [BOOL, one, one]):
+        branch_type = self.bindings.new()
+        if not self.bindings.fits(actual, [BOOL, branch_type, branch_type]):
             type_names = ", ".join(str(self.bindings.resolved(kind, final=True)) for kind in actual)
             self.issues.report(
                 node.at, f"found no matching overload for '_?_:_' applied to '({type_names})'"
             )
             return ERROR
-        return self.bindings.resolved(one)
+        return self.bindings.resolved(branch_type)
 
-    def joined(self, entries: list[Entry]) -> CelType | None:
+    def common_item_type(self, entries: list[Entry]) -> CelType | None:
         """Return the common type of a list's values."""
         common: CelType | None = None
         for entry in entries:
             common = self.join(common, entry)
         return common
 
-    def joined_pairs(self, values: list[Entry], keys: list[Entry]) -> tuple[CelType, CelType]:
+    def common_entry_types(self, entries: list[Entry]) -> tuple[CelType, CelType]:
+        """Return the common type of a map's keys, and that of its values."""
         key = value = None
-        for one, other in zip(keys, values, strict=True):
-            key = self.join(key, one)
-            value = self.join(value, other)
+        for entry in entries:
+            key = self.join(key, Entry(entry.key.at, key=None, value=entry.key, optional=False))
+            value = self.join(value, entry)
         return key or self.bindings.new(), value or self.bindings.new()
 
     def join(self, common: CelType | None, entry: Entry) -> CelType:
+        """Check an entry's value; return its common type with the earlier entries, if any."""
         value_type = self.type_of(entry.value)
         if entry.optional:
             value_type = self.bindings.resolved(value_type)
@@ -280,7 +298,7 @@ class _Checker:
             return more_general(common, value_type)
         return DYN  # rejected later, except as an argument of `format`
 
-    def make(self, node: Make) -> CelType:
+    def check_make(self, node: Make) -> CelType:
         object_type = self.scope.object_type(node.name.removeprefix("."))
         if object_type is None or object_type.fields is None:
             self.issues.report(node.at, f"undeclared reference to '{node.name}' (in container '')")
@@ -300,7 +318,9 @@ class _Checker:
                 entry.key = field.key
         return object_type
 
-    def within(self, names: Mapping[str, CelType], node: Node, expected: CelType | None) -> CelType:
+    def check_within(
+        self, names: Mapping[str, CelType], node: Node, expected: CelType | None
+    ) -> CelType:
         """Check a node with additional local variables in scope."""
         outer = self.locals
         self.locals = {**self.locals, **names}
@@ -312,8 +332,8 @@ class _Checker:
         finally:
             self.locals = outer
 
-    def bind(self, node: Bind) -> CelType:
-        value = self.resolved(node.value)
+    def check_bind(self, node: Bind) -> CelType:
+        value = self.resolved_type_of(node.value)
         if node.optional:
             if value.kind == "optional":
                 value = value.parameters[0]
@@ -325,26 +345,26 @@ class _Checker:
                     f"found no matching overload for 'hasValue' applied to '{value}.()'",
                 )
                 return ERROR
-        body = self.within({node.name: value}, node.body, None)
+        body = self.check_within({node.name: value}, node.body, expected=None)
         if not node.optional:
             return body
         if not node.flat:
             return types.optional_of(body)
         result = types.optional_of(self.bindings.new())
         if not self.bindings.fits([body], [result]):
-            type_names = self.bindings.resolved(body)
+            body_type = self.bindings.resolved(body)
             self.issues.report(
                 node.at,
                 "found no matching overload for '_?_:_' applied to "
-                f"'(bool, {type_names}, optional_type(dyn))'",
+                f"'(bool, {body_type}, optional_type(dyn))'",
             )
         return self.bindings.resolved(result)
 
-    def loop(self, node: Loop) -> CelType:
-        names = self.variables(node)
+    def check_loop(self, node: Loop) -> CelType:
+        names = self.variable_types(node)
         if node.test:
-            self.within(names, node.test, BOOL)
-        item = self.within(names, node.step, None) if node.step else None
+            self.check_within(names, node.test, BOOL)
+        item = self.check_within(names, node.step, expected=None) if node.step else None
         match node.macro:
             case "filter":
                 return types.list_of(names[node.names[0]])
@@ -363,24 +383,25 @@ class _Checker:
                 return self.bindings.resolved(result)
         return BOOL
 
-    def variables(self, node: Loop) -> dict[str, CelType]:
+    def variable_types(self, node: Loop) -> dict[str, CelType]:
         """Return the types of the variables of a macro."""
-        over = self.resolved(node.range)
+        range_type = self.resolved_type_of(node.range)
         variable_types: tuple[CelType, CelType]
-        if over.kind == "list":
-            variable_types = INT, over.parameters[0]
-        elif over.kind == "map":
-            variable_types = over.parameters[0], over.parameters[1]
-        elif over.kind in _UNKNOWN:
-            self.bindings.fits([DYN], [over])
+        if range_type.kind == "list":
+            variable_types = INT, range_type.parameters[0]
+        elif range_type.kind == "map":
+            variable_types = range_type.parameters[0], range_type.parameters[1]
+        elif range_type.kind in _UNKNOWN:
+            self.bindings.fits([DYN], [range_type])
             variable_types = DYN, DYN
         else:
             self.issues.report(
                 node.range.at,
-                f"expression of type '{over}' cannot be range of a comprehension "
+                f"expression of type '{range_type}' cannot be range of a comprehension "
                 "(must be list, map, or dynamic)",
             )
             variable_types = ERROR, ERROR
         if len(node.names) == 1:
-            return {node.names[0]: variable_types[1] if over.kind == "list" else variable_types[0]}
+            key_type, value_type = variable_types
+            return {node.names[0]: value_type if range_type.kind == "list" else key_type}
         return dict(zip(node.names, variable_types, strict=True))

@@ -1,5 +1,8 @@
 """Compiles a type-checked AST into a Python function that reads its variables from a frame.
 
+Each node becomes a closure that takes the frame. A frame is a list: `frame[0]` is the remaining
+cost budget, and each variable has a slot after it.
+
 Unconditional costs are summed at compile time and charged up front; costs that depend on values or
 branches are charged at run time. Source: cel-go interpreter/runtimecost.go and decorators.go, with
 the options of Kubernetes.
@@ -12,7 +15,8 @@ from .access import Frame, Run
 from .calls import call, equality, membership
 from .conversions import NAMES
 from .errors import EvaluationError
-from .logic import choice, logic
+from .logic import Operand, choice, logic
+from .overloads import LIST_CREATE_COST, MAP_CREATE_COST, OBJECT_CREATE_COST
 from .scope import Scope
 from .tree import (
     Bind,
@@ -32,9 +36,8 @@ from .tree import (
 from .types import CelType, optional_of
 from .values import NONE, Object, Optional
 
-_LIST: Final = 10
-_MAP: Final = 30
-_OBJECT: Final = 40
+_FOLDING_BUDGET: Final = 1 << 40
+"""The budget for evaluating a conversion of a constant at compile time: no real limit."""
 _CONTAINER_KINDS: Final = ("list", "map", "object", "optional", "dyn")
 _INDEXES: Final = ("_[_]", "_[?_]")
 
@@ -66,9 +69,15 @@ class Compiled(NamedTuple):
 def compile_tree(tree: Node, scope: Scope) -> Compiled:
     """Compile a checked tree."""
     compiler = _Compiler(scope)
-    code = compiler.value(tree)
+    code = compiler.compile_value(tree)
     shares = compiler.shares and tree.type.kind in _CONTAINER_KINDS
-    return Compiled(code.run, code.cost, tuple(compiler.slots.items()), compiler.size, shares)
+    return Compiled(
+        code.run,
+        code.cost,
+        variables=tuple(compiler.slots.items()),
+        size=compiler.size,
+        shares=shares,
+    )
 
 
 class _Compiler:
@@ -80,7 +89,7 @@ class _Compiler:
         self.size = 1
         self.shares = False
 
-    def slot(self) -> int:
+    def allocate_slot(self) -> int:
         self.size += 1
         return self.size - 1
 
@@ -90,58 +99,61 @@ class _Compiler:
             case Literal(value=value):
                 return _constant(value)
             case Name():
-                return self.name(node)
+                return self.compile_name(node)
             case Select():
-                return self.select(node)
+                return self.compile_select(node)
             case Call():
-                return self.call(node)
+                return self.compile_call(node)
             case Logic():
-                return self.logic(node)
+                return self.compile_logic(node)
             case Choice():
-                return self.choice(node)
+                return self.compile_choice(node)
             case List():
-                return self.list(node)
+                return self.compile_list(node)
             case Map():
-                return self.map(node)
+                return self.compile_map(node)
             case Loop():
-                return self.loop(node)
+                return self.compile_loop(node)
             case Bind():
-                return self.bind(node)
+                return self.compile_bind(node)
             case Make():
-                return self.make(node)
+                return self.compile_make(node)
         raise AssertionError(node)
 
-    def value(self, node: Node) -> Code:
+    def compile_value(self, node: Node) -> Code:
         """Compile a node, converting the contents of lists and maps to CEL values."""
         code = self.compile(node)
         if not code.path or node.type.kind not in ("list", "map"):
             return code
-        if (read := access.reader(node.type)) is None:
+        convert = access.reader(node.type)
+        if convert is None:
             return code
         run = code.run
-        convert = read
         return code._replace(run=lambda frame: convert(run(frame)))
 
-    def name(self, node: Name) -> Code:
+    def compile_name(self, node: Name) -> Code:
         if (slot := self.locals.get(node.name)) is None:
             if (constant := self.scope.constant(node.name)) is not None:
-                return _constant(constant[1])
+                _, value = constant
+                return _constant(value)
             if (slot := self.slots.get(node.name)) is None:
-                slot = self.slots[node.name] = self.slot()
+                slot = self.slots[node.name] = self.allocate_slot()
         return Code(access.variable(slot, node.type), 1, path=True)
 
-    def select(self, node: Select) -> Code:
-        if not node.field and isinstance(node.operand, Name):
-            return self.name(node.operand)
-        of = self.compile(node.operand)
+    def compile_select(self, node: Select) -> Code:
+        if not node.field and isinstance(node.operand, Name):  # a qualified name
+            return self.compile_name(node.operand)
+        operand = self.compile(node.operand)
         kind = node.operand.type
         key = node.key
         inner = kind.parameters[0] if kind.kind == "optional" else kind
-        run = of.run
+        run = operand.run
         if node.test:
             of_object = inner.kind == "object"
-            return Code(lambda frame: access.has(run(frame), key, of_object=of_object), of.cost)
-        cost = of.cost + (1 if of.path else 2)
+            return Code(
+                lambda frame: access.has(run(frame), key, of_object=of_object), operand.cost
+            )
+        cost = operand.cost + (1 if operand.path else 2)
         if node.optional or kind.kind == "optional":
             return Code(_optional_field(run, key, inner, node.type.parameters[0]), cost, path=True)
         if kind.kind == "object":
@@ -150,22 +162,25 @@ class _Compiler:
                 slot = self.locals.get(node.operand.name, self.slots.get(node.operand.name))
             read = access.field(run, key, slot)
         else:
-            read = _entry(run, key)
-        return Code(_converted(read, node.type), cost, path=True)
+            read = _entry_reader(run, key)
+        return Code(_with_conversion(read, node.type), cost, path=True)
 
-    def call(self, node: Call) -> Code:
+    def compile_call(self, node: Call) -> Code:
         if node.function in _INDEXES:
-            return self.index(node)
+            return self.compile_index(node)
         converts = node.function not in ("size", "_==_", "_!=_")
-        codes = [self.value(one) if converts else self.compile(one) for one in node.arguments]
+        codes = [
+            self.compile_value(argument) if converts else self.compile(argument)
+            for argument in node.arguments
+        ]
         cost = sum(code.cost for code in codes)
         if node.function in ("or", "orValue") and node.member and len(codes) == 2:
-            return Code(
-                _fallback(codes[0].run, codes[1], bare=node.function == "orValue"), codes[0].cost
-            )
+            option, fallback = codes
+            run = _fallback(option.run, fallback, bare=node.function == "orValue")
+            return Code(run, option.cost)
         if node.function in ("_==_", "_!=_"):
             if not _is_plain(node):
-                codes = [self.value(one) for one in node.arguments]
+                codes = [self.compile_value(argument) for argument in node.arguments]
             run, call_cost = equality(node, [code.run for code in codes])
         elif node.function == "@in":
             run, call_cost = membership(
@@ -173,22 +188,23 @@ class _Compiler:
             )
         else:
             run, call_cost = call(node, [code.run for code in codes])
-        if node.function in NAMES and all(code.constant for code in codes) and codes:
-            return _constant(run([1 << 40]))
+        is_conversion = node.function in NAMES
+        if is_conversion and codes and all(code.constant for code in codes):
+            return _constant(run([_FOLDING_BUDGET]))
         return Code(run, cost + call_cost)
 
-    def index(self, node: Call) -> Code:
-        of, at = (self.compile(one) for one in node.arguments)
-        run = of.run
-        index = at.run
+    def compile_index(self, node: Call) -> Code:
+        container, subscript = (self.compile(argument) for argument in node.arguments)
+        run = container.run
+        index = subscript.run
         kind = node.arguments[0].type
-        cost = of.cost + at.cost + (1 if of.path else 2) - at.path
+        cost = container.cost + _nested_cost(subscript) + (1 if container.path else 2)
         if node.function == "_[?_]":
-            return Code(
-                _converted_option(lambda f: access.found(run(f), index(f)), node.type),
-                cost,
-                path=True,
-            )
+
+            def optional_item(frame: Frame) -> Optional:
+                return access.optional_item(run(frame), index(frame))
+
+            return Code(_with_optional_conversion(optional_item, node.type), cost, path=True)
         if kind.kind == "map" and node.arguments[1].type.kind == "string":
 
             def entry(frame: Frame) -> Any:
@@ -198,57 +214,61 @@ class _Compiler:
                 except KeyError:
                     raise access.missing(key) from None
 
-            return Code(_converted(entry, node.type), cost, path=True)
-        return Code(_converted(lambda f: access.item(run(f), index(f)), node.type), cost, path=True)
+            return Code(_with_conversion(entry, node.type), cost, path=True)
 
-    def logic(self, node: Logic) -> Code:
+        def item(frame: Frame) -> Any:
+            return access.item(run(frame), index(frame))
+
+        return Code(_with_conversion(item, node.type), cost, path=True)
+
+    def compile_logic(self, node: Logic) -> Code:
         codes = [self.compile(term) for term in node.terms]
-        terms = [(code.run, code.cost) for code in codes]
+        terms = [Operand(code.run, code.cost) for code in codes]
         all_bool = all(term.type.kind == "bool" for term in node.terms)
-        return Code(logic(terms, end=node.either, known=all_bool), codes[0].cost)
+        return Code(logic(terms, stop_at=node.is_or, is_bool=all_bool), codes[0].cost)
 
-    def choice(self, node: Choice) -> Code:
+    def compile_choice(self, node: Choice) -> Code:
         test = self.compile(node.test)
-        yes = self.value(node.yes)
-        no = self.value(node.no)
-        branches = [(code.run, code.cost - code.path) for code in (yes, no)]
-        run, more = choice(test.run, *branches, known=node.test.type.kind == "bool")
-        return Code(run, test.cost + more)
+        yes = self.compile_value(node.yes)
+        no = self.compile_value(node.no)
+        branches = [Operand(code.run, _nested_cost(code)) for code in (yes, no)]
+        run, branch_cost = choice(test.run, *branches, is_bool=node.test.type.kind == "bool")
+        return Code(run, test.cost + branch_cost)
 
-    def entries(self, entries: list[Entry]) -> list[Code]:
-        return [self.value(entry.value) for entry in entries]
+    def compile_entries(self, entries: list[Entry]) -> list[Code]:
+        return [self.compile_value(entry.value) for entry in entries]
 
-    def list(self, node: List) -> Code:
-        codes = self.entries(node.items)
+    def compile_list(self, node: List) -> Code:
+        codes = self.compile_entries(node.items)
         runs = [code.run for code in codes]
-        if any(entry.optional for entry in node.items):
-            marks = [entry.optional for entry in node.items]
-            run: Run = lambda frame: _present(frame, runs, marks)  # noqa: E731
-        elif all(code.constant for code in codes):
+        cost = sum(code.cost for code in codes) + LIST_CREATE_COST
+        optional = [entry.optional for entry in node.items]
+        if any(optional):
+            return Code(lambda frame: _build_list(frame, runs, optional), cost)
+        if all(code.constant for code in codes):
             self.shares = True
             return _constant([run([0]) for run in runs])
-        elif len(runs) == 1:
+        if len(runs) == 1:
             (only,) = runs
-            run = lambda frame: [only(frame)]  # noqa: E731
-        else:
-            run = lambda frame: [run(frame) for run in runs]  # noqa: E731
-        return Code(run, sum(code.cost for code in codes) + _LIST)
+            return Code(lambda frame: [only(frame)], cost)
+        return Code(lambda frame: [run(frame) for run in runs], cost)
 
-    def map(self, node: Map) -> Code:
-        keys = [self.value(entry.key) for entry in node.entries]
-        values = self.entries(node.entries)
+    def compile_map(self, node: Map) -> Code:
+        keys = [self.compile_value(entry.key) for entry in node.entries]
+        values = self.compile_entries(node.entries)
         parts = [
             (key.run, value.run, entry.optional)
             for key, value, entry in zip(keys, values, node.entries, strict=True)
         ]
-        run: Run = lambda frame: _map(frame, parts)  # noqa: E731
-        if all(code.constant for code in (*keys, *values)) and not any(part[2] for part in parts):
+        has_optional = any(entry.optional for entry in node.entries)
+        if all(code.constant for code in (*keys, *values)) and not has_optional:
             self.shares = True
-            return _constant(run([0]))
-        return Code(run, sum(code.cost for code in (*keys, *values)) + _MAP)
+            return _constant(_build_map([0], parts))
+        cost = sum(code.cost for code in (*keys, *values)) + MAP_CREATE_COST
+        return Code(lambda frame: _build_map(frame, parts), cost)
 
-    def make(self, node: Make) -> Code:
-        codes = self.entries(node.fields)
+    def compile_make(self, node: Make) -> Code:
+        codes = self.compile_entries(node.fields)
         parts = [
             (entry.key, code.run, entry.optional)
             for entry, code in zip(node.fields, codes, strict=True)
@@ -266,47 +286,49 @@ class _Compiler:
                     result[key] = evaluated.value
             return result
 
-        return Code(run, sum(code.cost for code in codes) + _OBJECT)
+        return Code(run, sum(code.cost for code in codes) + OBJECT_CREATE_COST)
 
-    def within(self, slots: dict[str, int], node: Node) -> Code:
+    def compile_within(self, slots: dict[str, int], node: Node) -> Code:
         """Compile a node with additional local variables in scope."""
         outer = self.locals
         self.locals = self.locals | slots
-        code = self.value(node)
+        code = self.compile_value(node)
         self.locals = outer
         return code
 
-    def loop(self, node: Loop) -> Code:
-        over = self.compile(node.range)
-        slots = {name: self.slot() for name in node.names}
+    def compile_loop(self, node: Loop) -> Code:
+        """Compile a macro such as `all` or `map`, with the costs of its expansion in cel-go."""
+        collection = self.compile(node.range)
+        slots = {name: self.allocate_slot() for name in node.names}
         indexes = tuple(slots.values())
-        test = self.within(slots, node.test) if node.test else None
-        cost = over.cost + 1
+        test = self.compile_within(slots, node.test) if node.test else None
+        cost = collection.cost + 1
         if node.macro in ("all", "exists") and test:
             is_exists = node.macro == "exists"
             iteration_cost = loops.EXISTS_STEP if is_exists else loops.ALL_STEP
-            each = loops.steps(over.run, indexes, iteration_cost + test.cost)
-            return Code(
-                loops.quantifier(each, test.run, end=is_exists, exit_cost=iteration_cost - 1), cost
+            iterate = loops.steps(collection.run, indexes, iteration_cost + test.cost)
+            run = loops.quantifier(
+                iterate, test.run, stop_at=is_exists, exit_cost=iteration_cost - 1
             )
-        each = loops.steps(over.run, indexes, test.cost if test else 0)
+            return Code(run, cost)
+        iterate = loops.steps(collection.run, indexes, test.cost if test else 0)
         if node.macro == "exists_one" and test:
-            return Code(loops.exactly_one(each, test.run), cost + 1)
-        step = self.within(
-            slots, node.step or Name(at=0, name=node.names[0], type=node.type.parameters[0])
-        )
+            return Code(loops.exactly_one(iterate, test.run), cost + 1)
+        # `filter` has no step: its result is the item itself.
+        step_node = node.step or Name(at=0, name=node.names[0], type=node.type.parameters[0])
+        step = self.compile_within(slots, step_node)
         filter_by = test.run if test else None
         if node.macro in ("transformMap", "transformMapEntry"):
             key = indexes[0] if node.macro == "transformMap" else None
             step_cost = step.cost + (3 if key else 2)
-            return Code(loops.mapping(each, filter_by, key, step.run, step_cost), cost)
-        step_cost = step.cost + loops.APPEND_COST + (0 if step.constant else loops.LIST_CREATE_COST)
-        return Code(loops.listing(each, filter_by, step.run, step_cost), cost)
+            return Code(loops.mapping(iterate, filter_by, key, step.run, step_cost), cost)
+        step_cost = step.cost + loops.APPEND_COST + (0 if step.constant else LIST_CREATE_COST)
+        return Code(loops.listing(iterate, filter_by, step.run, step_cost), cost)
 
-    def bind(self, node: Bind) -> Code:
+    def compile_bind(self, node: Bind) -> Code:
         value = self.compile(node.value)
-        slot = self.slot()
-        body = self.within({node.name: slot}, node.body)
+        slot = self.allocate_slot()
+        body = self.compile_within({node.name: slot}, node.body)
         run_value = value.run
         run = body.run
         if not node.optional:
@@ -317,14 +339,14 @@ class _Compiler:
 
             return Code(bound, value.cost + body.cost)
         flat = node.flat
-        more = value.cost + body.cost + (1 if node.flat else 2)
+        cost_if_present = value.cost + body.cost + (1 if node.flat else 2)
 
         def mapped(frame: Frame) -> Optional:
             option = run_value(frame)
             if not option.present:
                 frame[0] -= 1
                 return NONE
-            frame[0] -= more
+            frame[0] -= cost_if_present
             frame[slot] = option.value
             result = run(frame)
             return result if flat else Optional(result)
@@ -336,19 +358,25 @@ def _constant(value: Any) -> Code:
     return Code(lambda frame: value, 0, constant=True)
 
 
+def _nested_cost(code: Code) -> int:
+    """Return the cost of a subexpression that is an index, or a branch of `? :`."""
+    return code.cost - 1 if code.path else code.cost
+
+
 def _is_plain(node: Call) -> bool:
-    return all(access.reader(one.type) is None for one in node.arguments)
+    """Whether no argument needs a conversion from its JSON form."""
+    return all(access.reader(argument.type) is None for argument in node.arguments)
 
 
-def _converted(run: Run, kind: CelType) -> Run:
+def _with_conversion(run: Run, kind: CelType) -> Run:
     """Wrap a closure to convert its JSON result to the CEL type."""
-    if (read := access.READ.get(kind.kind)) is None:
+    convert = access.READ.get(kind.kind)
+    if convert is None:
         return run
-    convert = read
     return lambda frame: convert(run(frame))
 
 
-def _converted_option(run: Run, kind: CelType) -> Run:
+def _with_optional_conversion(run: Run, kind: CelType) -> Run:
     """Wrap a closure that reads an optional value. If it is absent, the last step is free."""
     read = access.READ.get(kind.parameters[0].kind) if kind.kind == "optional" else None
 
@@ -363,7 +391,7 @@ def _converted_option(run: Run, kind: CelType) -> Run:
     return converted
 
 
-def _entry(run: Run, key: str) -> Run:
+def _entry_reader(run: Run, key: str) -> Run:
     def read(frame: Frame) -> Any:
         value = run(frame)
         if type(value) is dict:
@@ -376,15 +404,17 @@ def _entry(run: Run, key: str) -> Run:
     return read
 
 
-def _optional_field(run: Run, key: str, of: CelType, kind: CelType) -> Run:
-    if of.kind != "object":
-        return _converted_option(lambda frame: access.found(run(frame), key), optional_of(kind))
+def _optional_field(run: Run, key: str, operand_type: CelType, kind: CelType) -> Run:
+    if operand_type.kind != "object":
+        return _with_optional_conversion(
+            lambda frame: access.optional_item(run(frame), key), optional_of(kind)
+        )
 
     def read(frame: Frame) -> Optional:
-        option = access.found(run(frame), key)
+        option = access.optional_item(run(frame), key)
         return NONE if option.value is None else option
 
-    return _converted_option(read, optional_of(kind))
+    return _with_optional_conversion(read, optional_of(kind))
 
 
 def _fallback(first: Run, other: Code, *, bare: bool) -> Run:
@@ -402,7 +432,7 @@ def _fallback(first: Run, other: Code, *, bare: bool) -> Run:
     return either
 
 
-def _present(frame: Frame, runs: list[Run], optional: list[bool]) -> list[Any]:
+def _build_list(frame: Frame, runs: list[Run], optional: list[bool]) -> list[Any]:
     present_values = []
     for run, is_optional in zip(runs, optional, strict=True):
         value = run(frame)
@@ -413,7 +443,7 @@ def _present(frame: Frame, runs: list[Run], optional: list[bool]) -> list[Any]:
     return present_values
 
 
-def _map(frame: Frame, parts: list[tuple[Run, Run, bool]]) -> dict[Any, Any]:
+def _build_map(frame: Frame, parts: list[tuple[Run, Run, bool]]) -> dict[Any, Any]:
     result: dict[Any, Any] = {}
     for key_of, value_of, optional in parts:
         key = key_of(frame)

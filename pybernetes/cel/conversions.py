@@ -5,7 +5,7 @@ Source: the ConvertToType of each type in cel-go.
 
 import re
 from decimal import Decimal
-from math import isfinite
+from math import isfinite, isnan
 from typing import Any, Final
 
 from .errors import EvaluationError
@@ -52,7 +52,7 @@ def _int_of_real(number: float) -> int:
 
 
 def _uint_of_real(number: float) -> Uint:
-    if not isfinite(number) or not -1 < number < 2.0**64 or number < 0:
+    if not 0 <= number < 2.0**64:
         raise EvaluationError("unsigned integer overflow")
     return Uint(number)
 
@@ -83,8 +83,10 @@ def _bool_of_text(text: str) -> bool:
 
 def format_double(number: float) -> str:
     """Format a double with the shortest round-trip digits, like Go's `%g`."""
+    if isnan(number):
+        return "NaN"
     if not isfinite(number):
-        return "NaN" if number != number else "+Inf" if number > 0 else "-Inf"
+        return "+Inf" if number > 0 else "-Inf"
     sign, digit_tuple, exponent = Decimal(repr(number)).normalize().as_tuple()
     power = len(digit_tuple) - 1 + int(exponent)
     if number == 0 or -4 <= power < _PLAIN_DIGITS_MAX:
@@ -157,15 +159,16 @@ _CONVERSIONS: Final = (
         ((UINT, _identity), (DOUBLE, _uint_of_real), (INT, uint64), (STRING, _uint_of_text)),
     ),
 )
+"""Each conversion's name and result type, with a function for each type that it accepts."""
 
 NAMES: Final = frozenset((*(name for name, _, _ in _CONVERSIONS), "bytes", "dyn", "type"))
 """Conversions that are constant-folded when their argument is a constant."""
 
 CONVERSIONS: Final = (
     *(
-        Overload(name, (given,), result, function)
-        for name, result, ways in _CONVERSIONS
-        for given, function in ways
+        Overload(name, (source_type,), result, function)
+        for name, result, sources in _CONVERSIONS
+        for source_type, function in sources
     ),
     Overload(
         "string",
@@ -191,4 +194,4 @@ CONVERSIONS: Final = (
     Overload("dyn", (parameter("A"),), DYN, _identity),
     Overload("type", (parameter("A"),), type_of_type(parameter("A")), type_of),
 )
-"""`dyn` and `type` accept any type."""
+"""The overloads of all conversions. A character takes one to four bytes, hence the estimates."""

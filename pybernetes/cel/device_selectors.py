@@ -41,7 +41,10 @@ def _device() -> CelType:
         "attributes": _by_domain(DYN.sized(VALUE_LENGTH_MAX)),
         "capacity": _by_domain(QUANTITY),
     }
-    return object_of("kubernetes.DRADevice", {k: Field(k, v) for k, v in fields.items()}.get)
+    return object_of(
+        "kubernetes.DRADevice",
+        {name: Field(name, field_type) for name, field_type in fields.items()}.get,
+    )
 
 
 @memoized

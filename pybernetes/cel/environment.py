@@ -1,8 +1,9 @@
 """The CEL environment: compiles expressions into programs and evaluates them.
 
-environment = Environment({"self": types.INT})
-program = environment.compile("self > 2", types.BOOL)
-value, cost = program.evaluate({"self": 3}, budget=1000)
+Example:
+    environment = Environment({"self": types.INT})
+    program = environment.compile("self > 2", types.BOOL)
+    value, cost = program.evaluate({"self": 3}, budget=1000)
 """
 
 from collections.abc import Iterable, Mapping
@@ -46,8 +47,10 @@ class Environment:
         issues = Issues(expression)
         tree = parse(expression, issues, binds="cel.bind" in self.scope.functions.macros)
         try:
-            names = check(tree, self.scope, issues) if tree and not issues.found else frozenset()
             if tree is None or issues.found:
+                raise CompileError(str(issues))
+            names = check(tree, self.scope, issues)
+            if issues.found:
                 raise CompileError(str(issues))
             if expected_type is not None and tree.type != expected_type:
                 raise CompileError(f"must evaluate to {expected_type} but got {tree.type}")
@@ -67,13 +70,18 @@ class Program:
         self._scope = scope
         self.names = names
         """The variables and constants that the expression references."""
-        self._run, self._cost, self._variables, size, self._shares = compile_tree(tree, scope)
-        self._blank = [None] * size
+        compiled = compile_tree(tree, scope)
+        self._run = compiled.run
+        self._constant_cost = compiled.cost
+        self._variables = compiled.variables
+        self._shares = compiled.shares
+        self._empty_frame = [None] * compiled.size
 
     def evaluate(self, values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
         """Return the value and its cost. Raises EvaluationError and CostExceeded."""
-        frame: list[Any] = self._blank.copy()
-        frame[0] = budget - self._cost
+        # A frame holds the remaining cost budget, then the variables.
+        frame: list[Any] = self._empty_frame.copy()
+        frame[0] = budget - self._constant_cost
         try:
             for name, slot in self._variables:
                 if name not in values:
@@ -88,9 +96,12 @@ class Program:
             fault = _evaluation_error(error)
             fault.cost = min(budget, budget - frame[0])
             raise fault from None
-        if (left := frame[0]) < 0:
+        remaining = frame[0]
+        if remaining < 0:
             raise self._exceeded(CostExceeded(), budget)
-        return deep_copy(value, {}) if self._shares else value, budget - left
+        if self._shares:  # the caller must not get the program's own constants to modify
+            value = deep_copy(value, memo={})
+        return value, budget - remaining
 
     def estimate(self, root: CelType | None = None) -> int:
         """Return the worst-case cost, from the size limits of the variables' types.

@@ -19,38 +19,40 @@ Spend = Callable[[int], None]
 """Charges a cost; raises CostExceeded if the budget is exhausted."""
 
 
-def equal(one: Any, other: Any, spend: Spend) -> bool:
+def equal(left: Any, right: Any, spend: Spend) -> bool:
     """Return whether two values are equal, comparing numbers across types."""
-    kind = type(one)
-    kind_of_other = type(other)
-    if kind is kind_of_other:
+    kind = type(left)
+    right_kind = type(right)
+    if kind is right_kind:
         if kind in _PLAIN:
-            return bool(one == other)
+            return bool(left == right)
         if kind is list:
-            spend(len(one) // ITEMS_PER_COST)
-            return _same_items(one, other, spend)
-    elif kind in _NUMBERS and kind_of_other in _NUMBERS:
-        return bool(one == other)
-    if isinstance(one, Mapping):
-        spend(len(one) // ITEMS_PER_COST)
-        return isinstance(other, Mapping) and _same_entries(one, other, spend)
+            spend(len(left) // ITEMS_PER_COST)
+            return _same_items(left, right, spend)
+    elif kind in _NUMBERS and right_kind in _NUMBERS:
+        return bool(left == right)
+    if isinstance(left, Mapping):
+        spend(len(left) // ITEMS_PER_COST)
+        return isinstance(right, Mapping) and _same_entries(left, right, spend)
     if kind is Optional:
-        if kind_of_other is not Optional or one.present != other.present:
+        if right_kind is not Optional or left.present != right.present:
             return False
-        return not one.present or equal(one.value, other.value, spend)
-    return kind_of_other is kind and bool(one == other)
+        return not left.present or equal(left.value, right.value, spend)
+    return right_kind is kind and bool(left == right)
 
 
-def _same_items(one: list[Any], other: list[Any], spend: Spend) -> bool:
-    if len(one) != len(other):
+def _same_items(left: list[Any], right: list[Any], spend: Spend) -> bool:
+    if len(left) != len(right):
         return False
-    return all(equal(item, match, spend) for item, match in zip(one, other, strict=True))
+    return all(
+        equal(item, counterpart, spend) for item, counterpart in zip(left, right, strict=True)
+    )
 
 
-def _same_entries(one: Mapping[Any, Any], other: Mapping[Any, Any], spend: Spend) -> bool:
-    if len(one) != len(other):
+def _same_entries(left: Mapping[Any, Any], right: Mapping[Any, Any], spend: Spend) -> bool:
+    if len(left) != len(right):
         return False
-    return all(has_key(other, key) and equal(one[key], other[key], spend) for key in one)
+    return all(has_key(right, key) and equal(left[key], right[key], spend) for key in left)
 
 
 def contains(items: list[Any], value: Any, spend: Spend) -> bool:

@@ -45,15 +45,16 @@ def escape(name: str) -> str | None:
         return f"__{name}__"
     if not _ALLOWED.fullmatch(name):
         return None
-    return re.sub("__|[./-]", lambda found: _ESCAPES[found[0]], name)
+    return re.sub("__|[./-]", lambda match: _ESCAPES[match[0]], name)
 
 
 def unescape(escaped: str) -> str | None:
     """Return the field name for an escaped identifier; None if the escaping is invalid."""
     if "__" not in escaped:
         return escaped
-    if escaped[2:-2] in RESERVED and escaped == f"__{escaped[2:-2]}__":
-        return escaped[2:-2]
+    word = escaped[2:-2]
+    if word in RESERVED and escaped == f"__{word}__":
+        return word
     if any(sequence not in _UNESCAPES for sequence in _ESCAPED.findall(escaped)):
         return None
     return _ESCAPED.sub(lambda sequence: _UNESCAPES[sequence[0]], escaped)

@@ -10,7 +10,18 @@ from typing import Any, Final, NamedTuple
 
 from pybernetes.primitives.dataclass import dataclass
 
-from .overloads import TRAVERSAL, UNKNOWN, Estimate, Overload, Size, bounded
+from .loops import ALL_STEP, APPEND_COST, EXISTS_STEP
+from .overloads import (
+    LIST_CREATE_COST,
+    MAP_CREATE_COST,
+    OBJECT_CREATE_COST,
+    TRAVERSAL,
+    UNKNOWN,
+    Estimate,
+    Overload,
+    Size,
+    bounded,
+)
 from .tree import (
     Bind,
     Call,
@@ -32,6 +43,22 @@ _SCALARS: Final = frozenset(("bool", "double", "duration", "int", "timestamp", "
 _SIZED: Final = frozenset(("string", "bytes", "list", "map"))
 _ONE: Final = Size(1, 1)
 _ZERO: Final = Size(0, 0)
+_KEYS: Final = 0
+_VALUES: Final = -1
+"""The indexes, in a list's or map's type parameters, of the key type and the value type."""
+
+_LIST_MACRO_COSTS: Final = (LIST_CREATE_COST + 1, LIST_CREATE_COST + APPEND_COST)
+_MACRO_COSTS: Final = {
+    "all": (1, ALL_STEP),
+    "exists": (1, EXISTS_STEP),
+    "exists_one": (2, 2),
+    "filter": _LIST_MACRO_COSTS,
+    "map": _LIST_MACRO_COSTS,
+    "transformList": _LIST_MACRO_COSTS,
+    "transformMap": (MAP_CREATE_COST + 1, 3),
+    "transformMapEntry": (MAP_CREATE_COST + 1, 2),
+}
+"""What each macro's expansion in cel-go costs by itself: (once, for each item)."""
 
 
 class ElementSizes(NamedTuple):
@@ -48,24 +75,25 @@ class NodeEstimate:
     type: CelType
     cost: int = 0
     """The worst-case evaluation cost."""
-    known: Size | None = None
+    known_size: Size | None = None
     """The result size, if the expression itself determines it."""
-    path: CelType | None = None
+    schema_type: CelType | None = None
     """The schema type that the subexpression refers to."""
-    inner: ElementSizes | None = None
+    element_sizes: ElementSizes | None = None
+    """The sizes of the elements, if the expression itself builds the list or map."""
     literal: Any = None
 
     @property
     def size(self) -> Size:
         """Return the size, or the unbounded range if it is unknown."""
-        return self.measured or UNKNOWN
+        return self.size_if_known or UNKNOWN
 
     @property
-    def measured(self) -> Size | None:
+    def size_if_known(self) -> Size | None:
         """Return the size, or None if it is unknown."""
-        if self.known is not None:
-            return self.known
-        if self.path is not None and (most := _max_size(self.path)) is not None:
+        if self.known_size is not None:
+            return self.known_size
+        if self.schema_type is not None and (most := _max_size(self.schema_type)) is not None:
             return Size(0, most)
         return _ONE if _is_scalar(self.type) else None
 
@@ -74,7 +102,7 @@ class NodeEstimate:
         """Return the estimate for each item of a list."""
         if not self.type.parameters:
             return None
-        return NodeEstimate(self.type.parameters[0], path=_element_type(self.path, 0))
+        return NodeEstimate(self.type.parameters[0], schema_type=_element_type(self.schema_type, 0))
 
 
 def _is_scalar(kind: CelType) -> bool:
@@ -87,12 +115,12 @@ def _max_size(declared: CelType) -> int | None:
     return None if declared.kind in _SIZED else 0
 
 
-def _element_type(path: CelType | None, index: int) -> CelType | None:
+def _element_type(schema_type: CelType | None, index: int) -> CelType | None:
     """Return the schema type of a list's or map's elements; map keys have size 0."""
-    if path is None or len(path.parameters) <= index:
+    if schema_type is None or len(schema_type.parameters) <= index:
         return None
-    below = path.parameters[index]
-    return below.sized(0) if path.kind == "map" and index == 0 else below
+    element = schema_type.parameters[index]
+    return element.sized(0) if schema_type.kind == "map" and index == 0 else element
 
 
 def estimate(tree: Node, variables: Mapping[str, CelType], root: CelType | None) -> int:
@@ -100,7 +128,7 @@ def estimate(tree: Node, variables: Mapping[str, CelType], root: CelType | None)
 
     `root` is the type of `self`, in which sizes are looked up.
     """
-    return _Estimator(variables, root).of(tree).cost
+    return _Estimator(variables, root).estimate(tree).cost
 
 
 class _Estimator:
@@ -109,194 +137,237 @@ class _Estimator:
         self.root = root
         self.locals: dict[str, NodeEstimate] = {}
 
-    def of(self, node: Node) -> NodeEstimate:
+    def estimate(self, node: Node) -> NodeEstimate:
         """Return the estimate for a node."""
         match node:
             case Literal(value=value):
                 size = Size(len(value), len(value)) if isinstance(value, str | bytes) else _ONE
-                return NodeEstimate(node.type, known=size, literal=value)
+                return NodeEstimate(node.type, known_size=size, literal=value)
             case Name():
-                return self.name(node)
+                return self.estimate_name(node)
             case Select():
-                return self.select(node)
+                return self.estimate_select(node)
             case Call():
-                return self.call(node)
+                return self.estimate_call(node)
             case Logic():
-                cost = sum(self.of(term).cost for term in node.terms)
+                cost = sum(self.estimate(term).cost for term in node.terms)
                 return NodeEstimate(node.type, bounded(cost))
             case Choice():
-                return self.choice(node)
+                return self.estimate_choice(node)
             case List():
-                return self.list(node)
+                return self.estimate_list(node)
             case Map():
-                return self.map(node)
+                return self.estimate_map(node)
             case Loop():
-                return self.loop(node)
+                return self.estimate_loop(node)
             case Bind():
-                return self.bind(node)
+                return self.estimate_bind(node)
             case Make():
-                cost = 40 + sum(self.of(entry.value).cost for entry in node.fields)
+                cost = OBJECT_CREATE_COST + sum(
+                    self.estimate(entry.value).cost for entry in node.fields
+                )
                 return NodeEstimate(node.type, bounded(cost))
         raise AssertionError(node)
 
-    def name(self, node: Name) -> NodeEstimate:
+    def estimate_name(self, node: Name) -> NodeEstimate:
         if (local := self.locals.get(node.name)) is not None:
-            return NodeEstimate(node.type, 1, local.known, local.path, local.inner)
+            return NodeEstimate(
+                node.type,
+                cost=1,
+                known_size=local.known_size,
+                schema_type=local.schema_type,
+                element_sizes=local.element_sizes,
+            )
         declared = self.variables.get(node.name, self.root)
         if declared is not None and declared.kind == "optional":
             declared = declared.parameters[0]
-        return NodeEstimate(node.type, 1, path=declared)
+        return NodeEstimate(node.type, cost=1, schema_type=declared)
 
-    def select(self, node: Select) -> NodeEstimate:
-        if not node.field:
-            return self.of(node.operand)
-        of = self.of(node.operand)
+    def estimate_select(self, node: Select) -> NodeEstimate:
+        if not node.field:  # a qualified name
+            return self.estimate(node.operand)
+        operand = self.estimate(node.operand)
         if node.test:
-            return NodeEstimate(node.type, of.cost)
+            return NodeEstimate(node.type, operand.cost)
         if node.optional:
-            return NodeEstimate(node.type, bounded(of.cost + 1))
-        step = 1 if of.type.kind in ("map", "object", "parameter") else 0
-        path = of.path
-        if path is not None:
-            if path.kind == "object" and path.fields:
-                field_type = path.fields(node.field)
-                path = field_type.type if field_type else None
+            return NodeEstimate(node.type, bounded(operand.cost + 1))
+        step = 1 if operand.type.kind in ("map", "object", "parameter") else 0
+        schema_type = operand.schema_type
+        if schema_type is not None:
+            if schema_type.kind == "object" and schema_type.fields:
+                field_type = schema_type.fields(node.field)
+                schema_type = field_type.type if field_type else None
             else:
-                path = None
-        return NodeEstimate(node.type, bounded(of.cost + step), path=path)
+                schema_type = None
+        return NodeEstimate(node.type, bounded(operand.cost + step), schema_type=schema_type)
 
-    def call(self, node: Call) -> NodeEstimate:
-        arguments = [self.of(one) for one in node.arguments]
-        arguments_cost = sum(one.cost for one in arguments)
+    def estimate_call(self, node: Call) -> NodeEstimate:
+        arguments = [self.estimate(argument) for argument in node.arguments]
+        arguments_cost = sum(argument.cost for argument in arguments)
         if node.function == "dyn":
             (only,) = arguments
             return NodeEstimate(
-                node.type, bounded(arguments_cost + 1), only.measured, None, only.inner
+                node.type,
+                bounded(arguments_cost + 1),
+                known_size=only.size_if_known,
+                element_sizes=only.element_sizes,
             )
         if node.function in ("_[_]", "_[?_]"):
-            return self.index(node, arguments, arguments_cost)
+            return self.estimate_index(node, arguments, arguments_cost)
         costs = []
         size = None
         for overload in node.overloads:
-            call_estimate = self.overload(overload, arguments)
+            call_estimate = self.estimate_overload(overload, arguments)
             costs.append(call_estimate.cost)
             if call_estimate.size is not None:
                 size = call_estimate.size if size is None else size.union(call_estimate.size)
-        inner = None
-        if node.function == "_+_" and arguments[0].inner and arguments[1].inner:
-            inner = _union(arguments[0].inner, arguments[1].inner)
+        element_sizes = None
+        if node.function == "_+_" and arguments[0].element_sizes and arguments[1].element_sizes:
+            element_sizes = _union(arguments[0].element_sizes, arguments[1].element_sizes)
+        cost = bounded(arguments_cost + max(costs, default=0))
+        return NodeEstimate(node.type, cost, known_size=size, element_sizes=element_sizes)
+
+    def estimate_index(
+        self, node: Call, arguments: list[NodeEstimate], arguments_cost: int
+    ) -> NodeEstimate:
+        container = arguments[0]
+        schema_type = (
+            _element_type(container.schema_type, _VALUES) if node.function == "_[_]" else None
+        )
+        size = container.element_sizes.values if container.element_sizes else None
         return NodeEstimate(
-            node.type, bounded(arguments_cost + max(costs, default=0)), size, None, inner
+            node.type, bounded(arguments_cost + 1), known_size=size, schema_type=schema_type
         )
 
-    def index(self, node: Call, arguments: list[NodeEstimate], arguments_cost: int) -> NodeEstimate:
-        of = arguments[0]
-        path = _element_type(of.path, -1) if node.function == "_[_]" else None
-        return NodeEstimate(
-            node.type, bounded(arguments_cost + 1), of.inner.values if of.inner else None, path
-        )
-
-    def overload(self, overload: Overload, arguments: list[NodeEstimate]) -> Estimate:
+    def estimate_overload(self, overload: Overload, arguments: list[NodeEstimate]) -> Estimate:
         """Return the cost of a call, excluding its arguments."""
         if overload.name in ("_==_", "_!=_"):
-            one, other = arguments
-            if one.type.kind == "opaque" and one.type == other.type:
+            left, right = arguments
+            if left.type.kind == "opaque" and left.type == right.type:
                 return Estimate(1)
-            return Estimate(Size(0, min(one.size.most, other.size.most)).times(TRAVERSAL))
+            return Estimate(Size(0, min(left.size.most, right.size.most)).times(TRAVERSAL))
         if overload.name == "@in":
             return Estimate(arguments[1].size.most if overload.parameters[1].kind == "list" else 1)
         if overload.estimate is not None:
             return overload.estimate(*arguments)
         return Estimate(overload.cost if isinstance(overload.cost, int) else 1)
 
-    def choice(self, node: Choice) -> NodeEstimate:
-        test = self.of(node.test)
-        yes = self.of(node.yes)
-        no = self.of(node.no)
-        inner = _union(yes.inner, no.inner) if yes.inner and no.inner else None
+    def estimate_choice(self, node: Choice) -> NodeEstimate:
+        test = self.estimate(node.test)
+        yes = self.estimate(node.yes)
+        no = self.estimate(node.no)
+        element_sizes = (
+            _union(yes.element_sizes, no.element_sizes)
+            if yes.element_sizes and no.element_sizes
+            else None
+        )
         cost = bounded(test.cost + max(yes.cost, no.cost))
-        return NodeEstimate(node.type, cost, yes.size.union(no.size), None, inner)
-
-    def entries(self, entries: list[Entry]) -> tuple[int, Size]:
-        arguments = [self.of(entry.value) for entry in entries]
-        return sum(one.cost for one in arguments), _range([one.size for one in arguments])
-
-    def list(self, node: List) -> NodeEstimate:
-        cost, values = self.entries(node.items)
-        size = Size(len(node.items), len(node.items))
-        return NodeEstimate(node.type, bounded(cost + 10), size, None, ElementSizes(_ONE, values))
-
-    def map(self, node: Map) -> NodeEstimate:
-        cost, values = self.entries(node.entries)
-        keys = [self.of(entry.key) for entry in node.entries]
-        size = Size(len(keys), len(keys))
-        inner = ElementSizes(_range([key.size for key in keys]), values)
         return NodeEstimate(
-            node.type, bounded(cost + sum(key.cost for key in keys) + 30), size, None, inner
+            node.type, cost, known_size=yes.size.union(no.size), element_sizes=element_sizes
         )
 
-    def variable(self, over: NodeEstimate, index: int) -> NodeEstimate:
-        """Return the estimate for a macro variable: a key (0) or a value (-1)."""
-        known = None
-        if over.inner:
-            known = over.inner.keys if index == 0 else over.inner.values
-        path = self.root if over.path is None else _element_type(over.path, index)
-        return NodeEstimate(DYN, 1, None if path is not None else known, path)
+    def estimate_entries(self, entries: list[Entry]) -> tuple[int, Size]:
+        """Return the total cost of the entries' values, and the range of their sizes."""
+        arguments = [self.estimate(entry.value) for entry in entries]
+        return sum(argument.cost for argument in arguments), _range(
+            [argument.size for argument in arguments]
+        )
 
-    def loop(self, node: Loop) -> NodeEstimate:
-        over = self.of(node.range)
+    def estimate_list(self, node: List) -> NodeEstimate:
+        cost, values = self.estimate_entries(node.items)
+        size = Size(len(node.items), len(node.items))
+        cost = bounded(cost + LIST_CREATE_COST)
+        return NodeEstimate(
+            node.type, cost, known_size=size, element_sizes=ElementSizes(_ONE, values)
+        )
+
+    def estimate_map(self, node: Map) -> NodeEstimate:
+        cost, values = self.estimate_entries(node.entries)
+        keys = [self.estimate(entry.key) for entry in node.entries]
+        size = Size(len(keys), len(keys))
+        element_sizes = ElementSizes(_range([key.size for key in keys]), values)
+        cost = bounded(cost + sum(key.cost for key in keys) + MAP_CREATE_COST)
+        return NodeEstimate(node.type, cost, known_size=size, element_sizes=element_sizes)
+
+    def estimate_variable(self, collection: NodeEstimate, part: int) -> NodeEstimate:
+        """Return the estimate for a macro variable that ranges over _KEYS or _VALUES."""
+        schema_type = (
+            self.root
+            if collection.schema_type is None
+            else _element_type(collection.schema_type, part)
+        )
+        size = None
+        if schema_type is None and collection.element_sizes:
+            size = (
+                collection.element_sizes.keys if part == _KEYS else collection.element_sizes.values
+            )
+        return NodeEstimate(DYN, cost=1, known_size=size, schema_type=schema_type)
+
+    def estimate_loop(self, node: Loop) -> NodeEstimate:
+        collection = self.estimate(node.range)
         outer = self.locals
         if len(node.names) == 1:
-            index = 0 if node.range.type.kind == "map" else -1
-            names = {node.names[0]: self.variable(over, index)}
+            part = _KEYS if node.range.type.kind == "map" else _VALUES
+            names = {node.names[0]: self.estimate_variable(collection, part)}
         else:
-            is_list = node.range.type.kind == "list"
-            key = NodeEstimate(DYN, 1, _ONE) if is_list else self.variable(over, 0)
-            names = dict(zip(node.names, (key, self.variable(over, -1)), strict=True))
+            if node.range.type.kind == "list":
+                key = NodeEstimate(DYN, cost=1, known_size=_ONE)
+            else:
+                key = self.estimate_variable(collection, _KEYS)
+            names = dict(
+                zip(node.names, (key, self.estimate_variable(collection, _VALUES)), strict=True)
+            )
         self.locals = outer | names
-        test = self.of(node.test).cost if node.test else 0
-        step = self.of(node.step) if node.step else None
+        test_cost = self.estimate(node.test).cost if node.test else 0
+        step = self.estimate(node.step) if node.step else None
         if step is None and node.macro == "filter":
             step = self.locals[node.names[0]]
         self.locals = outer
-        start, each, end, inner = _steps(node.macro, test, step)
-        cost = bounded(over.cost + start + end + bounded(over.size.most * bounded(each)))
-        size = over.size if step else _ONE
-        return NodeEstimate(node.type, cost, size, None, inner)
-
-    def bind(self, node: Bind) -> NodeEstimate:
-        value = self.of(node.value)
-        outer = self.locals
-        inside = node.optional
-        bound = NodeEstimate(
-            DYN, 1, None if inside else value.measured, None if inside else value.path, value.inner
+        fixed_cost, item_cost = _MACRO_COSTS[node.macro]
+        item_cost += test_cost + (step.cost if step else 0)
+        cost = bounded(collection.cost + fixed_cost + collection.size.most * item_cost)
+        if step is None:
+            return NodeEstimate(node.type, cost, known_size=_ONE)
+        element_sizes = None
+        if node.macro not in ("transformMap", "transformMapEntry"):
+            element_sizes = ElementSizes(keys=_ONE, values=_ZERO.union(step.size))
+        return NodeEstimate(
+            node.type, cost, known_size=collection.size, element_sizes=element_sizes
         )
+
+    def estimate_bind(self, node: Bind) -> NodeEstimate:
+        """Estimate `cel.bind` or `optMap`, which cel-go expands to a loop over an empty list."""
+        value = self.estimate(node.value)
+        if node.optional:
+            bound = NodeEstimate(DYN, cost=1, element_sizes=value.element_sizes)
+        else:
+            bound = NodeEstimate(
+                DYN,
+                cost=1,
+                known_size=value.size_if_known,
+                schema_type=value.schema_type,
+                element_sizes=value.element_sizes,
+            )
+        outer = self.locals
         self.locals = outer | {node.name: bound}
-        body = self.of(node.body)
+        body = self.estimate(node.body)
         self.locals = outer
-        if not inside:
-            cost = bounded(value.cost + body.cost + 10)
-            return NodeEstimate(node.type, cost, body.measured, None, body.inner)
-        more = 10 + value.cost + 1 + body.cost + (0 if node.flat else 1)
-        return NodeEstimate(node.type, bounded(value.cost + 1 + max(more, 1)))
+        cost = LIST_CREATE_COST + value.cost + body.cost
+        if not node.optional:
+            return NodeEstimate(
+                node.type,
+                bounded(cost),
+                known_size=body.size_if_known,
+                element_sizes=body.element_sizes,
+            )
+        # The expansion evaluates the value once more, and calls `hasValue` and `value` on it.
+        # `optMap` also wraps the result in `optional.of`.
+        cost += value.cost + (2 if node.flat else 3)
+        return NodeEstimate(node.type, bounded(cost))
 
 
-def _steps(
-    macro: str, test: int, step: NodeEstimate | None
-) -> tuple[int, int, int, ElementSizes | None]:
-    """Return a macro's initial, per-item and final costs, and its result's element sizes."""
-    if step is None:
-        if macro == "exists_one":
-            return 0, test + 2, 2, None
-        return 0, test + (4 if macro == "exists" else 3), 1, None
-    if macro in ("transformMap", "transformMapEntry"):
-        return 30, test + step.cost + (3 if macro == "transformMap" else 2), 1, None
-    inner = ElementSizes(_ONE, _ZERO.union(step.size))
-    return 10, test + step.cost + 12, 1, inner
-
-
-def _union(one: ElementSizes, other: ElementSizes) -> ElementSizes:
-    return ElementSizes(one.keys.union(other.keys), one.values.union(other.values))
+def _union(left: ElementSizes, right: ElementSizes) -> ElementSizes:
+    return ElementSizes(left.keys.union(right.keys), left.values.union(right.values))
 
 
 def _range(sizes: list[Size]) -> Size:

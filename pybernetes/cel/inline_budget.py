@@ -16,7 +16,15 @@ if TYPE_CHECKING:
 INLINE_COST_MAX: Final = 50_000
 """Maximum cost on the event loop: a few milliseconds."""
 
-_left: ContextVar[list[int] | None] = ContextVar("cel_cost_left", default=None)
+
+class _Budget:
+    """The cost that a task may still spend on the event loop."""
+
+    def __init__(self) -> None:
+        self.remaining = INLINE_COST_MAX
+
+
+_inline_budget: ContextVar[_Budget | None] = ContextVar("cel_cost_left", default=None)
 
 
 class InlineBudgetExceeded(Exception):
@@ -25,24 +33,24 @@ class InlineBudgetExceeded(Exception):
 
 def begin() -> None:
     """Apply the inline budget to this task's evaluations."""
-    _left.set([INLINE_COST_MAX])
+    _inline_budget.set(_Budget())
 
 
 def end() -> None:
     """Remove the inline budget from this task."""
-    _left.set(None)
+    _inline_budget.set(None)
 
 
 def evaluate(program: "Program", values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
     """Call `Program.evaluate`; raise InlineBudgetExceeded if the inline budget runs out."""
-    left = _left.get()
-    if left is None:
+    inline = _inline_budget.get()
+    if inline is None:
         return program.evaluate(values, budget)
     try:
-        value, cost = program.evaluate(values, min(budget, left[0]))
+        value, cost = program.evaluate(values, min(budget, inline.remaining))
     except CostExceeded:
-        if left[0] < budget:
+        if inline.remaining < budget:
             raise InlineBudgetExceeded from None
         raise
-    left[0] -= cost
+    inline.remaining -= cost
     return value, cost

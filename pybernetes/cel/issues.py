@@ -5,6 +5,9 @@ from typing import Final
 _REPORTED_MAX: Final = 100
 _LINE_LENGTH_MAX: Final = 16384
 """Longer source lines are not quoted."""
+_WIDE_DOT: Final = "\uff0e"
+_WIDE_CARET: Final = "\uff3e"
+"""The marks under characters that are not ASCII, which cel-go takes to be wide."""
 
 
 class Issues:
@@ -13,10 +16,11 @@ class Issues:
     def __init__(self, text: str) -> None:
         self.text = text
         self.found: list[tuple[int, str]] = []
+        """The offset and the message of each error."""
 
-    def report(self, at: int, message: str) -> None:
+    def report(self, offset: int, message: str) -> None:
         """Add an error at a text offset; -1 means no position."""
-        self.found.append((at, message))
+        self.found.append((offset, message))
 
     def __str__(self) -> str:
         """Return the errors in source order, each with its source line and a caret."""
@@ -26,15 +30,16 @@ class Issues:
             lines.append(f"{more} more errors were truncated")
         return "\n".join(lines)
 
-    def _format(self, at: int, message: str) -> str:
-        if at < 0:
+    def _format(self, offset: int, message: str) -> str:
+        if offset < 0:
             return f"ERROR: <input>:-1:0: {message}"
-        start = self.text.rfind("\n", 0, at) + 1
-        number = self.text.count("\n", 0, at) + 1
+        start = self.text.rfind("\n", 0, offset) + 1
+        number = self.text.count("\n", 0, offset) + 1
         line = self.text[start:].split("\n", 1)[0].replace("\t", " ")
-        header = f"ERROR: <input>:{number}:{at - start + 1}: {message}"
+        column = offset - start
+        header = f"ERROR: <input>:{number}:{column + 1}: {message}"
         if len(line) > _LINE_LENGTH_MAX:
             return header
-        before = "".join("." if one < "\x80" else "\uff0e" for one in line[: at - start])
-        mark = "\uff3e" if line[at - start : at - start + 1] >= "\x80" else "^"
+        before = "".join("." if char.isascii() else _WIDE_DOT for char in line[:column])
+        mark = "^" if line[column : column + 1].isascii() else _WIDE_CARET
         return f"{header}\n | {line}\n | {before}{mark}"

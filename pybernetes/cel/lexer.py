@@ -12,6 +12,7 @@ _STRING: Final = rf'''
     |"""(?:{_ESCAPE}|[^\\])*?"""|\'\'\'(?:{_ESCAPE}|[^\\])*?\'\'\'
     |"(?:{_ESCAPE}|[^\\"\n\r])*"|'(?:{_ESCAPE}|[^\\'\n\r])*'
 '''
+"""A string literal: raw, in triple quotes, or in single quotes; one kind on each line."""
 _TOKEN: Final = re.compile(
     rf"""(?>[\t \r\n\f]+|//[^\n]*)*+(?:
     (?P<BYTES>[bB](?:{_STRING}))
@@ -25,6 +26,7 @@ _TOKEN: Final = re.compile(
     |(?P<end>\Z))""",
     re.VERBOSE,
 )
+"""Whitespace and comments, then one token. The groups have the grammar's names."""
 _INVALID_TOKEN: Final = re.compile(
     rf"""(?>[\t \r\n\f]+|//[^\n]*)*+((?:"(?:{_ESCAPE}|[^\\"\n\r])*|'(?:{_ESCAPE}|[^\\'\n\r])*)
     (?:\\(?:[xX][0-9a-fA-F]?|u[0-9a-fA-F]{{0,3}}|U[0-9a-fA-F]{{0,7}}|[0-3][0-7]?)?)?(?s:.)?
@@ -47,37 +49,37 @@ class Token(NamedTuple):
     kind: str
     text: str
     at: int
+    """The offset of its first character."""
 
 
 def tokens(text: str, report: Callable[[int, str], None]) -> list[Token]:
     """Return the tokens, ending with `<EOF>`. Unrecognized text is reported and skipped."""
     scanned_tokens: list[Token] = []
-    at = 0
+    offset = 0
     while True:
-        match = _TOKEN.match(text, at)
+        match = _TOKEN.match(text, offset)
         if match is None:
-            invalid = _INVALID_TOKEN.match(text, at)
+            invalid = _INVALID_TOKEN.match(text, offset)
             if invalid is None:
                 return [*scanned_tokens, Token("<EOF>", "<EOF>", len(text))]
             report(invalid.start(1), f"Syntax error: token recognition error at: '{invalid[1]}'")
-            at = invalid.end()
+            offset = invalid.end()
             continue
-        kind = str(match.lastgroup)
-        if kind == "end":
+        group = str(match.lastgroup)
+        if group == "end":
             return [*scanned_tokens, Token("<EOF>", "<EOF>", len(text))]
-        word = match[kind]
-        if kind == "sign" or word in _KEYWORDS:
-            kind = word
-        scanned_tokens.append(Token(kind, word, match.start(str(match.lastgroup))))
-        at = match.end()
+        word = match[group]
+        kind = word if group == "sign" or word in _KEYWORDS else group
+        scanned_tokens.append(Token(kind, word, match.start(group)))
+        offset = match.end()
 
 
 def _body(literal: str) -> tuple[str, bool]:
     """Return the text between a literal's quotes, and whether the literal is raw."""
     raw = literal[0] in "rR"
     quoted = literal[1:] if raw else literal
-    ends = 3 if len(quoted) >= 6 and quoted[:3] in ('"""', "'''") else 1
-    return quoted[ends:-ends].replace("\r\n", "\n").replace("\r", "\n"), raw
+    quote_length = 3 if len(quoted) >= 6 and quoted[:3] in ('"""', "'''") else 1
+    return quoted[quote_length:-quote_length].replace("\r\n", "\n").replace("\r", "\n"), raw
 
 
 def string(literal: str) -> str:
@@ -87,11 +89,12 @@ def string(literal: str) -> str:
 
 
 def _character(escape: re.Match[str]) -> str:
-    octal, by_byte, code_point, simple = escape.groups()
+    octal, hex_digits, code_point, simple = escape.groups()
     if simple:
         return _SIMPLE.get(simple, simple)
-    number = int(octal, 8) if octal else int(by_byte or code_point[1:], 16)
-    if number > 0x10FFFF or 0xD800 <= number < 0xE000:
+    number = int(octal, 8) if octal else int(hex_digits or code_point[1:], 16)
+    is_surrogate = 0xD800 <= number < 0xE000
+    if number > 0x10FFFF or is_surrogate:
         raise ValueError("invalid unicode code point")
     return chr(number)
 
@@ -102,13 +105,14 @@ def bytes_of(literal: str) -> bytes:
     encoded = body.encode()
     if raw or b"\\" not in encoded:
         return encoded
+    # A Unicode escape is not allowed in bytes, unless its backslash is itself escaped.
     if re.search(rb"(?<!\\)(?:\\\\)*\\[uU]", encoded):
         raise ValueError("unable to unescape string")
     return _BYTE_ESCAPED.sub(_byte, encoded)
 
 
 def _byte(escape: re.Match[bytes]) -> bytes:
-    octal, by_byte, simple = escape.groups()
+    octal, hex_digits, simple = escape.groups()
     if simple:
         return _SIMPLE.get(simple.decode("latin1"), simple.decode("latin1")).encode("latin1")
-    return bytes((int(octal, 8) if octal else int(by_byte, 16),))
+    return bytes((int(octal, 8) if octal else int(hex_digits, 16),))

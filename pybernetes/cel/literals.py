@@ -26,13 +26,14 @@ def check_uniform(nodes: Iterable[List | Map], issues: Issues) -> None:
     """Report list and map literals with items of different types."""
     for node in nodes:
         if isinstance(node, List):
-            _compare([(one.value, one.optional) for one in node.items], issues)
+            _compare([(entry.value, entry.optional) for entry in node.items], issues)
         else:
-            _compare([(one.key, False) for one in node.entries], issues)
-            _compare([(one.value, one.optional) for one in node.entries], issues)
+            _compare([(entry.key, False) for entry in node.entries], issues)
+            _compare([(entry.value, entry.optional) for entry in node.entries], issues)
 
 
 def _compare(items: list[tuple[Node, bool]], issues: Issues) -> None:
+    """Report the first item whose type differs. Each item comes with whether it is optional."""
     expected = None
     for node, optional in items:
         kind = node.type.parameters[0] if optional and node.type.parameters else node.type
@@ -47,7 +48,8 @@ def check_literals(nodes: Iterable[Node], issues: Issues) -> None:
     for node in nodes:
         if not isinstance(node, Call) or node.function not in _CHECKS:
             continue
-        literal = node.arguments[node.member] if len(node.arguments) > node.member else None
+        index = 1 if node.member else 0  # skip the receiver
+        literal = node.arguments[index] if index < len(node.arguments) else None
         if isinstance(literal, Literal):
             try:
                 _CHECKS[node.function](literal.value)

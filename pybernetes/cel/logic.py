@@ -1,76 +1,89 @@
-"""`&&`, `||` and `? :` at run time."""
+"""Compiles CEL's `&&`, `||` and `? :` into closures, for `compiler.py`.
 
-from typing import Any
+An operand is charged only if it is evaluated: its cost is taken from `frame[0]`, the remaining
+budget. Unlike in Python, an error in one operand of `&&` or `||` is dropped if another operand
+decides the result.
+"""
+
+from typing import Any, NamedTuple
 
 from .access import Frame, Run
-from .loops import FAULTS, truth
+from .loops import FAULTS, require_bool
 
 
-def logic(terms: list[tuple[Run, int]], *, end: bool, known: bool) -> Run:
-    """Compile `||` (short-circuits on `true`) or `&&`. `known`: all terms are statically bool.
+class Operand(NamedTuple):
+    """A compiled subexpression and the cost of evaluating it."""
 
-    Each term is a closure and its cost; the caller charges the cost of the first.
+    run: Run
+    cost: int
+
+
+def logic(terms: list[Operand], *, stop_at: bool, is_bool: bool) -> Run:
+    """Compile `||`, which stops at `true`, or `&&`, which stops at `false`.
+
+    `is_bool` says that the checker has found all terms to be bool. The caller charges the cost of
+    the first term.
     """
-    if len(terms) == 2 and known:
-        return _two(terms[0][0], *terms[1], end=end)
+    if len(terms) == 2 and is_bool:
+        left, right = terms
+        return _two_terms(left.run, right.run, right.cost, stop_at=stop_at)
     first, *rest = terms
-    other = not end
+    charged_terms = (Operand(first.run, cost=0), *rest)
+    otherwise = not stop_at
 
     def run(frame: Frame) -> Any:
         first_error: Exception | None = None
-        for term, cost in ((first[0], 0), *rest):
+        for term, cost in charged_terms:
             frame[0] -= cost
             try:
                 term_value = term(frame)
-                if term_value is end:
-                    return end
-                if term_value is not other:
-                    truth(term_value)
+                if term_value is stop_at:
+                    return stop_at
+                if term_value is not otherwise:
+                    require_bool(term_value)
             except FAULTS as error:
                 first_error = first_error or error
         if first_error:
             raise first_error
-        return other
+        return otherwise
 
     return run
 
 
-def _two(left: Run, right: Run, cost: int, *, end: bool) -> Run:
-    """Fast path for two terms."""
+def _two_terms(left: Run, right: Run, right_cost: int, *, stop_at: bool) -> Run:
+    """Compile the most common case without a loop."""
 
     def run(frame: Frame) -> Any:
         try:
-            if left(frame) is end:
-                return end
+            if left(frame) is stop_at:
+                return stop_at
         except FAULTS:
-            frame[0] -= cost
-            if right(frame) is end:
-                return end
+            frame[0] -= right_cost
+            if right(frame) is stop_at:
+                return stop_at
             raise
-        frame[0] -= cost
+        frame[0] -= right_cost
         return right(frame)
 
     return run
 
 
-def choice(test: Run, yes: tuple[Run, int], no: tuple[Run, int], *, known: bool) -> tuple[Run, int]:
-    """Compile `test ? yes : no`; return its closure and its minimum cost."""
-    run_yes = yes[0]
-    run_no = no[0]
-    if not known:
-        run_test = test
-        test = lambda frame: truth(run_test(frame))  # noqa: E731
-    least = min(yes[1], no[1])
-    if yes[1] == no[1]:
-        return lambda frame: run_yes(frame) if test(frame) else run_no(frame), least
-    more_yes = yes[1] - least
-    more_no = no[1] - least
+def choice(test: Run, yes: Operand, no: Operand, *, is_bool: bool) -> tuple[Run, int]:
+    """Compile `test ? yes : no`; return its closure and the cost of the cheaper branch."""
+    run_test = test if is_bool else lambda frame: require_bool(test(frame))
+    run_yes = yes.run
+    run_no = no.run
+    least = min(yes.cost, no.cost)
+    if yes.cost == no.cost:
+        return lambda frame: run_yes(frame) if run_test(frame) else run_no(frame), least
+    extra_for_yes = yes.cost - least
+    extra_for_no = no.cost - least
 
     def run(frame: Frame) -> Any:
-        if test(frame):
-            frame[0] -= more_yes
+        if run_test(frame):
+            frame[0] -= extra_for_yes
             return run_yes(frame)
-        frame[0] -= more_no
+        frame[0] -= extra_for_no
         return run_no(frame)
 
     return run, least

@@ -14,14 +14,18 @@ _QUANTIFIERS: Final = {
     "exists_one": "exists_one",
     "existsOne": "exists_one",
 }
+_TRANSFORMS: Final = ("transformList", "transformMap", "transformMapEntry")
 _ACCUMULATOR: Final = "__result__"
 _SORTED: Final = "@__sortBy_input__"
 
 
 def expand(
-    at: int, function: str, arguments: list[Node], issues: Issues, *, member: bool, binds: bool
+    offset: int, function: str, arguments: list[Node], issues: Issues, *, member: bool, binds: bool
 ) -> Node | None:
-    """Expand a macro call; return None if the call is not a macro."""
+    """Expand a macro call; return None if the call is not a macro.
+
+    With `member`, the first argument is the receiver. `binds` enables `cel.bind`.
+    """
     if not member:
         if function != "has" or len(arguments) != 1:
             return None
@@ -29,62 +33,68 @@ def expand(
         if not isinstance(tested, Select) or tested.test:
             issues.report(tested.at, "invalid argument to has() macro")
             return tested
-        return Select(at=at, operand=tested.operand, field=tested.field, test=True)
+        return Select(at=offset, operand=tested.operand, field=tested.field, test=True)
     target = arguments[0]
     operands = arguments[1:]
     match function, operands:
         case "bind", [name, value, body] if binds and isinstance(target, Name):
             if target.name != "cel":
                 return None
-            names = _names(issues, [name], "cel.bind() variable names must be simple identifiers")
-            return Bind(at=at, name=names[0], value=value, body=body)
+            names = _variable_names(
+                issues, [name], "cel.bind() variable names must be simple identifiers"
+            )
+            return Bind(at=offset, name=names[0], value=value, body=body)
         case "optMap" | "optFlatMap", [name, body]:
-            names = _names(
+            names = _variable_names(
                 issues, [name], f"{function}() variable name must be a simple identifier"
             )
             flat = function == "optFlatMap"
-            return Bind(at=at, name=names[0], value=target, body=body, optional=True, flat=flat)
+            return Bind(at=offset, name=names[0], value=target, body=body, optional=True, flat=flat)
         case "sortBy", [name, key]:
-            names = _names(issues, [name], "argument is not an identifier")
-            return _sorted(at, target, names, key)
-    return _loop(at, function, target, operands, issues)
+            names = _variable_names(issues, [name], "argument is not an identifier")
+            return _expand_sort_by(offset, target, names, key)
+    return _expand_loop(offset, function, target, operands, issues)
 
 
-def _sorted(at: int, target: Node, names: tuple[str, ...], key: Node) -> Node:
+def _expand_sort_by(offset: int, target: Node, names: tuple[str, ...], key: Node) -> Node:
     """Expand `sortBy`: compute the keys, then sort the list by them."""
     keys = Loop(
-        at=at, macro="map", range=Name(at=at, name=_SORTED), names=names, test=None, step=key
+        at=offset,
+        macro="map",
+        range=Name(at=offset, name=_SORTED),
+        names=names,
+        test=None,
+        step=key,
     )
-    arguments = [Name(at=at, name=_SORTED), keys]
-    body = Call(at=at, function="@sortByAssociatedKeys", arguments=arguments, member=True)
-    return Bind(at=at, name=_SORTED, value=target, body=body)
+    arguments = [Name(at=offset, name=_SORTED), keys]
+    body = Call(at=offset, function="@sortByAssociatedKeys", arguments=arguments, member=True)
+    return Bind(at=offset, name=_SORTED, value=target, body=body)
 
 
-def _loop(
-    at: int, function: str, target: Node, operands: list[Node], issues: Issues
+def _expand_loop(
+    offset: int, function: str, target: Node, operands: list[Node], issues: Issues
 ) -> Node | None:
+    """Expand a comprehension: its variables come first, then an optional filter, then a step."""
     match function, operands:
         case "all" | "exists" | "exists_one" | "existsOne", [*names, body] if 0 < len(names) < 3:
             macro = _QUANTIFIERS[function]
-            variable_names = _names(issues, names, "argument must be a simple name")
-            return Loop(at=at, macro=macro, range=target, names=variable_names, test=body)
+            variable_names = _variable_names(issues, names, "argument must be a simple name")
+            return Loop(at=offset, macro=macro, range=target, names=variable_names, test=body)
         case "filter", [name, body]:
-            variable_names = _names(issues, [name], "argument is not an identifier")
-            return Loop(at=at, macro="filter", range=target, names=variable_names, test=body)
+            variable_names = _variable_names(issues, [name], "argument is not an identifier")
+            return Loop(at=offset, macro="filter", range=target, names=variable_names, test=body)
         case "map", [name, *tests, step] if len(tests) < 2:
-            variable_names = _names(issues, [name], "argument is not an identifier")
-        case "transformList" | "transformMap" | "transformMapEntry", [one, two, *tests, step] if (
-            len(tests) < 2
-        ):
-            variable_names = _names(issues, [one, two], "argument must be a simple name")
+            variable_names = _variable_names(issues, [name], "argument is not an identifier")
+        case _, [key, value, *tests, step] if function in _TRANSFORMS and len(tests) < 2:
+            variable_names = _variable_names(issues, [key, value], "argument must be a simple name")
         case _:
             return None
     test = tests[0] if tests else None
-    return Loop(at=at, macro=function, range=target, names=variable_names, test=test, step=step)
+    return Loop(at=offset, macro=function, range=target, names=variable_names, test=test, step=step)
 
 
-def _names(issues: Issues, operands: list[Node], problem: str) -> tuple[str, ...]:
-    """Return the variables that a macro declares."""
+def _variable_names(issues: Issues, operands: list[Node], problem: str) -> tuple[str, ...]:
+    """Return the variables that a macro declares; report `problem` for one that is no name."""
     names = tuple(node.name if isinstance(node, Name) else "" for node in operands)
     for node, name in zip(operands, names, strict=True):
         if not name:

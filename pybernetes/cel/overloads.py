@@ -27,6 +27,9 @@ TRAVERSAL: Final = 0.1
 """The cost of reading one character of a string."""
 PATTERN: Final = 0.25
 """The matching cost factor per character of a regular expression."""
+LIST_CREATE_COST: Final = 10
+MAP_CREATE_COST: Final = 30
+OBJECT_CREATE_COST: Final = 40
 
 
 class Size(NamedTuple):

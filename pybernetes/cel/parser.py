@@ -1,9 +1,17 @@
-"""The CEL parser: text to AST. Source: the grammar of cel-go, parser/gen/CEL.g4."""
+"""The CEL parser: text to AST, by recursive descent.
+
+The parser's methods are named for the part of the grammar that they parse. Its error messages
+imitate ANTLR, which cel-go uses: a token is "extraneous" if parsing can go on without it, and
+otherwise "mismatched". `expecting` is the list of tokens that such a message names.
+
+Source: the grammar of cel-go, parser/gen/CEL.g4.
+"""
 
 from collections.abc import Callable
 from typing import Any, Final
 
 from . import macros
+from .escaping import RESERVED
 from .issues import Issues
 from .lexer import Token, bytes_of, string, tokens
 from .tree import Call, Choice, Entry, List, Literal, Logic, Make, Map, Name, Node, Select
@@ -15,31 +23,6 @@ LENGTH_MAX: Final = 100_000
 DEPTH_MAX: Final = 250
 """Maximum nesting depth, as in cel-go."""
 
-_RESERVED: Final = frozenset(
-    [
-        "as",
-        "break",
-        "const",
-        "continue",
-        "else",
-        "false",
-        "for",
-        "function",
-        "if",
-        "import",
-        "in",
-        "let",
-        "loop",
-        "package",
-        "namespace",
-        "null",
-        "return",
-        "true",
-        "var",
-        "void",
-        "while",
-    ]
-)
 _LEVELS: Final = (("<", "<=", ">=", ">", "==", "!=", "in"), ("+", "-"), ("*", "/", "%"))
 _OPERATORS: Final = {
     sign: (level, "@in" if sign == "in" else f"_{sign}_")
@@ -47,7 +30,7 @@ _OPERATORS: Final = {
     for sign in signs
 }
 """The precedence of each operator, and the function that it calls."""
-_NONE: Final = (-1, "")
+_NO_OPERATOR: Final = (-1, "")
 
 _EXPRESSION_STARTS: Final = frozenset(
     (
@@ -71,7 +54,7 @@ _EXPRESSION_STARTS: Final = frozenset(
 _NAMED: Final = ", NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}"
 _EXPRESSION: Final = "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null'" + _NAMED
 _FIELD: Final = "{'}', ',', '?', IDENTIFIER, ESC_IDENTIFIER}"
-_FIRST: Final = {
+_AFTER_BRACKET: Final = {
     ")": "{'[', '{', '(', ')', '.', '-', '!', 'true', 'false', 'null'" + _NAMED,
     "]": "{'[', ']', '{', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED,
     "}": "{'[', '{', '}', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null'" + _NAMED,
@@ -105,7 +88,7 @@ def parse(text: str, issues: Issues, *, binds: bool = False) -> Node | None:
     except _Aborted:
         return None
     except RecursionError:
-        parser.too_deep()
+        parser.report_too_deep()
         return None
 
 
@@ -114,6 +97,7 @@ class _Parser:
         self.issues = issues
         self.binds = binds
         self.tokens = tokens(text, issues.report)[::-1]
+        """The tokens after `next`, reversed: `tokens[-1]` is the one that follows it."""
         self.next = self.tokens.pop()
 
     def parse_all(self) -> Node:
@@ -135,6 +119,13 @@ class _Parser:
             self.next = self.tokens.pop()
         return token
 
+    def accept(self, kind: str) -> bool:
+        """Take the next token if it is of this kind; return whether it was."""
+        if self.next.kind != kind:
+            return False
+        self.take()
+        return True
+
     def expect(self, kind: str, expecting: str = "") -> Token:
         if self.next.kind != kind:
             if self.tokens and self.tokens[-1].kind == kind:
@@ -145,55 +136,57 @@ class _Parser:
                 raise _Aborted
         return self.take()
 
-    def expression(self, first: str = _EXPRESSION) -> Node:
-        test = self.either(first)
+    def expression(self, expecting: str = _EXPRESSION) -> Node:
+        test = self.logic(expecting)
         if self.next.kind != "?":
             return test
-        at = self.take().at
-        yes = self.either()
+        offset = self.take().at
+        yes = self.logic()
         self.expect(":")
-        return Choice(at=at, test=test, yes=yes, no=self.expression())
+        return Choice(at=offset, test=test, yes=yes, no=self.expression())
 
-    def either(self, first: str = _EXPRESSION) -> Node:
+    def logic(self, expecting: str = _EXPRESSION) -> Node:
         """Parse `a && b || c && d`; one method handles both levels to save stack frames."""
         options: list[Node] = []
-        at = either_at = -1
+        offset = or_offset = -1
         while True:
-            terms = [self.binary(0, first)]
+            terms = [self.binary(0, expecting)]
             while self.next.kind == "&&":
-                at = self.take().at
+                offset = self.take().at
                 terms.append(self.binary(0))
-            options.append(terms[0] if len(terms) == 1 else Logic(at=at, either=False, terms=terms))
+            options.append(
+                terms[0] if len(terms) == 1 else Logic(at=offset, is_or=False, terms=terms)
+            )
             if self.next.kind != "||":
                 break
-            either_at = self.take().at
-        return options[0] if len(options) == 1 else Logic(at=either_at, either=True, terms=options)
+            or_offset = self.take().at
+        return options[0] if len(options) == 1 else Logic(at=or_offset, is_or=True, terms=options)
 
-    def binary(self, level: int, first: str = _EXPRESSION) -> Node:
-        left = self.unary(first)
+    def binary(self, level: int, expecting: str = _EXPRESSION) -> Node:
+        left = self.unary(expecting)
         return self.operators(left, level) if self.next.kind in _OPERATORS else left
 
     def operators(self, left: Node, level: int) -> Node:
         """Parse left-associative operators whose precedence is at least `level`."""
         for _ in range(DEPTH_MAX):
-            operator_precedence, function = _OPERATORS.get(self.next.kind, _NONE)
+            operator_precedence, function = _OPERATORS.get(self.next.kind, _NO_OPERATOR)
             if operator_precedence < level:
                 return left
-            at = self.take().at
+            offset = self.take().at
             right = self.unary()
-            while _OPERATORS.get(self.next.kind, _NONE)[0] > operator_precedence:
+            while _OPERATORS.get(self.next.kind, _NO_OPERATOR)[0] > operator_precedence:
                 right = self.operators(right, operator_precedence + 1)
-            left = Call(at=at, function=function, arguments=[left, right])
-        raise self.too_deep()
+            left = Call(at=offset, function=function, arguments=[left, right])
+        raise self.report_too_deep()
 
-    def too_deep(self) -> _Aborted:
+    def report_too_deep(self) -> _Aborted:
         self.issues.report(-1, f"expression recursion limit exceeded: {DEPTH_MAX}")
         return _Aborted()
 
-    def unary(self, first: str = _EXPRESSION) -> Node:
+    def unary(self, expecting: str = _EXPRESSION) -> Node:
         sign = self.next
         if sign.kind not in ("!", "-"):
-            return self.member(self.primary(first))
+            return self.member(self.primary(expecting))
         if sign.kind == "-" and self.tokens[-1].kind in ("NUM_INT", "NUM_FLOAT"):
             self.take()
             return self.member(self.number(self.take(), sign))
@@ -207,11 +200,12 @@ class _Parser:
         return Call(at=sign.at, function=f"{sign.kind}_", arguments=[operand])
 
     def member(self, node: Node) -> Node:
+        """Parse what follows an operand: field selections, member calls, indexes and `{...}`."""
         for _ in range(DEPTH_MAX):
             token = self.next
             if token.kind == ".":
                 self.take()
-                optional = self.next.kind == "?" and bool(self.take())
+                optional = self.accept("?")
                 name = self.next
                 if name.kind not in ("IDENTIFIER", "ESC_IDENTIFIER"):
                     if name.kind in _KEYWORD_LITERALS:
@@ -222,27 +216,30 @@ class _Parser:
                     raise _Aborted
                 self.take()
                 if self.next.kind == "(" and name.kind == "IDENTIFIER" and not optional:
-                    at = self.take().at
-                    node = self.call(at, name.text, [node, *self.arguments(")")], member=True)
+                    offset = self.take().at
+                    node = self.call(offset, name.text, [node, *self.arguments(")")], member=True)
                 else:
                     node = Select(
-                        at=token.at, operand=node, field=name.text.strip("`"), optional=optional
+                        at=token.at,
+                        operand=node,
+                        field=name.text.strip("`"),
+                        optional=optional,
                     )
             elif token.kind == "[":
                 self.take()
-                function = "_[?_]" if self.next.kind == "?" and self.take() else "_[_]"
+                function = "_[?_]" if self.accept("?") else "_[_]"
                 node = Call(at=token.at, function=function, arguments=[node, self.expression()])
                 self.expect("]")
-            elif token.kind == "{" and (name_of := _qualified(node)):
+            elif token.kind == "{" and (type_name := _qualified(node)):
                 self.take()
-                node = Make(at=token.at, name=name_of, fields=self.fields())
+                node = Make(at=token.at, name=type_name, fields=self.fields())
             else:
                 return node
-        raise self.too_deep()
+        raise self.report_too_deep()
 
-    def primary(self, first: str = _EXPRESSION) -> Node:
+    def primary(self, expecting: str = _EXPRESSION) -> Node:
         if self.next.kind not in _EXPRESSION_STARTS or self.next.kind in ("-", "!"):
-            self.unexpected(first)
+            self.unexpected(expecting)
         token = self.take()
         match token.kind:
             case "(":
@@ -264,11 +261,8 @@ class _Parser:
 
     def unexpected(self, expecting: str) -> None:
         """Report an unexpected token; skip it if an expression follows, otherwise abort."""
-        if (
-            self.tokens
-            and self.tokens[-1].kind in _EXPRESSION_STARTS
-            and self.tokens[-1].kind not in "-!"
-        ):
+        following = self.tokens[-1].kind if self.tokens else None
+        if following in _EXPRESSION_STARTS and following not in ("-", "!"):
             self.syntax_error(expecting, "extraneous")
             self.take()
             return
@@ -284,19 +278,19 @@ class _Parser:
             dot = "."
             token = self.expect("IDENTIFIER", "IDENTIFIER")
         is_call = self.next.kind == "("
-        if token.text in _RESERVED:
+        if token.text in RESERVED:
             self.issues.report(token.at, f"reserved identifier: {token.text}")
             token = token._replace(text="")
         if not is_call:
             return Name(at=token.at, name=dot + token.text if token.text else "")
-        at = self.take().at
-        return self.call(at, token.text, self.arguments(")"), member=False)
+        offset = self.take().at
+        return self.call(offset, token.text, self.arguments(")"), member=False)
 
-    def call(self, at: int, function: str, arguments: list[Node], *, member: bool) -> Node:
+    def call(self, offset: int, function: str, arguments: list[Node], *, member: bool) -> Node:
         expanded = macros.expand(
-            at, function, arguments, self.issues, member=member, binds=self.binds
+            offset, function, arguments, self.issues, member=member, binds=self.binds
         )
-        return expanded or Call(at=at, function=function, arguments=arguments, member=member)
+        return expanded or Call(at=offset, function=function, arguments=arguments, member=member)
 
     def text(self, token: Token) -> Node:
         try:
@@ -309,72 +303,71 @@ class _Parser:
 
     def number(self, token: Token, sign: Token | None = None) -> Node:
         text = token.text.rstrip("uU") if token.kind == "NUM_UINT" else token.text
-        at, factor = (sign.at, -1) if sign else (token.at, 1)
+        offset = (sign or token).at
+        factor = -1 if sign else 1
         if token.kind == "NUM_FLOAT":
             real = float(text)
             if real == float("inf"):
-                self.issues.report(at, "invalid double literal")
-            return Literal(at=at, type=DOUBLE, value=factor * real)
-        # Python's int() rejects thousands of digits
-        value = int(text, 16 if text[:2] == "0x" else 10) if len(text) < 100 else 1 << 64
+                self.issues.report(offset, "invalid double literal")
+            return Literal(at=offset, type=DOUBLE, value=factor * real)
+        base = 16 if text.startswith("0x") else 10
+        # Python's int() rejects thousands of digits, so a long literal just counts as too large.
+        value = int(text, base) if len(text) < 100 else 1 << 64
         if token.kind == "NUM_UINT":
             if value >= 1 << 64:
-                self.issues.report(at, "invalid uint literal")
-            return Literal(at=at, type=UINT, value=Uint(value))
+                self.issues.report(offset, "invalid uint literal")
+            return Literal(at=offset, type=UINT, value=Uint(value))
         value *= factor
         if not -(1 << 63) <= value < 1 << 63:
-            self.issues.report(at, "invalid int literal")
-        return Literal(at=at, type=INT, value=value)
+            self.issues.report(offset, "invalid int literal")
+        return Literal(at=offset, type=INT, value=value)
 
     def arguments(self, close: str) -> list[Node]:
         nodes: list[Node] = []
-        while self.next.kind != close or nodes:
-            nodes.append(self.expression(_FIRST[close] if not nodes else _EXPRESSION))
-            if self.next.kind != ",":
+        while self.next.kind != close or nodes:  # after a comma, an argument must follow
+            nodes.append(self.expression(_AFTER_BRACKET[close] if not nodes else _EXPRESSION))
+            if not self.accept(","):
                 break
-            self.take()
         self.expect(close)
         return nodes
 
-    def listed(self, close: str, one: Callable[[bool, str], Entry]) -> list[Entry]:
+    def comma_separated(self, close: str, parse_entry: Callable[[bool, str], Entry]) -> list[Entry]:
         """Parse comma-separated, possibly optional items; a trailing or lone comma is allowed."""
         entries: list[Entry] = []
         while self.next.kind != close:
-            if self.next.kind == "," and not entries:
-                self.take()
+            if not entries and self.accept(","):
                 break
-            optional = self.next.kind == "?" and bool(self.take())
-            entries.append(one(optional, _EXPRESSION if entries else _FIRST[close]))
-            if self.next.kind != ",":
+            optional = self.accept("?")
+            entries.append(parse_entry(optional, _EXPRESSION if entries else _AFTER_BRACKET[close]))
+            if not self.accept(","):
                 break
-            self.take()
         self.expect(close)
         return entries
 
     def items(self) -> list[Entry]:
-        def one(optional: bool, first: str) -> Entry:
-            return Entry(self.next.at, None, self.expression(first), optional=optional)
+        def parse_item(optional: bool, expecting: str) -> Entry:
+            return Entry(self.next.at, None, self.expression(expecting), optional=optional)
 
-        return self.listed("]", one)
+        return self.comma_separated("]", parse_item)
 
     def entries(self) -> list[Entry]:
-        def one(optional: bool, first: str) -> Entry:
-            key = self.expression(first)
-            at = self.expect(":").at
-            return Entry(at, key, self.expression(), optional=optional)
+        def parse_entry(optional: bool, expecting: str) -> Entry:
+            key = self.expression(expecting)
+            offset = self.expect(":").at
+            return Entry(offset, key, self.expression(), optional=optional)
 
-        return self.listed("}", one)
+        return self.comma_separated("}", parse_entry)
 
     def fields(self) -> list[Entry]:
-        def one(optional: bool, _: str) -> Entry:
+        def parse_field(optional: bool, _: str) -> Entry:
             if self.next.kind not in ("IDENTIFIER", "ESC_IDENTIFIER"):
                 self.syntax_error(_FIELD, "extraneous" if len(self.tokens) > 1 else "mismatched")
                 raise _Aborted
             name = self.take().text.strip("`")
-            at = self.expect(":").at
-            return Entry(at, name, self.expression(), optional=optional)
+            offset = self.expect(":").at
+            return Entry(offset, name, self.expression(), optional=optional)
 
-        return self.listed("}", one)
+        return self.comma_separated("}", parse_field)
 
 
 def _qualified(node: Node) -> str:

@@ -14,68 +14,76 @@ from .escaping import escape
 from .types import CelType
 
 
-def same(kind: CelType, one: Any, other: Any, spend: Spend, *, nested: bool = False) -> bool:
+def same(kind: CelType, left: Any, right: Any, spend: Spend, *, nested: bool = False) -> bool:
     """Return whether two values are equal, given the first one's type.
 
     The cost of nested lists and objects is charged here.
     """
-    if type(one) is not type(other) or type(one) not in (list, dict):
-        if equal(one, other, spend):
+    if type(left) is not type(right) or type(left) not in (list, dict):
+        if equal(left, right, spend):
             return True
         read = READ.get(kind.kind)
-        return read is not None and equal(read(one), read(other), spend)
+        return read is not None and equal(read(left), read(right), spend)
     if nested:
-        spend(len(one) // ITEMS_PER_COST)
-    if len(one) != len(other):
+        spend(len(left) // ITEMS_PER_COST)
+    if len(left) != len(right):
         return False
-    if kind.kind == "list" and type(one) is list:
-        return _same_items(kind, one, other, spend)
-    if kind.kind == "object" and type(one) is dict:
-        return _same_fields(kind, one, other, spend)
-    if kind.kind == "map" and type(one) is dict:
+    if kind.kind == "list" and type(left) is list:
+        return _same_items(kind, left, right, spend)
+    if kind.kind == "object" and type(left) is dict:
+        return _same_fields(kind, left, right, spend)
+    if kind.kind == "map" and type(left) is dict:
         element_type = kind.parameters[1]
         return all(
-            has_key(other, key) and same(element_type, value, other[key], spend, nested=True)
-            for key, value in one.items()
+            has_key(right, key) and same(element_type, value, right[key], spend, nested=True)
+            for key, value in left.items()
         )
-    return equal(one, other, spend)
+    return equal(left, right, spend)
 
 
-def _same_fields(kind: CelType, one: Any, other: Any, spend: Spend) -> bool:
+def _same_fields(kind: CelType, left: Any, right: Any, spend: Spend) -> bool:
     """Compare objects; a null field equals an absent one."""
-    for key, value in one.items():
+    for key, value in left.items():
         escaped = escape(key)
         field = kind.fields(escaped) if kind.fields and escaped else None
-        match = other.get(key)
+        counterpart = right.get(key)
         if field is None:
-            if key in other and not equal(value, match, spend):
+            if key in right and not equal(value, counterpart, spend):
                 return False
-        elif (value is None) != (match is None) or not same(
-            field.type, value, match, spend, nested=True
-        ):
+            continue
+        if (value is None) != (counterpart is None):
+            return False
+        if not same(field.type, value, counterpart, spend, nested=True):
             return False
     return True
 
 
-def _same_items(kind: CelType, one: list[Any], other: list[Any], spend: Spend) -> bool:
+def _same_items(kind: CelType, left: list[Any], right: list[Any], spend: Spend) -> bool:
+    """Compare lists: in order, or by each item's identity if the list type is set or map."""
     element_type = kind.parameters[0]
     if kind.keys is None:
-        pairs = zip(one, other, strict=True)
-        return all(same(element_type, item, match, spend, nested=True) for item, match in pairs)
+        pairs = zip(left, right, strict=True)
+        return all(
+            same(element_type, item, counterpart, spend, nested=True) for item, counterpart in pairs
+        )
     identity = _identity(kind.keys)
-    by_identity = {identity(item): item for item in one}
-    return len({*map(identity, other)}) == len(by_identity) and all(
-        (key := identity(item)) in by_identity
-        and same(element_type, by_identity[key], item, spend, nested=True)
-        for item in other
-    )
+    by_identity = {identity(item): item for item in left}
+    if len(set(map(identity, right))) != len(by_identity):
+        return False
+    for item in right:
+        key = identity(item)
+        if key not in by_identity:
+            return False
+        if not same(element_type, by_identity[key], item, spend, nested=True):
+            return False
+    return True
 
 
-def merged(keys: tuple[str, ...], one: list[Any], other: list[Any]) -> list[Any]:
+def merged(keys: tuple[str, ...], left: list[Any], right: list[Any]) -> list[Any]:
     """Concatenate lists of list-type set or map; an item replaces one with the same keys."""
     identity = _identity(keys)
-    by_identity = {identity(item): item for item in one}
-    return list((by_identity | {identity(item): item for item in other}).values())
+    by_identity = {identity(item): item for item in left}
+    return list((by_identity | {identity(item): item for item in right}).values())
 
 
 def _identity(keys: tuple[str, ...]) -> Callable[[Any], Any]:
@@ -93,4 +101,4 @@ def _identity(keys: tuple[str, ...]) -> Callable[[Any], Any]:
 
 def _hashable(value: Any) -> Any:
     """Return a hashable key that distinguishes `true` from 1, unlike Python."""
-    return (value is True or value is False, value if value.__hash__ else repr(value))
+    return type(value) is bool, value if value.__hash__ else repr(value)

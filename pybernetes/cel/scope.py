@@ -57,7 +57,8 @@ class Scope:
         if (variable := self.variables.get(name)) is not None:
             return variable
         if (constant := self.functions.constants.get(name)) is not None:
-            return constant[0]
+            constant_type, _ = constant
+            return constant_type
         object_type = self.object_type(name)
         return types.type_of(object_type) if object_type else None
 

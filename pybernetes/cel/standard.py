@@ -1,11 +1,14 @@
-"""The CEL standard library of functions and operators. Source: cel-go common/stdlib/standard.go.
+"""The CEL standard library of functions and operators.
 
-`_==_`, `_!=_`, `@in`, `_[_]` and `_[?_]` are here for the checker only.
+An operator's name has `_` for each operand, as in `_+_`. `_==_`, `_!=_`, `@in`, `_[_]` and `_[?_]`
+are here for the checker only; the compiler implements them.
+
+Source: cel-go common/stdlib/standard.go.
 """
 
 import operator
 from collections.abc import Callable
-from math import ceil, copysign, inf, nan
+from math import ceil, copysign, inf, isnan, nan
 from typing import Any, Final
 
 from . import regex
@@ -33,7 +36,7 @@ from .values import NONE, Duration, Optional, Timestamp
 
 _A: Final = parameter("A")
 _B: Final = parameter("B")
-_AS: Final = list_of(_A)
+_LIST: Final = list_of(_A)
 _MAP: Final = map_of(_A, _B)
 
 CostFunction = Callable[..., int]
@@ -53,42 +56,44 @@ def _binary(
     return Overload(name, (kind, kind), result or kind, function, cost=cost, estimate=estimate)
 
 
-def _quotient(one: int, other: int) -> int:
-    if other == 0:
+def _quotient(left: int, right: int) -> int:
+    """Divide as Go does, rounding towards zero."""
+    if right == 0:
         raise EvaluationError("division by zero")
-    magnitude = abs(one) // abs(other)
-    return magnitude if (one < 0) == (other < 0) else -magnitude
+    magnitude = abs(left) // abs(right)
+    return magnitude if (left < 0) == (right < 0) else -magnitude
 
 
-def _remainder(one: int, other: int) -> int:
-    if other == 0:
+def _remainder(left: int, right: int) -> int:
+    if right == 0:
         raise EvaluationError("modulus by zero")
-    return abs(one) % abs(other) * (-1 if one < 0 else 1)
+    return abs(left) % abs(right) * (-1 if left < 0 else 1)
 
 
-def _ratio(one: float, other: float) -> float:
-    if other:
-        return one / other
-    if not one or one != one:
+def _ratio(left: float, right: float) -> float:
+    """Divide doubles. Dividing by zero gives an infinity or NaN, where Python would raise."""
+    if right:
+        return left / right
+    if not left or isnan(left):
         return nan
-    return inf * copysign(1, one) * copysign(1, other)
+    return inf * copysign(1, left) * copysign(1, right)
 
 
-def _concat_cost(result: Any, one: Any, other: Any) -> int:
+def _concat_cost(result: Any, left: Any, right: Any) -> int:
     return ceil(len(result) * TRAVERSAL)
 
 
-def _concat_estimate(one: Any, other: Any) -> Estimate:
-    size = one.size.plus(other.size)
+def _concat_estimate(left: Any, right: Any) -> Estimate:
+    size = left.size.plus(right.size)
     return Estimate(size.times(TRAVERSAL), size)
 
 
-def _compare_cost(result: bool, one: Any, other: Any) -> int:
-    return ceil(min(len(one), len(other)) * TRAVERSAL)
+def _compare_cost(result: bool, left: Any, right: Any) -> int:
+    return ceil(min(len(left), len(right)) * TRAVERSAL)
 
 
-def _compare_estimate(one: Any, other: Any) -> Estimate:
-    return Estimate(Size(0, min(one.size.most, other.size.most)).times(TRAVERSAL))
+def _compare_estimate(left: Any, right: Any) -> Estimate:
+    return Estimate(Size(0, min(left.size.most, right.size.most)).times(TRAVERSAL))
 
 
 _ARITHMETIC: Final = (
@@ -115,10 +120,10 @@ _ARITHMETIC: Final = (
     # Differs: lists are copied, so that long ones cost a little
     _binary(
         "_+_",
-        _AS,
+        _LIST,
         operator.add,
-        cost=lambda result, one, other: 1 + len(result) // 128,
-        estimate=lambda one, other: Estimate(1, one.size.plus(other.size)),
+        cost=lambda result, left, right: 1 + len(result) // 128,
+        estimate=lambda left, right: Estimate(1, left.size.plus(right.size)),
     ),
     _binary("_+_", STRING, operator.add, cost=_concat_cost, estimate=_concat_estimate),
     _binary("_+_", UINT, lambda a, b: uint64(a + b)),
@@ -150,18 +155,18 @@ _ARITHMETIC: Final = (
 
 
 def _comparisons(name: str, compare: Callable[[Any, Any], bool]) -> tuple[Overload, ...]:
-    def moments(one: Timestamp | Duration, other: Timestamp | Duration) -> bool:
-        return compare(one.nanoseconds, other.nanoseconds)
+    def moments(left: Timestamp | Duration, right: Timestamp | Duration) -> bool:
+        return compare(left.nanoseconds, right.nanoseconds)
 
-    def reals(one: float, other: float) -> bool:
-        return compare(float(one), float(other))
+    def reals(left: float, right: float) -> bool:
+        return compare(float(left), float(right))
 
     integers = (INT, UINT)
     return (
         _binary(name, BOOL, compare, BOOL),
-        *(Overload(name, (one, other), BOOL, compare) for one in integers for other in integers),
-        *(Overload(name, (one, DOUBLE), BOOL, reals) for one in (*integers, DOUBLE)),
-        *(Overload(name, (DOUBLE, other), BOOL, reals) for other in integers),
+        *(Overload(name, (left, right), BOOL, compare) for left in integers for right in integers),
+        *(Overload(name, (left, DOUBLE), BOOL, reals) for left in (*integers, DOUBLE)),
+        *(Overload(name, (DOUBLE, right), BOOL, reals) for right in integers),
         _binary(name, STRING, compare, BOOL, cost=_compare_cost, estimate=_compare_estimate),
         _binary(name, BYTES, compare, BOOL, cost=_compare_cost, estimate=_compare_estimate),
         _binary(name, TIMESTAMP, moments, BOOL),
@@ -175,21 +180,21 @@ def _unused(*_: Any) -> None:
 
 _CHECKER_ONLY: Final = (
     *(_binary(name, _A, _unused, BOOL) for name in ("_==_", "_!=_")),
-    Overload("@in", (_A, _AS), BOOL, _unused),
+    Overload("@in", (_A, _LIST), BOOL, _unused),
     Overload("@in", (_A, _MAP), BOOL, _unused),
-    Overload("_[_]", (_AS, INT), _A, _unused),
+    Overload("_[_]", (_LIST, INT), _A, _unused),
     Overload("_[_]", (_MAP, _A), _B, _unused),
-    Overload("_[_]", (optional_of(_AS), INT), optional_of(_A), _unused),
+    Overload("_[_]", (optional_of(_LIST), INT), optional_of(_A), _unused),
     Overload("_[_]", (optional_of(_MAP), _A), optional_of(_B), _unused),
-    Overload("_[?_]", (_AS, INT), optional_of(_A), _unused),
-    Overload("_[?_]", (optional_of(_AS), INT), optional_of(_A), _unused),
+    Overload("_[?_]", (_LIST, INT), optional_of(_A), _unused),
+    Overload("_[?_]", (optional_of(_LIST), INT), optional_of(_A), _unused),
     Overload("_[?_]", (_MAP, _A), optional_of(_B), _unused),
     Overload("_[?_]", (optional_of(_MAP), _A), optional_of(_B), _unused),
 )
 
 
-def _contains_cost(result: Any, one: str, other: str) -> int:
-    return traversal(one) * traversal(other)
+def _contains_cost(result: Any, left: str, right: str) -> int:
+    return traversal(left) * traversal(right)
 
 
 def _match_cost(result: Any, text: str, pattern: str) -> int:
@@ -239,13 +244,13 @@ _STRINGS: Final = (
     ),
     *(
         Overload("size", (kind,), INT, len, member=member)
-        for kind in (BYTES, _AS, _MAP, STRING)
+        for kind in (BYTES, _LIST, _MAP, STRING)
         for member in (False, True)
     ),
 )
 
 
-def _of_timestamps(name: str, part: Callable[[Any], int]) -> tuple[Overload, ...]:
+def _timestamp_getters(name: str, part: Callable[[Any], int]) -> tuple[Overload, ...]:
     return (
         Overload(name, (TIMESTAMP,), INT, lambda timestamp: part(local(timestamp)), member=True),
         Overload(
@@ -258,23 +263,23 @@ def _of_timestamps(name: str, part: Callable[[Any], int]) -> tuple[Overload, ...
     )
 
 
-def _truncated(unit: int) -> Callable[[Duration], int]:
+def _duration_getter(unit: int) -> Callable[[Duration], int]:
     return lambda delta: _quotient(delta.nanoseconds, unit)
 
 
 def _milliseconds(timestamp: Timestamp, zone: str = "UTC") -> int:
-    local(timestamp, zone)
+    local(timestamp, zone)  # raises for an unknown zone
     return timestamp.nanoseconds % SECOND // 1_000_000
 
 
 _TIMES: Final = (
-    *(overload for name, part in PARTS.items() for overload in _of_timestamps(name, part)),
+    *(overload for name, part in PARTS.items() for overload in _timestamp_getters(name, part)),
     Overload("getMilliseconds", (TIMESTAMP,), INT, _milliseconds, member=True),
     Overload("getMilliseconds", (TIMESTAMP, STRING), INT, _milliseconds, member=True),
-    Overload("getHours", (DURATION,), INT, _truncated(3600 * SECOND), member=True),
-    Overload("getMinutes", (DURATION,), INT, _truncated(60 * SECOND), member=True),
-    Overload("getSeconds", (DURATION,), INT, _truncated(SECOND), member=True),
-    Overload("getMilliseconds", (DURATION,), INT, _truncated(1_000_000), member=True),
+    Overload("getHours", (DURATION,), INT, _duration_getter(3600 * SECOND), member=True),
+    Overload("getMinutes", (DURATION,), INT, _duration_getter(60 * SECOND), member=True),
+    Overload("getSeconds", (DURATION,), INT, _duration_getter(SECOND), member=True),
+    Overload("getMilliseconds", (DURATION,), INT, _duration_getter(1_000_000), member=True),
 )
 
 
@@ -284,8 +289,12 @@ def _value(option: Optional) -> Any:
     raise EvaluationError("optional.none() dereference")
 
 
-def _unwrapped(options: list[Optional]) -> list[Any]:
+def _unwrap(options: list[Optional]) -> list[Any]:
     return [option.value for option in options if option.present]
+
+
+def _unwrap_cost(result: Any, options: list[Optional]) -> int:
+    return 1 + len(options)
 
 
 _OPTION: Final = optional_of(_A)
@@ -303,15 +312,13 @@ _OPTIONALS: Final = (
     Overload("or", (_OPTION, _OPTION), _OPTION, _unused, member=True),
     Overload("orValue", (_OPTION, _A), _A, _unused, member=True),
     Overload(
-        "first", (_AS,), _OPTION, lambda items: Optional(items[0]) if items else NONE, member=True
+        "first", (_LIST,), _OPTION, lambda items: Optional(items[0]) if items else NONE, member=True
     ),
     Overload(
-        "last", (_AS,), _OPTION, lambda items: Optional(items[-1]) if items else NONE, member=True
+        "last", (_LIST,), _OPTION, lambda items: Optional(items[-1]) if items else NONE, member=True
     ),
-    Overload("optional.unwrap", (list_of(_OPTION),), _AS, _unwrapped, cost=lambda r, o: 1 + len(o)),
-    Overload(
-        "unwrapOpt", (list_of(_OPTION),), _AS, _unwrapped, member=True, cost=lambda r, o: 1 + len(o)
-    ),
+    Overload("optional.unwrap", (list_of(_OPTION),), _LIST, _unwrap, cost=_unwrap_cost),
+    Overload("unwrapOpt", (list_of(_OPTION),), _LIST, _unwrap, member=True, cost=_unwrap_cost),
 )
 
 STANDARD: Final = Library(

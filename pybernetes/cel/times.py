@@ -15,7 +15,7 @@ SECOND: Final = 1_000_000_000
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MAX_NANOSECONDS: Final = 253402300800 * SECOND - 1
 """The last nanosecond of the year 9999."""
-_OFFSET: Final = re.compile(r"([+-]?)([0-9]{1,2}):([0-9]{2})")
+_OFFSET: Final = re.compile(r"(?P<sign>[+-]?)(?P<hours>[0-9]{1,2}):(?P<minutes>[0-9]{2})")
 _FRACTION: Final = re.compile(r"[.,]([0-9]+)")
 
 
@@ -35,8 +35,9 @@ def duration(nanoseconds: int) -> Duration:
 
 def parse_timestamp(text: str) -> Timestamp:
     """Parse an RFC 3339 date-time or, for JSON trees, a date."""
+    has_time = len(text) > len("2006-01-02")
     try:
-        parsed = timestamps.parse(text if len(text) > 10 else f"{text}T00:00:00Z")
+        parsed = timestamps.parse(text if has_time else f"{text}T00:00:00Z")
     except ValueError:
         raise EvaluationError(
             "type conversion error from 'string' to 'google.protobuf.Timestamp'"
@@ -45,8 +46,11 @@ def parse_timestamp(text: str) -> Timestamp:
     digits = _FRACTION.search(text)
     fraction = int(digits[1][:9].ljust(9, "0")) if digits else 0
     offset_minutes = 0
-    if len(text) > 10 and text[-1] != "Z":
-        offset_minutes = (int(text[-5:-3]) * 60 + int(text[-2:])) * (-1 if text[-6] == "-" else 1)
+    if has_time and not text.endswith("Z"):
+        zone = text[-len("+07:00") :]
+        hours, minutes = map(int, zone[1:].split(":"))
+        sign = -1 if zone.startswith("-") else 1
+        offset_minutes = sign * (hours * 60 + minutes)
     return timestamp(seconds * SECOND + fraction, offset_minutes)
 
 
@@ -63,13 +67,10 @@ def parse_duration(text: str) -> Duration:
 def format_timestamp(timestamp: Timestamp) -> str:
     """Format as RFC 3339, without trailing zeros in the fraction."""
     seconds, fraction = divmod(timestamp.nanoseconds, SECOND)
-    decimals = f".{fraction:09}".rstrip("0") if fraction else ""
+    decimals = _format_fraction(fraction)
     offset_minutes = timestamp.offset_minutes
-    text = (
-        (_EPOCH + timedelta(seconds=seconds, minutes=offset_minutes))
-        .replace(tzinfo=None)
-        .isoformat()
-    )
+    wall_time = _EPOCH + timedelta(seconds=seconds, minutes=offset_minutes)
+    text = wall_time.replace(tzinfo=None).isoformat()
     if not offset_minutes:
         return f"{text}{decimals}Z"
     hours, minutes = divmod(abs(offset_minutes), 60)
@@ -80,16 +81,20 @@ def format_duration(span: Duration) -> str:
     """Format a duration in seconds: `5400s`."""
     sign = "-" if span.nanoseconds < 0 else ""
     seconds, fraction = divmod(abs(span.nanoseconds), SECOND)
-    return f"{sign}{seconds}{f'.{fraction:09}'.rstrip('0') if fraction else ''}s"
+    return f"{sign}{seconds}{_format_fraction(fraction)}s"
+
+
+def _format_fraction(nanoseconds: int) -> str:
+    return f".{nanoseconds:09}".rstrip("0") if nanoseconds else ""
 
 
 @memoized
 def _zone(name: str) -> tzinfo:
     """Return the time zone for a name such as `Europe/Berlin` or `+02:00`."""
     if offset := _OFFSET.fullmatch(name):
-        sign = -1 if offset[1] == "-" else 1
-        hours = int(offset[2])
-        minutes = int(offset[3])
+        sign = -1 if offset["sign"] == "-" else 1
+        hours = int(offset["hours"])
+        minutes = int(offset["minutes"])
         if hours < 24 and minutes < 60:
             return timezone(sign * timedelta(hours=hours, minutes=minutes))
     try:
@@ -107,14 +112,14 @@ def local(timestamp: Timestamp, zone: str = "UTC") -> datetime:
 
 
 PARTS: Final[dict[str, Any]] = {
-    "getFullYear": lambda at: at.year,
-    "getMonth": lambda at: at.month - 1,
-    "getDayOfYear": lambda at: at.timetuple().tm_yday - 1,
-    "getDayOfMonth": lambda at: at.day - 1,
-    "getDate": lambda at: at.day,
-    "getDayOfWeek": lambda at: at.isoweekday() % 7,
-    "getHours": lambda at: at.hour,
-    "getMinutes": lambda at: at.minute,
-    "getSeconds": lambda at: at.second,
+    "getFullYear": lambda moment: moment.year,
+    "getMonth": lambda moment: moment.month - 1,
+    "getDayOfYear": lambda moment: moment.timetuple().tm_yday - 1,
+    "getDayOfMonth": lambda moment: moment.day - 1,
+    "getDate": lambda moment: moment.day,
+    "getDayOfWeek": lambda moment: moment.isoweekday() % 7,
+    "getHours": lambda moment: moment.hour,
+    "getMinutes": lambda moment: moment.minute,
+    "getSeconds": lambda moment: moment.second,
 }
 """The timestamp accessors by CEL name; getMilliseconds is defined separately."""

@@ -21,7 +21,7 @@ class Node:
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Literal(Node):
-    """`1`, `'a'`, `true`. Its type is known from the start."""
+    """A literal such as `1`, `'a'` or `true`. Its type is known from the start."""
 
     value: Any
 
@@ -35,7 +35,7 @@ class Name(Node):
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Select(Node):
-    """`a.b`, `a.?b`, and `has(a.b)` if `test`."""
+    """A field selection: `a.b`, `a.?b` if `optional`, or `has(a.b)` if `test`."""
 
     operand: Node
     field: str
@@ -59,15 +59,15 @@ class Call(Node):
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Logic(Node):
-    """`a && b && c`, or the same with `||`."""
+    """A chain of one logical operator: `a && b && c`, or the same with `||`."""
 
-    either: bool
+    is_or: bool
     terms: list[Node]
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Choice(Node):
-    """`test ? yes : no`."""
+    """A conditional: `test ? yes : no`."""
 
     test: Node
     yes: Node
@@ -88,21 +88,21 @@ class Entry:
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class List(Node):
-    """`[1, ?b]`."""
+    """A list literal: `[1, ?b]`."""
 
     items: list[Entry]
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Map(Node):
-    """`{'a': 1, ?'b': c}`."""
+    """A map literal: `{'a': 1, ?'b': c}`."""
 
     entries: list[Entry]
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Make(Node):
-    """`Object.spec{replicas: 3}`."""
+    """An object construction: `Object.spec{replicas: 3}`."""
 
     name: str
     fields: list[Entry]
@@ -131,3 +131,4 @@ class Bind(Node):
     body: Node
     optional: bool = False
     flat: bool = False
+    """Whether the body's result is already an optional, as in `optFlatMap`."""

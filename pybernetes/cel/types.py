@@ -21,6 +21,7 @@ class CelType:
     """A CEL type, created with the constants and functions below."""
 
     kind: str
+    """The category, such as `int`, `list`, `object` or `opaque`."""
     name: str
     parameters: "tuple[CelType, ...]" = ()
     size_max: int | None = None
@@ -78,7 +79,7 @@ def list_of(
     item: CelType, size_max: int | None = None, keys: tuple[str, ...] | None = None
 ) -> CelType:
     """Return a list type. For `keys`, see `CelType`."""
-    return CelType("list", "list", (item,), size_max, None, keys)
+    return CelType("list", "list", (item,), size_max=size_max, keys=keys)
 
 
 def map_of(key: CelType, value: CelType, size_max: int | None = None) -> CelType:
@@ -106,7 +107,7 @@ def opaque(name: str) -> CelType:
 
 def object_of(name: str, fields: Callable[[str], Field | None]) -> CelType:
     """Return an object type whose fields are resolved lazily."""
-    return CelType("object", name, (), None, fields)
+    return CelType("object", name, fields=fields)
 
 
 def parameter(name: str) -> CelType:

@@ -1,6 +1,13 @@
-"""Type assignability, and unification of type parameters. Source: cel-go checker/types.go."""
+"""Decides for the checker whether one type is assignable to another, and infers type parameters.
+
+A type parameter stands for a type that is not known yet, such as `A` in `list(A)`. It is bound to a
+type when the two are first compared, and may later be widened, for example to `dyn`.
+
+Source: cel-go checker/types.go.
+"""
 
 from collections.abc import Iterable
+from operator import is_
 
 from .types import DYN, CelType
 
@@ -31,7 +38,11 @@ class Bindings:
                 if kind.name not in fresh:
                     fresh[kind.name] = self.new()
                 return fresh[kind.name]
-            return _with(kind, tuple(map(renew, kind.parameters))) if kind.parameters else kind
+            return (
+                _with_parameters(kind, tuple(map(renew, kind.parameters)))
+                if kind.parameters
+                else kind
+            )
 
         return [renew(kind) for kind in types]
 
@@ -44,12 +55,12 @@ class Bindings:
             kind = bound
         if not kind.parameters:
             return kind
-        return _with(kind, tuple([self.resolved(one, final=final) for one in kind.parameters]))
+        return _with_parameters(
+            kind, tuple([self.resolved(parameter, final=final) for parameter in kind.parameters])
+        )
 
     def fits(self, actual: Iterable[CelType], expected: Iterable[CelType]) -> bool:
-        """Return whether the given types are assignable to the expected ones, binding
-        parameters.
-        """
+        """Return whether the types are assignable to the expected ones; if so, bind parameters."""
         self.trail.clear()
         if all(map(self._fits, actual, expected)):
             return True
@@ -64,22 +75,25 @@ class Bindings:
         self.trail.append((name, self.bound.get(name)))
         self.bound[name] = kind
 
-    def _fits(self, one: CelType, other: CelType) -> bool:
-        if other.kind == "parameter":
-            valid, bound = self._try_bind(one, other)
-            if valid or bound:
-                return valid
-        if one.kind == "parameter":
-            return self._try_bind(other, one)[0]
-        if one.kind in ("dyn", "error") or other.kind in ("dyn", "error"):
+    def _fits(self, left: CelType, right: CelType) -> bool:
+        if right.kind == "parameter":
+            fits, was_bound = self._try_bind(left, right)
+            if fits or was_bound:
+                return fits
+        if left.kind == "parameter":
+            fits, _ = self._try_bind(right, left)
+            return fits
+        if left.kind in ("dyn", "error") or right.kind in ("dyn", "error"):
             return True
-        if one.kind == "null" or other.kind == "null":
-            return (other if one.kind == "null" else one).kind in _NULLABLE
-        if one.kind != other.kind or one.kind == "type":
-            return one.kind == other.kind
-        if len(one.parameters) != len(other.parameters) or one.name != other.name:
+        if left.kind == "null":
+            return right.kind in _NULLABLE
+        if right.kind == "null":
+            return left.kind in _NULLABLE
+        if left.kind != right.kind or left.kind == "type":
+            return left.kind == right.kind
+        if len(left.parameters) != len(right.parameters) or left.name != right.name:
             return False
-        return all(map(self._fits, one.parameters, other.parameters))
+        return all(map(self._fits, left.parameters, right.parameters))
 
     def _try_bind(self, kind: CelType, parameter: CelType) -> tuple[bool, bool]:
         """Return whether a parameter can bind to a type, and whether it was already bound."""
@@ -101,36 +115,33 @@ class Bindings:
         return True, True
 
     def _occurs(self, parameter: CelType, within: CelType) -> bool:
+        """Whether a type contains the parameter, which binding it would make infinite."""
         if within.kind == "parameter":
             if within == parameter:
                 return True
             bound = self.bound.get(within.name)
             return bound is not None and self._occurs(parameter, bound)
-        return any(self._occurs(parameter, one) for one in within.parameters)
+        return any(self._occurs(parameter, inner) for inner in within.parameters)
 
 
-def _with(kind: CelType, parameters: tuple[CelType, ...]) -> CelType:
-    if parameters == kind.parameters and all(map(_is, parameters, kind.parameters)):
+def _with_parameters(kind: CelType, parameters: tuple[CelType, ...]) -> CelType:
+    if parameters == kind.parameters and all(map(is_, parameters, kind.parameters)):
         return kind
     return CelType(kind.kind, kind.name, parameters, kind.size_max, kind.fields, kind.keys)
 
 
-def _is(one: object, other: object) -> bool:
-    return one is other
-
-
-def more_general(one: CelType, other: CelType) -> CelType:
+def more_general(left: CelType, right: CelType) -> CelType:
     """Return the less specific of two compatible types."""
-    return one if _at_most_as_specific(one, other) else other
+    return left if _at_most_as_specific(left, right) else right
 
 
-def _at_most_as_specific(one: CelType, other: CelType) -> bool:
-    if one.kind in ("dyn", "parameter"):
+def _at_most_as_specific(left: CelType, right: CelType) -> bool:
+    if left.kind in ("dyn", "parameter"):
         return True
-    if other.kind in ("dyn", "parameter") or one.kind != other.kind:
+    if right.kind in ("dyn", "parameter") or left.kind != right.kind:
         return False
-    if one.kind == "type":
+    if left.kind == "type":
         return True
-    if one.name != other.name or len(one.parameters) != len(other.parameters):
+    if left.name != right.name or len(left.parameters) != len(right.parameters):
         return False
-    return all(map(_at_most_as_specific, one.parameters, other.parameters))
+    return all(map(_at_most_as_specific, left.parameters, right.parameters))

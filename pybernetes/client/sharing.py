@@ -169,8 +169,8 @@ def _plan_field(
         if inner is type_:
             return members, convert
         return members | None, lambda decoded: None if decoded is None else convert(decoded)
-    if get_origin(type_) is tuple and _is_unique(item := get_args(type_)[0]):
-        members, convert = _plan_struct(item, parts)
+    if get_origin(type_) is tuple and _is_unique(get_args(type_)[0]):
+        members, convert = _plan_struct(get_args(type_)[0], parts)
         return list[members], lambda decoded: tuple(map(convert, decoded))  # type: ignore[valid-type]
     return msgspec.Raw, parts.of(type_).value
 

@@ -22,7 +22,7 @@ class Requirement:
 
     key: str
     operator: str
-    """One of `=`, `!=`, `in`, `notin`, `exists`, `!`, `gt`, `lt`."""
+    """The comparison: `=`, `!=`, `in`, `notin`, `exists`, `!`, `gt` or `lt`."""
     values: tuple[str, ...] = ()
 
     def matches(self, labels: Mapping[str, str]) -> bool:

@@ -55,63 +55,65 @@ def _unknown_family_error(text: str) -> str:
 
 
 def _ipv4_error(text: str) -> str:
+    """Return Go's reason for rejecting a text that is known to be an invalid IPv4 address."""
     parts = text.split(".")
-    at = 0
+    offset = 0
     for index, part in enumerate(parts):
         non_digit = re.search("[^0-9]", part)
         if non_digit:
-            return f"unexpected character (at {quoted(text[at + non_digit.start() :])})"
+            return f"unexpected character (at {quoted(text[offset + non_digit.start() :])})"
         if len(part) > 1 and part[0] == "0":
             return "IPv4 field has octet with leading zero"
         if part and int(part) > 255:
             return "IPv4 field has value >255"
         if not part:
-            start = max(at - 1, 0) if index else 0
+            start = max(offset - 1, 0) if index else 0
             return f"IPv4 field must have at least one digit (at {quoted(text[start:])})"
         if index > 3:
             return "IPv4 address too long"
-        at += len(part) + 1
+        offset += len(part) + 1
     return "IPv4 address too short"
 
 
 def _ipv6_error(text: str) -> str:
+    """Return Go's reason for rejecting a text that is known to be an invalid IPv6 address."""
     text, percent, zone = text.partition("%")
     if percent and not zone:
         return "zone must be a non-empty string"
-    at = 2 if text.startswith("::") else 0
+    offset = 2 if text.startswith("::") else 0
     groups = 0
-    is_elided = at > 0
+    is_elided = offset > 0
     while groups < _GROUPS_MAX:
-        hex_match = re.compile("[0-9A-Fa-f]*").match(text, at)
+        hex_match = re.compile("[0-9A-Fa-f]*").match(text, offset)
         assert hex_match is not None
-        position = f"(at {quoted(text[at:])})"
+        position = f"(at {quoted(text[offset:])})"
         if len(hex_match[0]) > 4:
             return f"each group must have 4 or less digits {position}"
         if not hex_match[0]:
             return f"each colon-separated field must have at least one digit {position}"
-        at = hex_match.end()
-        groups = groups + 1
-        if text[at : at + 1] == ".":
+        offset = hex_match.end()
+        groups += 1
+        if text[offset : offset + 1] == ".":
             if not is_elided and groups != _GROUPS_MAX - 1:
                 message = "embedded IPv4 address must replace the final 2 fields of the address"
                 return f"{message} {position}"
             return _ipv4_error(text[hex_match.start() :])
-        if at == len(text):
+        if offset == len(text):
             break
-        if text[at] != ":":
-            return f"unexpected character, want colon (at {quoted(text[at:])})"
-        if at + 1 == len(text):
-            return f"colon must be followed by more characters (at {quoted(text[at:])})"
-        at += 1
-        if text[at] == ":":
+        if text[offset] != ":":
+            return f"unexpected character, want colon (at {quoted(text[offset:])})"
+        if offset + 1 == len(text):
+            return f"colon must be followed by more characters (at {quoted(text[offset:])})"
+        offset += 1
+        if text[offset] == ":":
             if is_elided:
-                return f"multiple :: in address (at {quoted(text[at:])})"
+                return f"multiple :: in address (at {quoted(text[offset:])})"
             is_elided = True
-            at += 1
-            if at == len(text):
+            offset += 1
+            if offset == len(text):
                 break
-    if at < len(text):
-        return f"trailing garbage after address (at {quoted(text[at:])})"
+    if offset < len(text):
+        return f"trailing garbage after address (at {quoted(text[offset:])})"
     if groups < _GROUPS_MAX:
         return "address string too short"
     return "the :: must expand to at least one field of zeros"

@@ -1,8 +1,9 @@
 """The CEL authorizer library: `authorizer.group('apps').resource('deployments').check('get')`.
 
-Only where the variable `authorizer` is declared. Its value is an `Authorizer`, and that of
-`authorizer.requestResource` a `ResourceCheck`. Source: Kubernetes
-staging/src/k8s.io/apiserver/pkg/cel/library/authz.go.
+It is usable only where the variable `authorizer` is declared. That variable's value is an
+`Authorizer`, and the value of `authorizer.requestResource` is a `ResourceCheck`.
+
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/authz.go.
 """
 
 from collections.abc import Callable
@@ -151,7 +152,9 @@ def _resource(check: GroupCheck, resource: str) -> ResourceCheck:
     return ResourceCheck(check.authorizer, check.group, resource)
 
 
-def _narrowed(name: str, field: str, **costs: Any) -> Overload:
+def _setter(name: str, field: str, **costs: Any) -> Overload:
+    """Return a member function that sets one field of a ResourceCheck."""
+
     def narrow(check: ResourceCheck, value: str) -> ResourceCheck:
         changes: dict[str, Any] = {field: value}
         return replace(check, **changes)
@@ -164,18 +167,18 @@ def _selector_cost(length: int) -> int:
     return bounded(_LIST_COST + scaled(length, TRAVERSAL) + requirements * _REQUIREMENT_COST)
 
 
-def _selecting(_result: Any, _check: ResourceCheck, selector: str) -> int:
+def _selector_call_cost(_result: Any, _check: ResourceCheck, selector: str) -> int:
     return _selector_cost(len(selector))
 
 
-def _estimated_selecting(_check: Argument, selector: Argument) -> Estimate:
+def _selector_estimate(_check: Argument, selector: Argument) -> Estimate:
     return Estimate(_selector_cost(selector.size.most))
 
 
 def _member(
     name: str, result: CelType, function: Callable[..., Any], *types: CelType, cost: int = 1
 ) -> Overload:
-    return Overload(name, types, result, function, True, cost)
+    return Overload(name, types, result, function, member=True, cost=cost)
 
 
 AUTHORIZERS: Final = Library(
@@ -184,14 +187,14 @@ AUTHORIZERS: Final = Library(
         _member("group", GROUP_CHECK, GroupCheck, AUTHORIZER, STRING),
         _member("serviceAccount", AUTHORIZER, _service_account, AUTHORIZER, STRING, STRING),
         _member("resource", RESOURCE_CHECK, _resource, GROUP_CHECK, STRING),
-        _narrowed("subresource", "subresource"),
-        _narrowed("namespace", "namespace"),
-        _narrowed("name", "name"),
-        _narrowed(
-            "fieldSelector", "field_selector", cost=_selecting, estimate=_estimated_selecting
+        _setter("subresource", "subresource"),
+        _setter("namespace", "namespace"),
+        _setter("name", "name"),
+        _setter(
+            "fieldSelector", "field_selector", cost=_selector_call_cost, estimate=_selector_estimate
         ),
-        _narrowed(
-            "labelSelector", "label_selector", cost=_selecting, estimate=_estimated_selecting
+        _setter(
+            "labelSelector", "label_selector", cost=_selector_call_cost, estimate=_selector_estimate
         ),
         _member("check", DECISION, PathCheck.check, PATH_CHECK, STRING, cost=CHECK_COST),
         _member("check", DECISION, ResourceCheck.check, RESOURCE_CHECK, STRING, cost=CHECK_COST),

@@ -1,7 +1,8 @@
 """Costs of functions that traverse or copy their whole first argument.
 
-`cost` functions receive the result and the arguments, `estimate` functions the arguments' size
-estimates.
+An overload has an actual cost and an estimate. The `_cost` functions here compute the first from a
+call's result and arguments. The `_estimate` functions compute the worst case at compile time, from
+the arguments' size limits.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/cost.go.
 """
@@ -40,43 +41,43 @@ def meter() -> Spend:
     return spend
 
 
-def reading(_result: Any, text: str, *_more: Any) -> int:
+def read_cost(_result: Any, text: str, *_more: Any) -> int:
     """Return the cost of reading a string."""
     return traversal(text)
 
 
-def estimated_reading(text: Argument, *_more: Argument) -> Estimate:
+def read_estimate(text: Argument, *_more: Argument) -> Estimate:
     """Return the worst-case cost of reading a string."""
     return Estimate(text.size.times(TRAVERSAL))
 
 
-def estimated_rewriting(text: Argument, *_more: Argument) -> Estimate:
+def rewrite_estimate(text: Argument, *_more: Argument) -> Estimate:
     """Return the worst-case cost of building a string of the same length."""
     return Estimate(text.size.times(TRAVERSAL), text.size)
 
 
-def copying(_result: Any, text: str, *_more: Any) -> int:
+def copy_cost(_result: Any, text: str, *_more: Any) -> int:
     """Return the cost of reading a string and writing one of the same length."""
     return traversal(text, 2 * TRAVERSAL)
 
 
-def writing(result: str, *_arguments: Any) -> int:
+def write_cost(result: str, *_arguments: Any) -> int:
     """Return the cost of building a string."""
     return traversal(result, 2 * TRAVERSAL)
 
 
-def comparing(_result: Any, items: Any, *_more: Any) -> int:
+def scan_cost(_result: Any, items: Any, *_more: Any) -> int:
     """Return the cost of visiting each item of a list, or character of a string."""
     return _deep_traversal(items)
 
 
-def estimated_comparing(items: Argument, *_more: Argument) -> Estimate:
+def scan_estimate(items: Argument, *_more: Argument) -> Estimate:
     """Return the worst-case cost of visiting each item of a list, or character of a string."""
     item = items.item
     if item is None:
         return Estimate(items.size.times(TRAVERSAL))
-    each = 1 + (item.size.times(TRAVERSAL) if item.type.kind in ("string", "bytes") else 0)
-    return Estimate(bounded(items.size.most * each))
+    item_cost = 1 + (item.size.times(TRAVERSAL) if item.type.kind in ("string", "bytes") else 0)
+    return Estimate(bounded(items.size.most * item_cost))
 
 
 def _deep_traversal(value: Any) -> int:

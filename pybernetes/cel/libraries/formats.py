@@ -43,12 +43,16 @@ class Format:
 
     def errors(self, text: str) -> Sequence[str]:
         """Return a string's validation errors."""
-        return _RULES[self.name][1](text)
+        _, check = _RULES[self.name]
+        return check(text)
 
 
 def named(name: str) -> Optional:
     """Return a format by its name, if there is one."""
-    return Optional(Format(name, _RULES[name][0])) if name in _RULES else NONE
+    if name not in _RULES:
+        return NONE
+    pattern_length, _ = _RULES[name]
+    return Optional(Format(name, pattern_length))
 
 
 def validate(rule: Format, text: str) -> Optional:
@@ -58,7 +62,10 @@ def validate(rule: Format, text: str) -> Optional:
 
 
 def _prefix(rule: Callable[[str], names.Messages]) -> Callable[[str], names.Messages]:
-    """Validate a name prefix, which may end in a dash because a suffix is appended."""
+    """Return a rule for a name prefix, which may end in a dash because a suffix is appended.
+
+    Kubernetes: `maskTrailingDash`, which replaces the last two characters by one.
+    """
     return lambda text: rule(text[:-2] + "a" if len(text) > 1 and text[-1] == "-" else text)
 
 
@@ -80,6 +87,7 @@ def _is_date(text: str) -> bool:
     try:
         date.fromisoformat(text)
     except ValueError:
+        # Python has no year 0. It would be a leap year, like 2000.
         return text.startswith("0000-") and _is_date(f"2000{text[4:]}")
     return True
 
@@ -87,13 +95,10 @@ def _is_date(text: str) -> bool:
 def _is_datetime(text: str) -> bool:
     day, _, rest = text.lower().partition("t")
     time = _TIME.fullmatch(rest)
-    return (
-        time is not None
-        and _is_date(day)
-        and time[1] <= "23"
-        and time[2] <= "59"
-        and time[3] <= "59"
-    )
+    if time is None or not _is_date(day):
+        return False
+    hour, minute, second = map(int, time.group(1, 2, 3))
+    return hour < 24 and minute < 60 and second < 60
 
 
 _RULES: Final[dict[str, tuple[int, Callable[[str], Sequence[str]]]]] = {
@@ -111,6 +116,7 @@ _RULES: Final[dict[str, tuple[int, Callable[[str], Sequence[str]]]]] = {
     "date": (71, _must(_is_date, "invalid date")),
     "datetime": (71, _must(_is_datetime, "invalid datetime")),
 }
+"""The `pattern_length` and the check of each format."""
 
 
 def _cost(_result: Any, rule: Format, text: str) -> int:
@@ -122,7 +128,8 @@ def _estimate(_rule: Argument, text: Argument) -> Estimate:
 
 
 def _constant(name: str) -> Overload:
-    named_format = Format(name, _RULES[name][0])
+    pattern_length, _ = _RULES[name]
+    named_format = Format(name, pattern_length)
     return Overload(f"format.{name}", (), FORMAT, lambda: named_format)
 
 
@@ -135,9 +142,9 @@ FORMATS: Final = Library(
             (FORMAT, STRING),
             optional_of(list_of(STRING)),
             validate,
-            True,
-            _cost,
-            _estimate,
+            member=True,
+            cost=_cost,
+            estimate=_estimate,
         ),
     ),
     types=(FORMAT,),

@@ -7,7 +7,7 @@ from typing import Final
 
 from ..overloads import Library, Overload
 from ..types import STRING
-from .costs import estimated_rewriting, reading
+from .costs import read_cost, rewrite_estimate
 
 
 def escape_key(key: str) -> str:
@@ -22,9 +22,8 @@ JSON_PATCHES: Final = Library(
             (STRING,),
             STRING,
             escape_key,
-            False,
-            reading,
-            estimated_rewriting,
+            cost=read_cost,
+            estimate=rewrite_estimate,
         ),
     )
 )

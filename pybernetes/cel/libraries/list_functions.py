@@ -8,6 +8,7 @@ from collections.abc import Callable
 from itertools import pairwise
 from typing import Any, Final
 
+from ..conversions import int64, uint64
 from ..equality import contains, equal
 from ..errors import EvaluationError
 from ..overloads import UNBOUNDED, Argument, Estimate, Library, Overload, Size, bounded
@@ -29,53 +30,48 @@ from ..values import Duration, Timestamp, Uint
 from . import costs
 
 _COMPARABLE: Final = (INT, UINT, DOUBLE, BOOL, DURATION, TIMESTAMP, STRING, BYTES)
-_INT_MIN = -(1 << 63)
-_INT_MAX = (1 << 63) - 1
 _CALL_COST: Final = 11
 """The base cost of a call that builds a list."""
+_PAIR_COST: Final = 2.0
+_TEXT_PAIR_COST: Final = 2.1
+"""`sort` and `distinct` are charged for each pair of items; strings and bytes cost more."""
+
+_ITEM: Final = parameter("T")
+_ANY_LIST: Final = list_of(_ITEM)
 
 
 def is_sorted(items: list[Any]) -> bool:
     """Return whether no item is greater than the next."""
-    return not any(_key(before) > _key(after) for before, after in pairwise(items))
+    return not any(_sort_key(before) > _sort_key(after) for before, after in pairwise(items))
 
 
 def greatest(items: list[Any]) -> Any:
     """Return the greatest item."""
     if not items:
         raise EvaluationError("max called on empty list")
-    return max(items, key=_key)
+    return max(items, key=_sort_key)
 
 
 def least(items: list[Any]) -> Any:
     """Return the least item."""
     if not items:
         raise EvaluationError("min called on empty list")
-    return min(items, key=_key)
+    return min(items, key=_sort_key)
 
 
 def total(items: list[int]) -> int:
     """Return the sum of integers."""
-    result = sum(items)
-    if not _INT_MIN <= result <= _INT_MAX:
-        raise EvaluationError("integer overflow")
-    return result
+    return int64(sum(items))
 
 
 def total_unsigned(items: list[Uint]) -> Uint:
     """Return the sum of unsigned integers."""
-    result = sum(items)
-    if result > UNBOUNDED:
-        raise EvaluationError("unsigned integer overflow")
-    return Uint(result)
+    return uint64(sum(items))
 
 
 def total_duration(items: list[Duration]) -> Duration:
     """Return the sum of durations."""
-    total_ns = sum(item.nanoseconds for item in items)
-    if not _INT_MIN <= total_ns <= _INT_MAX:
-        raise EvaluationError("integer overflow")
-    return Duration(total_ns)
+    return Duration(int64(sum(item.nanoseconds for item in items)))
 
 
 def index_of(items: list[Any], value: Any) -> int:
@@ -140,34 +136,37 @@ def ordered(items: list[Any], keys: list[Any]) -> list[Any]:
         raise EvaluationError("list elements must be comparable")
     if any(type(key) is not type(keys[0]) for key in keys):
         raise EvaluationError("list elements must have the same type")
-    order = sorted(range(len(keys)), key=lambda index: _key(keys[index]))
+    order = sorted(range(len(keys)), key=lambda index: _sort_key(keys[index]))
     return [items[index] for index in order]
 
 
-def _key(value: Any) -> Any:
+def _sort_key(value: Any) -> Any:
     return value.nanoseconds if isinstance(value, Duration | Timestamp) else value
 
 
-def _estimated(factor: float, size: Size) -> Estimate:
+def _list_estimate(factor: float, size: Size) -> Estimate:
+    """Return the estimate for building a list of this size, at `factor` for each item."""
     return Estimate(bounded(size.times(factor) + _CALL_COST), size)
 
 
-def _fixed(size: int) -> Size:
+def _exact_size(size: int) -> Size:
     return Size(size, size)
 
 
 def _literal(argument: Argument, default: int) -> int:
+    """Return an argument's value, at least 0, if it is an integer literal; else the default."""
     literal = argument.literal
-    return default if not isinstance(literal, int) or isinstance(literal, bool) else max(literal, 0)
+    is_integer = isinstance(literal, int) and not isinstance(literal, bool)
+    return max(literal, 0) if is_integer else default
 
 
 def _estimated_slice(items: Argument, start: Argument, end: Argument) -> Estimate:
     length = _literal(end, items.size.most) - _literal(start, 0)
-    return _estimated(1, _fixed(length if length >= 0 else UNBOUNDED))
+    return _list_estimate(1, _exact_size(length if length >= 0 else UNBOUNDED))
 
 
 def _estimated_flat(items: Argument, *depth: Argument) -> Estimate:
-    return _estimated(_literal(depth[0], UNBOUNDED) if depth else 1, items.size)
+    return _list_estimate(_literal(depth[0], UNBOUNDED) if depth else 1, items.size)
 
 
 def _flat_cost(_result: Any, items: list[Any], depth: int = 1) -> int:
@@ -178,98 +177,128 @@ def _result_cost(result: list[Any], *_arguments: Any) -> int:
     return len(result) + _CALL_COST
 
 
-def _pairs(factor: float) -> Callable[[Any, list[Any]], int]:
-    return lambda _result, items: int(len(items) ** 2 * factor) + _CALL_COST
-
-
-def _factor(type_: CelType) -> float:
-    return 2.1 if type_ in (STRING, BYTES) else 2.0
+def _pairs_cost(items: list[Any], factor: float) -> int:
+    return int(len(items) ** 2 * factor) + _CALL_COST
 
 
 def _distinct_cost(_result: Any, items: list[Any]) -> int:
     is_text = bool(items) and isinstance(items[0], str | bytes)
-    return _pairs(2.1 if is_text else 2.0)(None, items)
+    return _pairs_cost(items, _TEXT_PAIR_COST if is_text else _PAIR_COST)
 
 
 def _estimated_pairs(factor: float) -> Callable[[Argument], Estimate]:
-    return lambda items: _estimated(factor, items.size.product(items.size))
+    return lambda items: _list_estimate(factor, items.size.product(items.size))
 
 
-def _by_type(type_: CelType) -> tuple[Overload, ...]:
+def _scan(
+    name: str, parameters: tuple[CelType, ...], result: CelType, function: Callable[..., Any]
+) -> Overload:
+    """Return a member function that costs one visit of each item."""
+    return Overload(
+        name,
+        parameters,
+        result,
+        function,
+        member=True,
+        cost=costs.scan_cost,
+        estimate=costs.scan_estimate,
+    )
+
+
+def _ordering_overloads(type_: CelType) -> tuple[Overload, ...]:
     items = list_of(type_)
-    factor = _factor(type_)
-    read = (costs.comparing, costs.estimated_comparing)
-    sorting = _pairs(factor)
+    factor = _TEXT_PAIR_COST if type_ in (STRING, BYTES) else _PAIR_COST
     estimate = _estimated_pairs(factor)
     return (
-        Overload("isSorted", (items,), BOOL, is_sorted, True, *read),
-        Overload("max", (items,), type_, greatest, True, *read),
-        Overload("min", (items,), type_, least, True, *read),
+        _scan("isSorted", (items,), BOOL, is_sorted),
+        _scan("max", (items,), type_, greatest),
+        _scan("min", (items,), type_, least),
         Overload(
-            "sort", (items,), items, lambda found: ordered(found, found), True, sorting, estimate
+            "sort",
+            (items,),
+            items,
+            lambda values: ordered(values, keys=values),
+            member=True,
+            cost=lambda _result, values: _pairs_cost(values, factor),
+            estimate=estimate,
         ),
         Overload(
             "@sortByAssociatedKeys",
-            (_ANY, items),
-            _ANY,
+            (_ANY_LIST, items),
+            _ANY_LIST,
             ordered,
-            True,
-            lambda _result, _items, keys: sorting(None, keys),
-            lambda _items, keys: estimate(keys),
+            member=True,
+            cost=lambda _result, _items, keys: _pairs_cost(keys, factor),
+            estimate=lambda _items, keys: estimate(keys),
         ),
     )
 
 
 def _sum(type_: CelType, function: Callable[..., Any]) -> Overload:
-    read = (costs.comparing, costs.estimated_comparing)
-    return Overload("sum", (list_of(type_),), type_, function, True, *read)
+    return _scan("sum", (list_of(type_),), type_, function)
 
-
-_ITEM: Final = parameter("T")
-_ANY: Final = list_of(_ITEM)
 
 LISTS: Final = Library(
     (
-        *(overload for type_ in _COMPARABLE for overload in _by_type(type_)),
+        *(overload for type_ in _COMPARABLE for overload in _ordering_overloads(type_)),
         _sum(INT, total),
         _sum(UINT, total_unsigned),
         _sum(DOUBLE, lambda items: float(sum(items))),
         _sum(DURATION, total_duration),
-        *(
-            Overload(
-                name,
-                (_ANY, _ITEM),
-                INT,
-                function,
-                True,
-                costs.comparing,
-                costs.estimated_comparing,
-            )
-            for name, function in (("indexOf", index_of), ("lastIndexOf", last_index_of))
-        ),
-        Overload("slice", (_ANY, INT, INT), _ANY, slice_of, True, _result_cost, _estimated_slice),
-        Overload("flatten", (list_of(_ANY),), _ANY, flatten, True, _flat_cost, _estimated_flat),
+        _scan("indexOf", (_ANY_LIST, _ITEM), INT, index_of),
+        _scan("lastIndexOf", (_ANY_LIST, _ITEM), INT, last_index_of),
         Overload(
-            "flatten", (list_of(DYN), INT), list_of(DYN), flatten, True, _flat_cost, _estimated_flat
+            "slice",
+            (_ANY_LIST, INT, INT),
+            _ANY_LIST,
+            slice_of,
+            member=True,
+            cost=_result_cost,
+            estimate=_estimated_slice,
+        ),
+        Overload(
+            "flatten",
+            (list_of(_ANY_LIST),),
+            _ANY_LIST,
+            flatten,
+            member=True,
+            cost=_flat_cost,
+            estimate=_estimated_flat,
+        ),
+        Overload(
+            "flatten",
+            (list_of(DYN), INT),
+            list_of(DYN),
+            flatten,
+            member=True,
+            cost=_flat_cost,
+            estimate=_estimated_flat,
         ),
         Overload(
             "reverse",
-            (_ANY,),
-            _ANY,
+            (_ANY_LIST,),
+            _ANY_LIST,
             lambda items: items[::-1],
-            True,
-            _result_cost,
-            lambda items: _estimated(1, items.size),
+            member=True,
+            cost=_result_cost,
+            estimate=lambda items: _list_estimate(1, items.size),
         ),
-        Overload("distinct", (_ANY,), _ANY, distinct, True, _distinct_cost, _estimated_pairs(2.0)),
+        Overload(
+            "distinct",
+            (_ANY_LIST,),
+            _ANY_LIST,
+            distinct,
+            member=True,
+            cost=_distinct_cost,
+            estimate=_estimated_pairs(_PAIR_COST),
+        ),
         Overload(
             "lists.range",
             (INT,),
             list_of(INT),
             range_of,
-            False,
-            _result_cost,
-            lambda end: _estimated(1, _fixed(_literal(end, UNBOUNDED))),
+            cost=_result_cost,
+            estimate=lambda end: _list_estimate(1, _exact_size(_literal(end, UNBOUNDED))),
         ),
     )
 )

@@ -13,7 +13,7 @@ from ..errors import EvaluationError
 from ..overloads import TRAVERSAL, Argument, Estimate, Library, Overload, bounded, scaled, traversal
 from ..types import BOOL, INT, STRING, CelType, opaque
 from . import addresses
-from .costs import estimated_reading, reading
+from .costs import read_cost, read_estimate
 
 IP: Final = opaque("net.IP")
 CIDR: Final = opaque("net.CIDR")
@@ -72,6 +72,7 @@ def cidr(text: str) -> Cidr:
         _reject_mapped(address, text)
     except (ValueError, EvaluationError) as error:
         reason = "network address parse error during conversion from string"
+        # Kubernetes wraps a parse error twice, so its message has the reason twice.
         inner = "" if isinstance(error, EvaluationError) else f"{reason}: "
         raise EvaluationError(f"{reason}: {inner}{error}") from None
     return Cidr(address, bits)
@@ -125,14 +126,15 @@ def contains_ip(network: Cidr, other: Ip | str) -> bool:
 
 def contains_cidr(network: Cidr, other: Cidr | str) -> bool:
     """Return whether a CIDR fully contains another."""
-    address = cidr(other) if isinstance(other, str) else other
-    return network.bits <= address.bits and _contains(network, address.address)
+    inner = cidr(other) if isinstance(other, str) else other
+    return network.bits <= inner.bits and _contains(network, inner.address)
 
 
 def masked(network: Cidr) -> Cidr:
     """Return a CIDR with its host bits zeroed."""
     host_bits = network.address.max_prefixlen - network.bits
-    return Cidr(type(network.address)(int(network.address) >> host_bits << host_bits), network.bits)
+    prefix = (int(network.address) >> host_bits) << host_bits
+    return Cidr(type(network.address)(prefix), network.bits)
 
 
 def _contains(network: Cidr, address: addresses.Address) -> bool:
@@ -170,48 +172,55 @@ def _estimated_cidr(network: Argument, other: Argument) -> Estimate:
     return Estimate(bounded(_estimated_ip(network, other).cost + more))
 
 
-def _reader(name: str, result: CelType, function: Callable[[str], Any]) -> Overload:
-    return Overload(name, (STRING,), result, function, False, reading, estimated_reading)
+def _string_function(name: str, result: CelType, function: Callable[[str], Any]) -> Overload:
+    return Overload(name, (STRING,), result, function, cost=read_cost, estimate=read_estimate)
 
 
-def _test(name: str, test: Callable[[addresses.Address], bool]) -> Overload:
+def _predicate(name: str, test: Callable[[addresses.Address], bool]) -> Overload:
     return Overload(name, (IP,), BOOL, lambda address: test(address.address), member=True)
 
 
 IPS: Final = Library(
     (
-        _reader("ip", IP, ip),
-        _reader("isIP", BOOL, _validator(ip)),
+        _string_function("ip", IP, ip),
+        _string_function("isIP", BOOL, _validator(ip)),
         Overload(
             "ip.isCanonical",
             (STRING,),
             BOOL,
             is_canonical,
-            False,
-            _canonical_cost,
-            _estimated_canonical,
+            cost=_canonical_cost,
+            estimate=_estimated_canonical,
         ),
-        Overload("string", (IP,), STRING, lambda found: str(found.address)),
-        Overload("family", (IP,), INT, lambda found: found.address.version, member=True),
-        _test("isUnspecified", lambda found: found.is_unspecified),
-        _test("isLoopback", lambda found: found.is_loopback),
-        _test("isLinkLocalMulticast", is_link_local_multicast),
-        _test("isLinkLocalUnicast", lambda found: found.is_link_local),
-        _test("isGlobalUnicast", is_global_unicast),
+        Overload("string", (IP,), STRING, lambda value: str(value.address)),
+        Overload("family", (IP,), INT, lambda value: value.address.version, member=True),
+        _predicate("isUnspecified", lambda address: address.is_unspecified),
+        _predicate("isLoopback", lambda address: address.is_loopback),
+        _predicate("isLinkLocalMulticast", is_link_local_multicast),
+        _predicate("isLinkLocalUnicast", lambda address: address.is_link_local),
+        _predicate("isGlobalUnicast", is_global_unicast),
     ),
     types=(IP,),
 )
 
 CIDRS: Final = Library(
     (
-        _reader("cidr", CIDR, cidr),
-        _reader("isCIDR", BOOL, _validator(cidr)),
+        _string_function("cidr", CIDR, cidr),
+        _string_function("isCIDR", BOOL, _validator(cidr)),
         Overload("string", (CIDR,), STRING, str),
         Overload("ip", (CIDR,), IP, lambda network: Ip(network.address), member=True),
         Overload("masked", (CIDR,), CIDR, masked, member=True),
         Overload("prefixLength", (CIDR,), INT, lambda network: network.bits, member=True),
         *(
-            Overload("containsIP", (CIDR, type_), BOOL, contains_ip, True, _ip_cost, _estimated_ip)
+            Overload(
+                "containsIP",
+                (CIDR, type_),
+                BOOL,
+                contains_ip,
+                member=True,
+                cost=_ip_cost,
+                estimate=_estimated_ip,
+            )
             for type_ in (STRING, IP)
         ),
         *(
@@ -220,9 +229,9 @@ CIDRS: Final = Library(
                 (CIDR, type_),
                 BOOL,
                 contains_cidr,
-                True,
-                _cidr_cost,
-                _estimated_cidr,
+                member=True,
+                cost=_cidr_cost,
+                estimate=_estimated_cidr,
             )
             for type_ in (STRING, CIDR)
         ),

@@ -59,9 +59,19 @@ def _estimate(text: Argument, pattern: Argument, *_limit: Argument) -> Estimate:
 
 PATTERNS: Final = Library(
     (
-        Overload("find", (STRING, STRING), STRING, find, True, _cost, _estimate),
+        Overload(
+            "find", (STRING, STRING), STRING, find, member=True, cost=_cost, estimate=_estimate
+        ),
         *(
-            Overload("findAll", signature, list_of(STRING), find_all, True, _cost, _estimate)
+            Overload(
+                "findAll",
+                signature,
+                list_of(STRING),
+                find_all,
+                member=True,
+                cost=_cost,
+                estimate=_estimate,
+            )
             for signature in ((STRING, STRING), (STRING, STRING, INT))
         ),
     )

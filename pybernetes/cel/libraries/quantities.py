@@ -13,7 +13,7 @@ from ...machinery import quantity as quantities
 from ..errors import EvaluationError
 from ..overloads import Library, Overload
 from ..types import BOOL, DOUBLE, INT, STRING, CelType, opaque
-from .costs import estimated_reading, reading
+from .costs import read_cost, read_estimate
 
 QUANTITY: Final = opaque("kubernetes.Quantity")
 
@@ -101,8 +101,10 @@ def _member(
 
 QUANTITIES: Final = Library(
     (
-        Overload("quantity", (STRING,), QUANTITY, parse, False, reading, estimated_reading),
-        Overload("isQuantity", (STRING,), BOOL, is_quantity, False, reading, estimated_reading),
+        Overload("quantity", (STRING,), QUANTITY, parse, cost=read_cost, estimate=read_estimate),
+        Overload(
+            "isQuantity", (STRING,), BOOL, is_quantity, cost=read_cost, estimate=read_estimate
+        ),
         Overload("sign", (QUANTITY,), INT, sign),
         _member("isGreaterThan", BOOL, lambda left, right: left.amount > right.amount, QUANTITY),
         _member("isLessThan", BOOL, lambda left, right: left.amount < right.amount, QUANTITY),

@@ -31,22 +31,22 @@ def intersects(items: list[Any], others: list[Any]) -> bool:
     return any(equality.contains(others, item, spend) for item in items)
 
 
-def _set(name: str, function: Callable[..., bool], passes: int = 1) -> Overload:
+def _set_function(name: str, function: Callable[..., bool], passes: int = 1) -> Overload:
     def cost(_result: bool, items: list[Any], others: list[Any]) -> int:
         return len(items) * len(others) * passes + 1
 
     def estimate(items: Argument, others: Argument) -> Estimate:
         return Estimate(bounded(items.size.product(others.size).most * passes + 1))
 
-    return Overload(name, (_ANY, _ANY), BOOL, function, False, cost, estimate)
+    return Overload(name, (_ANY_LIST, _ANY_LIST), BOOL, function, cost=cost, estimate=estimate)
 
 
-_ANY: Final = list_of(parameter("T"))
+_ANY_LIST: Final = list_of(parameter("T"))
 
 SETS: Final = Library(
     (
-        _set("sets.contains", contains),
-        _set("sets.equivalent", equivalent, passes=2),
-        _set("sets.intersects", intersects),
+        _set_function("sets.contains", contains),
+        _set_function("sets.equivalent", equivalent, passes=2),
+        _set_function("sets.intersects", intersects),
     )
 )

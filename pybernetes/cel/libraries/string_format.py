@@ -15,7 +15,7 @@ from ..types import CelType
 from ..values import Duration, Timestamp, type_of
 from . import costs
 
-_CLAUSE: Final = re.compile(r"%(?:%|(?:\.([0-9]*))?(.?))", re.DOTALL)
+_CLAUSE: Final = re.compile(r"%(?:%|(?:\.(?P<precision>[0-9]*))?(?P<verb>.?))", re.DOTALL)
 _PRECISION_MAX: Final = 1_000_000
 _PRECISION: Final = 6
 _SPECIAL: Final = ("NaN", "Infinity", "-Infinity")
@@ -43,39 +43,39 @@ _WRONG_TYPE_MESSAGES: Final = {
 def format_string(pattern: str, arguments: list[Any]) -> str:
     """Return a format string with its clauses replaced by the arguments, in order."""
     parts = []
-    done = 0
+    position = 0
     index = 0
     for match in _CLAUSE.finditer(pattern):
-        parts.append(pattern[done : match.start()])
-        done = match.end()
+        parts.append(pattern[position : match.start()])
+        position = match.end()
         if match[0] == "%%":
             parts.append("%")
             continue
         if index >= len(arguments):
             raise EvaluationError(f"index {index} out of range")
-        parts.append(_clause(match, arguments[index]))
+        parts.append(_format_clause(match, arguments[index]))
         index += 1
-    parts.append(pattern[done:])
+    parts.append(pattern[position:])
     costs.check_length(sum(map(len, parts)))
     return "".join(parts)
 
 
-def _clause(match: re.Match[str], value: Any) -> str:
-    precision = match[1]
-    verb = match[2]
+def _format_clause(match: re.Match[str], value: Any) -> str:
+    precision = match["precision"]
+    verb = match["verb"]
     if match[0] == "%":
         raise EvaluationError("unexpected end of string")
     try:
-        digits = _digits(precision, verb)
+        digits = _parse_precision(precision, verb)
     except ValueError as error:
         raise EvaluationError(f"could not parse formatting clause: {error}") from None
     try:
-        return _formatted(verb, value, digits)
+        return _format_value(verb, value, digits)
     except ValueError as error:
         raise EvaluationError(f"error during formatting: {error}") from None
 
 
-def _digits(precision: str | None, verb: str) -> int | None:
+def _parse_precision(precision: str | None, verb: str) -> int | None:
     parsing = "error while parsing precision"
     if not verb:
         raise ValueError(f"{parsing}: could not find end of precision specifier")
@@ -87,7 +87,7 @@ def _digits(precision: str | None, verb: str) -> int | None:
     return None if precision is None else min(int(precision), _PRECISION_MAX)
 
 
-def _formatted(verb: str, value: Any, precision: int | None) -> str:
+def _format_value(verb: str, value: Any, precision: int | None) -> str:
     is_integer = isinstance(value, int) and not isinstance(value, bool)
     match verb:
         case "s":
@@ -113,14 +113,16 @@ def _hexadecimal(value: int | str | bytes, verb: str) -> str:
 
 
 def _number(value: float, verb: str, precision: int | None) -> str:
-    if not math.isfinite(value):
-        return "NaN" if math.isnan(value) else "∞" if value > 0 else "-∞"
+    if math.isnan(value):
+        return "NaN"
+    if math.isinf(value):
+        return "∞" if value > 0 else "-∞"
     if verb == "f":
         return f"{value:,.{_PRECISION if precision is None else precision}f}"
     mantissa, _, exponent = f"{value:.{_PRECISION}e}".partition("e")
     power = f"{int(exponent):03}" if int(exponent) < 0 else f"{int(exponent):02}"
     text = f"{mantissa}×10{power.translate(_SUPERSCRIPT)}"
-    return text.rjust(precision or 0)
+    return text.rjust(precision or 0)  # for `%e`, the precision acts as a width
 
 
 def _string(value: Any) -> str:
@@ -129,7 +131,7 @@ def _string(value: Any) -> str:
             return f"[{', '.join(map(_literal, value))}]"
         case dict():
             members = sorted((_literal(key), _literal(item)) for key, item in value.items())
-            return f"{{{', '.join(f'{key}:{item}' for key, item in members)}}}"
+            return "{" + ", ".join(f"{key}:{item}" for key, item in members) + "}"
         case None:
             return "null"
         case bool():
@@ -139,7 +141,7 @@ def _string(value: Any) -> str:
         case int() | str():
             return str(value)
         case bytes():
-            return _decoded(value)
+            return _decode(value)
         case Duration():
             return format_duration(value)
         case Timestamp():
@@ -155,7 +157,7 @@ def _literal(value: Any) -> str:
         case str():
             return json.dumps(value, ensure_ascii=False)
         case bytes():
-            return f"b{json.dumps(_decoded(value), ensure_ascii=False)}"
+            return f"b{json.dumps(_decode(value), ensure_ascii=False)}"
         case Timestamp():
             return f'timestamp("{format_timestamp(value)}")'
         case Duration():
@@ -170,7 +172,7 @@ def _literal(value: Any) -> str:
         raise ValueError(f"no formatting function for {_type_name(value)}") from None
 
 
-def _decoded(value: bytes) -> str:
+def _decode(value: bytes) -> str:
     try:
         return value.decode()
     except UnicodeDecodeError:

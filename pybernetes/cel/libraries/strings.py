@@ -124,14 +124,14 @@ def quote(text: str) -> str:
 
 def _estimated_replacing(text: Argument, old: Argument, new: Argument, *_: Argument) -> Estimate:
     size = text.size.most
-    shortest = old.size.least
-    most = new.size.most
-    if shortest == 0:
-        longest = (size + 1) * most + size
-    elif most <= shortest:
+    old_length_min = old.size.least
+    new_length_max = new.size.most
+    if old_length_min == 0:  # an empty string matches before and after every character
+        longest = (size + 1) * new_length_max + size
+    elif new_length_max <= old_length_min:
         longest = size
     else:
-        longest = -(-size // shortest) * most
+        longest = -(-size // old_length_min) * new_length_max
     return Estimate(text.size.times(2 * TRAVERSAL), Size(0, bounded(longest)))
 
 
@@ -163,48 +163,68 @@ def _member(
     costs: tuple[Callable[..., int], Callable[..., Estimate]] | None,
     *signatures: tuple[CelType, ...],
 ) -> tuple[Overload, ...]:
+    """Return a member function's overloads. `costs` is its cost and estimate; None costs 1."""
     cost, estimate = costs or (1, None)
     return tuple(
-        Overload(name, signature, result, function, True, cost, estimate)
+        Overload(name, signature, result, function, member=True, cost=cost, estimate=estimate)
         for signature in signatures
     )
 
 
 _TEXTS: Final = list_of(STRING)
-_REWRITE: Final = (costs.reading, costs.estimated_rewriting)
-_SEARCH: Final = (costs.comparing, costs.estimated_comparing)
-_ONE = (STRING,)
-_TWO = (STRING, STRING)
-_THREE = (STRING, STRING, STRING)
+_REWRITE: Final = (costs.read_cost, costs.rewrite_estimate)
+_SEARCH: Final = (costs.scan_cost, costs.scan_estimate)
+_ONE_STRING = (STRING,)
+_TWO_STRINGS = (STRING, STRING)
+_THREE_STRINGS = (STRING, STRING, STRING)
 
 STRINGS: Final = Library(
     (
         *_member("charAt", char_at, STRING, None, (STRING, INT)),
-        *_member("indexOf", index_of, INT, _SEARCH, _TWO, (*_TWO, INT)),
-        *_member("lastIndexOf", last_index_of, INT, _SEARCH, _TWO, (*_TWO, INT)),
-        *_member("lowerAscii", lower_ascii, STRING, _REWRITE, _ONE),
-        *_member("upperAscii", upper_ascii, STRING, _REWRITE, _ONE),
-        *_member("trim", trim, STRING, _REWRITE, _ONE),
+        *_member("indexOf", index_of, INT, _SEARCH, _TWO_STRINGS, (*_TWO_STRINGS, INT)),
+        *_member("lastIndexOf", last_index_of, INT, _SEARCH, _TWO_STRINGS, (*_TWO_STRINGS, INT)),
+        *_member("lowerAscii", lower_ascii, STRING, _REWRITE, _ONE_STRING),
+        *_member("upperAscii", upper_ascii, STRING, _REWRITE, _ONE_STRING),
+        *_member("trim", trim, STRING, _REWRITE, _ONE_STRING),
         *_member("substring", substring, STRING, _REWRITE, (STRING, INT), (STRING, INT, INT)),
         *_member(
             "replace",
             replace,
             STRING,
-            (costs.copying, _estimated_replacing),
-            _THREE,
-            (*_THREE, INT),
+            (costs.copy_cost, _estimated_replacing),
+            _THREE_STRINGS,
+            (*_THREE_STRINGS, INT),
         ),
-        *_member("split", split, _TEXTS, (costs.copying, _estimated_splitting), _TWO, (*_TWO, INT)),
         *_member(
-            "join", join, STRING, (costs.writing, _estimated_joining), (_TEXTS,), (_TEXTS, STRING)
+            "split",
+            split,
+            _TEXTS,
+            (costs.copy_cost, _estimated_splitting),
+            _TWO_STRINGS,
+            (*_TWO_STRINGS, INT),
+        ),
+        *_member(
+            "join",
+            join,
+            STRING,
+            (costs.write_cost, _estimated_joining),
+            (_TEXTS,),
+            (_TEXTS, STRING),
         ),
         *_member(
             "format",
             format_string,
             STRING,
-            (costs.reading, costs.estimated_reading),
+            (costs.read_cost, costs.read_estimate),
             (STRING, list_of(DYN)),
         ),
-        Overload("strings.quote", _ONE, STRING, quote, False, costs.reading, _estimated_quoting),
+        Overload(
+            "strings.quote",
+            _ONE_STRING,
+            STRING,
+            quote,
+            cost=costs.read_cost,
+            estimate=_estimated_quoting,
+        ),
     )
 )

@@ -12,7 +12,7 @@ from ..errors import EvaluationError
 from ..overloads import Library, Overload
 from ..types import BOOL, STRING, CelType, list_of, map_of, opaque
 from . import urls
-from .costs import estimated_rewriting, reading
+from .costs import read_cost, rewrite_estimate
 
 URL: Final = opaque("kubernetes.URL")
 
@@ -44,12 +44,12 @@ def is_url(text: str) -> bool:
 
 
 def _part(name: str, part: Callable[[urls.Url], Any], result: CelType = STRING) -> Overload:
-    return Overload(name, (URL,), result, lambda found: part(found.parts), member=True)
+    return Overload(name, (URL,), result, lambda value: part(value.parts), member=True)
 
 
 URLS: Final = Library(
     (
-        Overload("url", (STRING,), URL, url, False, reading, estimated_rewriting),
+        Overload("url", (STRING,), URL, url, cost=read_cost, estimate=rewrite_estimate),
         Overload("isURL", (STRING,), BOOL, is_url),
         _part("getScheme", lambda parts: parts.scheme),
         _part("getHost", lambda parts: parts.host),

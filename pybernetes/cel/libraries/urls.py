@@ -5,6 +5,7 @@ Source: Go's package net/url.
 
 import json
 import re
+from dataclasses import replace
 from typing import Final
 from urllib.parse import quote, unquote
 
@@ -13,8 +14,9 @@ from pybernetes.primitives.dataclass import dataclass
 from . import addresses
 
 _SCHEME: Final = re.compile(r"(?:([A-Za-z][A-Za-z0-9+.-]*))?:")
-_ESCAPE: Final = re.compile("%(?![0-9A-Fa-f]{2})")
+_INVALID_ESCAPE: Final = re.compile("%(?![0-9A-Fa-f]{2})")
 _HOST_ESCAPE: Final = re.compile("%(?!25)[0-7][0-9A-Fa-f]")
+"""An escaped ASCII character, which a host may not have, except for `%` itself."""
 _NOT_IN_HOST: Final = re.compile(r"""[^A-Za-z0-9\-_.~!$&'()*+,;=:\[\]<>"%\x80-\U0010ffff]""")
 _USER: Final = re.compile(r"[A-Za-z0-9\-._:~!$&'()*+,;=%@]*")
 _PORT: Final = re.compile("(?::[0-9]*)?")
@@ -40,23 +42,25 @@ class Url:
     def hostname(self) -> str:
         """The host without a port, and without the brackets of an IPv6 address."""
         host = self.host
-        if not host.endswith("]") and ":" in host:
-            host = host[: host.rindex(":")] if _PORT.fullmatch(host[host.rindex(":") :]) else host
+        name, colon, port = host.rpartition(":")
+        if colon and _PORT.fullmatch(colon + port):
+            host = name
         return host[1:-1] if host.startswith("[") and host.endswith("]") else host
 
     @property
     def port(self) -> str:
         """The digits after the host."""
-        _, _, port = self.host.rpartition("]")[2].rpartition(":")
-        return port if ":" in self.host.rpartition("]")[2] else ""
+        _, _, after_brackets = self.host.rpartition("]")
+        _, colon, port = after_brackets.rpartition(":")
+        return port if colon else ""
 
     def values(self) -> dict[str, list[str]]:
         """Return the parameters of the query, each with all its values."""
         query_values: dict[str, list[str]] = {}
         for pair in self.query.split("&"):
             key, _, value = pair.partition("=")
-            if pair and ";" not in pair and not _ESCAPE.search(pair):
-                query_values.setdefault(_unescaped(key), []).append(_unescaped(value))
+            if pair and ";" not in pair and not _INVALID_ESCAPE.search(pair):
+                query_values.setdefault(_unescape_query(key), []).append(_unescape_query(value))
         return query_values
 
 
@@ -67,15 +71,7 @@ def parse(text: str) -> Url:
     url = _read(before, text, may_lack_scheme=True)
     if problem := _escape_error(fragment):
         raise _parse_error(text, problem)
-    return Url(
-        url.scheme,
-        url.opaque,
-        url.user,
-        url.host,
-        url.path,
-        url.query,
-        fragment,
-    )
+    return replace(url, fragment=fragment)
 
 
 def check(text: str) -> None:
@@ -93,7 +89,8 @@ def _read(text: str, original: str, *, may_lack_scheme: bool) -> Url:
     match = _SCHEME.match(text)
     if match and not match[1]:
         raise _parse_error(original, "missing protocol scheme")
-    scheme, rest = (match[1].lower(), text[match.end() :]) if match else ("", text)
+    scheme = match[1].lower() if match else ""
+    rest = text[match.end() :] if match else text
     rest, _, query = rest.partition("?")
     if not rest.startswith("/"):
         if scheme:
@@ -108,19 +105,24 @@ def _read(text: str, original: str, *, may_lack_scheme: bool) -> Url:
     if problem := _escape_error(rest):
         raise _parse_error(original, problem)
     path = rest if _PATH.fullmatch(rest) else quote(unquote(rest), safe=_PATH_SAFE)
-    return Url(scheme, "", user, host, path, query)
+    return Url(scheme, user=user, host=host, path=path, query=query)
 
 
 def _authority(text: str, original: str) -> tuple[str, str]:
-    user, at, host = text.rpartition("@")
-    port = host.rpartition("]")[2] if "[" in host else host[host.find(":") :] if ":" in host else ""
+    """Return the user and the host of `user@host:port`; the host includes the port."""
+    user, at_sign, host = text.rpartition("@")
+    if "[" in host:
+        _, _, port = host.rpartition("]")
+    else:
+        _, colon, digits = host.partition(":")
+        port = colon + digits
     if "[" in host and "]" not in host:
         raise _parse_error(original, "missing ']' in host")
     if not _PORT.fullmatch(port):
         raise _parse_error(original, f"invalid port {json.dumps(port)} after host")
     if problem := _host_error(host):
         raise _parse_error(original, problem)
-    if at and not _USER.fullmatch(user):
+    if at_sign and not _USER.fullmatch(user):
         raise _parse_error(original, "net/url: invalid userinfo")
     if problem := _escape_error(user):
         raise _parse_error(original, problem)
@@ -145,11 +147,11 @@ def _host_error(host: str) -> str:
 
 
 def _escape_error(text: str) -> str:
-    match = _ESCAPE.search(text)
+    match = _INVALID_ESCAPE.search(text)
     return f"invalid URL escape {json.dumps(text[match.start() :][:3])}" if match else ""
 
 
-def _unescaped(text: str) -> str:
+def _unescape_query(text: str) -> str:
     return unquote(text.replace("+", " "))
 
 

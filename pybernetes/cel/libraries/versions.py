@@ -4,23 +4,33 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/semverlib.go, ve
 rules and error messages of github.com/blang/semver/v4.
 """
 
-import json
 import re
 from collections.abc import Callable
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, NamedTuple
 
 from pybernetes.primitives.dataclass import dataclass
 
 from ..errors import EvaluationError
 from ..overloads import Library, Overload
 from ..types import BOOL, INT, STRING, CelType, opaque
-from .costs import estimated_reading, reading
+from .addresses import quoted
+from .costs import read_cost, read_estimate
 
 SEMVER: Final = opaque("kubernetes.Semver")
 
 _NUMBER_MAX: Final = (1 << 64) - 1
 
-Precedence = tuple[int, int, int, bool, tuple[tuple[bool, int, str], ...]]
+
+class Precedence(NamedTuple):
+    """The parts of a version, in the order in which versions are compared."""
+
+    major: int
+    minor: int
+    patch: int
+    is_release: bool
+    """A release is newer than its pre-releases."""
+    prerelease: tuple[tuple[bool, int, str], ...]
+    """The sort key of each pre-release identifier."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,13 +40,12 @@ class Semver:
     cel_type: ClassVar[CelType] = SEMVER
 
     precedence: Precedence
-    """Major, minor, patch, whether it is a release, and the pre-release identifiers."""
 
 
 def parse(text: str, normalize: bool = False) -> Semver:
     """Parse a semantic version; with `normalize`, `v1` and `1.02` are accepted."""
     try:
-        return _parse(_normalized(text) if normalize else text)
+        return _parse(_normalize(text) if normalize else text)
     except ValueError as error:
         raise EvaluationError(str(error)) from None
 
@@ -44,7 +53,7 @@ def parse(text: str, normalize: bool = False) -> Semver:
 def is_semver(text: str, normalize: bool = False) -> bool:
     """Return whether a string is a valid semantic version."""
     try:
-        _parse(_normalized(text) if normalize else text)
+        _parse(_normalize(text) if normalize else text)
     except ValueError:
         return False
     return True
@@ -61,30 +70,38 @@ def _parse(text: str) -> Semver:
     parts = text.split(".", 2)
     if len(parts) != 3:
         raise ValueError("No Major.Minor.Patch elements found")
-    rest, plus, build = parts[2].partition("+")
-    patch, dash, prerelease = rest.partition("-")
-    numbers = [
-        _number(part, name)
-        for name, part in (("major", parts[0]), ("minor", parts[1]), ("patch", patch))
-    ]
-    identifiers = tuple(map(_prerelease_key, prerelease.split("."))) if dash else ()
-    for part in build.split(".") if plus else ():
+    major_text, minor_text, rest = parts
+    rest, plus, build = rest.partition("+")
+    patch_text, dash, prerelease = rest.partition("-")
+    precedence = Precedence(
+        major=_number(major_text, "major"),
+        minor=_number(minor_text, "minor"),
+        patch=_number(patch_text, "patch"),
+        is_release=not dash,
+        prerelease=tuple(map(_prerelease_key, prerelease.split("."))) if dash else (),
+    )
+    if plus:
+        _check_build_metadata(build)
+    return Semver(precedence)
+
+
+def _check_build_metadata(build: str) -> None:
+    for part in build.split("."):
         if not part:
             raise ValueError("Build meta data is empty")
         if not re.fullmatch("[0-9A-Za-z-]+", part):
-            raise ValueError(f"Invalid character(s) found in build meta data {_quoted(part)}")
-    return Semver((numbers[0], numbers[1], numbers[2], not dash, identifiers))
+            raise ValueError(f"Invalid character(s) found in build meta data {quoted(part)}")
 
 
 def _number(text: str, name: str) -> int:
     if not re.fullmatch("[0-9]*", text):
-        raise ValueError(f"Invalid character(s) found in {name} number {_quoted(text)}")
+        raise ValueError(f"Invalid character(s) found in {name} number {quoted(text)}")
     if len(text) > 1 and text[0] == "0":
-        raise ValueError(f"{name.title()} number must not contain leading zeroes {_quoted(text)}")
+        raise ValueError(f"{name.title()} number must not contain leading zeroes {quoted(text)}")
     if not text:
         raise ValueError('strconv.ParseUint: parsing "": invalid syntax')
     if int(text) > _NUMBER_MAX:
-        raise ValueError(f"strconv.ParseUint: parsing {_quoted(text)}: value out of range")
+        raise ValueError(f"strconv.ParseUint: parsing {quoted(text)}: value out of range")
     return int(text)
 
 
@@ -95,14 +112,15 @@ def _prerelease_key(text: str) -> tuple[bool, int, str]:
     if text.isascii() and text.isdigit():
         if len(text) > 1 and text[0] == "0":
             detail = "Numeric PreRelease version must not contain leading zeroes"
-            raise ValueError(f"{detail} {_quoted(text)}")
+            raise ValueError(f"{detail} {quoted(text)}")
         return (False, int(text), "")
     if not re.fullmatch("[0-9A-Za-z-]+", text):
-        raise ValueError(f"Invalid character(s) found in prerelease {_quoted(text)}")
+        raise ValueError(f"Invalid character(s) found in prerelease {quoted(text)}")
     return (True, 0, text)
 
 
-def _normalized(text: str) -> str:
+def _normalize(text: str) -> str:
+    """Drop a leading `v` and leading zeros, and add a missing minor or patch number."""
     parts = [
         re.sub("^0+(?=[0-9])", "", part) if len(part) > 1 else part
         for part in text.removeprefix("v").split(".", 2)
@@ -112,17 +130,13 @@ def _normalized(text: str) -> str:
     return ".".join(parts + ["0"] * (3 - len(parts)))
 
 
-def _quoted(text: str) -> str:
-    return json.dumps(text, ensure_ascii=False)
-
-
 def _member(name: str, result: CelType, function: Callable[..., Any], *more: CelType) -> Overload:
     return Overload(name, (SEMVER, *more), result, function, member=True)
 
 
 def _reader(name: str, result: CelType, function: Callable[..., Any]) -> tuple[Overload, ...]:
     return tuple(
-        Overload(name, signature, result, function, False, reading, estimated_reading)
+        Overload(name, signature, result, function, cost=read_cost, estimate=read_estimate)
         for signature in ((STRING,), (STRING, BOOL))
     )
 
@@ -134,9 +148,9 @@ VERSIONS: Final = Library(
         _member("isGreaterThan", BOOL, lambda left, right: compare(left, right) > 0, SEMVER),
         _member("isLessThan", BOOL, lambda left, right: compare(left, right) < 0, SEMVER),
         _member("compareTo", INT, compare, SEMVER),
-        _member("major", INT, lambda version: version.precedence[0]),
-        _member("minor", INT, lambda version: version.precedence[1]),
-        _member("patch", INT, lambda version: version.precedence[2]),
+        _member("major", INT, lambda version: version.precedence.major),
+        _member("minor", INT, lambda version: version.precedence.minor),
+        _member("patch", INT, lambda version: version.precedence.patch),
     ),
     types=(SEMVER,),
 )

@@ -47,7 +47,8 @@ def dial(
     KMS plugins listen, are never pinged. Both kinds of server are called through h2 on either
     transport, unless `pair` is given.
     """
-    limits = limits or (FAILOVER_LIMITS if is_list(target) else CLIENT_LIMITS)
+    if limits is None:
+        limits = FAILOVER_LIMITS if is_list(target) else CLIENT_LIMITS
     is_third_party = not keepalive or target.startswith("unix:")
     if is_third_party:
         limits = replace(limits, keepalive_s=None)

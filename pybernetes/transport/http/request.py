@@ -111,11 +111,6 @@ class Body:
         """The size beyond which `feed` wakes the reader."""
         self._waiter: asyncio.Future[None] | None = None
 
-    @property
-    def is_wanted(self) -> bool:
-        """Whether a reader is waiting for the body."""
-        return self._waiter is not None
-
     async def read(self, limit: int) -> bytes:
         """Read the whole body, once. Raises HttpError: 413, 408, or 400 if it is truncated."""
         self._limit = limit
