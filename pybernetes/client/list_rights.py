@@ -1,6 +1,6 @@
 """Authorizes calls to the read-only gRPC APIs of components.
 
-A caller needs the `list` permission on the resources that the response describes.
+A caller needs the `list` permission on the resources in the response.
 """
 
 from pybernetes.api.authorization_v1 import SubjectAccessReview

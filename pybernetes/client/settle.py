@@ -52,7 +52,7 @@ class Round:
     """The components' responses in one round."""
 
     writes: Mapping[str, int] = field(default_factory=dict)
-    """The number of writes of each component so far; unreachable components are omitted."""
+    """The number of writes of each component so far; 0 for one that does not respond."""
     left: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The work that components still had pending at the timeout."""
 

@@ -50,6 +50,7 @@ class Service:
 
 
 GC_THRESHOLDS = (50_000, 20, 100)
+"""The garbage collector's thresholds after startup, far above Python's defaults."""
 
 Start = Callable[[C, asyncio.TaskGroup, AsyncExitStack], Awaitable[Service]]
 """Starts a service, given its settings, the group for its tasks and the stack for its clean-up."""

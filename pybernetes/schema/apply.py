@@ -204,18 +204,18 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
     # Both lists are walked together. A shared item is one that both have.
     shared = iter([step for step, _ in applied_steps if step in live_items])
     next_shared = next(shared, None)
-    done: set[str] = set()
+    done: set[str] = set()  # the applied items that are in the result
     result: list[Any] = []
     live_index = applied_index = 0
     while live_index < len(live_steps) or applied_index < len(applied_steps):
         if live_index < len(live_steps):
             step, item = live_steps[live_index]
             is_next = applied_index < len(applied_steps) and applied_steps[applied_index][0] == step
-            if step not in applied:
+            if step not in applied:  # only the live list has it, so it keeps its position
                 result.append(item)
                 live_index += 1
                 continue
-            if step in done or is_next:
+            if step in done or is_next:  # its merged form is in the result, or is added below
                 live_index += 1
             elif next_shared not in (None, step):
                 live_index += 1  # it comes later in the applied list

@@ -1,4 +1,4 @@
-"""CEL types of the built-in kinds.
+"""Derives the CEL types of the built-in kinds, against which expressions are type-checked.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/common/schemas.go, which derives them from
 OpenAPI schemas.

@@ -11,7 +11,8 @@ def text(value: Any) -> str:
     """Return a value as `%v` prints it: `map[a:1 b:[x y]]`."""
     match value:
         case dict():
-            return f"map[{' '.join(f'{key}:{text(value[key])}' for key in sorted(value))}]"
+            members = " ".join(f"{key}:{text(value[key])}" for key in sorted(value))
+            return f"map[{members}]"
         case list():
             return f"[{' '.join(text(item) for item in value)}]"
         case None:

@@ -1,4 +1,4 @@
-"""The transport that a protocol keeps after its connection is lost.
+"""A stand-in that an asyncio protocol keeps in place of its transport, once that is closed.
 
 A cancelled handler's traceback is often in a reference cycle. If that referred to the real
 transport, its TLS buffers, from 256 KiB to megabytes, would stay until a garbage collection.

@@ -1,4 +1,4 @@
-"""A request that can be upgraded to a WebSocket or to a raw byte stream."""
+"""Opening: a request that its handler may upgrade to a WebSocket or to a raw byte stream."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, Protocol
@@ -71,7 +71,7 @@ class HttpOpening:
         self, protocols: Sequence[str], *, message_bytes_max: int = MESSAGE_BYTES_MAX
     ) -> Socket:
         """Upgrade to a websocket. Raises HttpError if the request is not a websocket handshake."""
-        from . import websocket  # lazy: a tenth of the startup imports
+        from . import websocket  # imported late: it would be a tenth of the startup imports
 
         self._socket = websocket.accept(
             self.request, self.reply, protocols, message_bytes_max=message_bytes_max
