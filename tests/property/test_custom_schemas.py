@@ -131,7 +131,7 @@ def contains(container: Any, part: Any) -> bool:
 @EXAMPLES
 @given(SCHEMAS, ANYTHING)
 def test_compiled_validator_agrees_with_the_error_reporter(schema: Json, value: Any) -> None:
-    test = values.compiled(schema)
+    test = values.compile_schema(schema)
     assert (test is None or test(value)) is (faults.faults(schema, value) == [])
 
 

@@ -38,7 +38,7 @@ class ClusterIps:
         self._size = self.network.num_addresses - (2 if is_v4 else 1)
         if self._size < 1:
             raise ValueError(f"expected a service CIDR with room for services, got {cidr}")
-        self._static = static_band(
+        self._static_size = static_band(
             self.network.num_addresses,
             _BAND_ADDRESSES_MIN,
             _BAND_ADDRESSES_MAX,
@@ -56,8 +56,12 @@ class ClusterIps:
 
         if avoided:
             with suppress(RangeFullError):
-                return self._address(_pick(self._size, self._static, is_unwanted, rng))
-        offset = _pick(self._size, self._static, lambda offset: self._address(offset) in used, rng)
+                return self._address(
+                    _pick_free_offset(self._size, self._static_size, is_unwanted, rng)
+                )
+        offset = _pick_free_offset(
+            self._size, self._static_size, lambda offset: self._address(offset) in used, rng
+        )
         return self._address(offset)
 
     def contains(self, address: ips.Address) -> bool:
@@ -72,7 +76,7 @@ class ClusterIps:
 def address_problem(address: str, ranges: Iterable[ClusterIps], used: Container[str]) -> str:
     """Return why an address cannot be allocated, or "" if it can."""
     ip = ips.parse(address)
-    if ip is None or not any(each.contains(ip) for each in ranges):
+    if ip is None or not any(service_range.contains(ip) for service_range in ranges):
         return "the provided network does not match the current range"
     return "provided IP is already allocated" if str(ip) in used else ""
 
@@ -86,12 +90,14 @@ class NodePorts:
         self.first = first
         self.last = last
         self._size = last - first + 1
-        self._static = static_band(self._size, _BAND_PORTS_MIN, _BAND_PORTS_MAX, _BAND_PORTS_STEP)
+        self._static_size = static_band(
+            self._size, _BAND_PORTS_MIN, _BAND_PORTS_MAX, _BAND_PORTS_STEP
+        )
 
     def allocate(self, used: Container[int], rng: random.Random) -> int:
         """Return a free port. Raises RangeFullError."""
-        return self.first + _pick(
-            self._size, self._static, lambda offset: self.first + offset in used, rng
+        return self.first + _pick_free_offset(
+            self._size, self._static_size, lambda offset: self.first + offset in used, rng
         )
 
     def problem(self, port: int, used: Container[int]) -> str:
@@ -104,14 +110,14 @@ class NodePorts:
         return "provided port is already allocated" if port in used else ""
 
 
-def static_band(size: int, low: int, high: int, step: int) -> int:
+def static_band(size: int, minimum: int, maximum: int, step: int) -> int:
     """Return the size of the static band at the start of the range.
 
     It is 1/16 of the range (1/32 for ports), clamped to the limits, and 0 for a tiny range.
     """
-    if size <= low:
+    if size <= minimum:
         return 0
-    return min(max(size // step, low), high)
+    return min(max(size // step, minimum), maximum)
 
 
 def unallocated(subject: str, why: str = "range is full") -> ApiError:
@@ -120,12 +126,19 @@ def unallocated(subject: str, why: str = "range is full") -> ApiError:
     return Internal(f"Internal error occurred: {text}", details={"causes": [{"message": text}]})
 
 
-def _pick(size: int, static: int, is_used: Callable[[int], bool], rng: random.Random) -> int:
+def _pick_free_offset(
+    size: int, static_size: int, is_used: Callable[[int], bool], rng: random.Random
+) -> int:
+    """Return a random free offset below `size`. Raises RangeFullError.
+
+    The static band, the offsets below `static_size`, is only used if the dynamic band is full.
+    """
     for _ in range(_RANDOM_TRIES):
-        offset = rng.randrange(static, size)
+        offset = rng.randrange(static_size, size)
         if not is_used(offset):
             return offset
-    for start, end in ((static, size), (0, static)):
+    # Scan each band in turn, from a random offset and wrapping around.
+    for start, end in ((static_size, size), (0, static_size)):
         if start == end:
             continue
         first = rng.randrange(start, end)

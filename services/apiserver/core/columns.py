@@ -78,12 +78,12 @@ def computed(
     )
 
 
-def counted(name: str, path: str, description: str) -> Column:
+def item_count(name: str, path: str, description: str) -> Column:
     """Return the column that shows how many items the list at a path has."""
     return computed(name, lambda obj: len(trees.items(obj, path)), description, type="integer")
 
 
-def aged(name: str, path: str, default: str = UNKNOWN) -> Column:
+def time_since(name: str, path: str, default: str = UNKNOWN) -> Column:
     """Return a column with the age of the timestamp at a path."""
     return Column(
         name,
@@ -110,23 +110,24 @@ def human_duration(seconds: float) -> str:
     hours = total // _HOUR_S
     days = total // _DAY_S
     if minutes < 10:
-        return _two(minutes, "m", total % _MINUTE_S, "s")
+        return _in_two_units(minutes, "m", total % _MINUTE_S, "s")
     if minutes < 3 * 60:
         return f"{minutes}m"
     if hours < 8:
-        return _two(hours, "h", minutes % 60, "m")
+        return _in_two_units(hours, "h", minutes % 60, "m")
     if hours < 48:
         return f"{hours}h"
     if days < 8:
-        return _two(days, "d", hours % 24, "h")
+        return _in_two_units(days, "d", hours % 24, "h")
     if days < 2 * _YEAR_DAYS:
         return f"{days}d"
     if days < 8 * _YEAR_DAYS:
-        return _two(days // _YEAR_DAYS, "y", days % _YEAR_DAYS, "d")
+        return _in_two_units(days // _YEAR_DAYS, "y", days % _YEAR_DAYS, "d")
     return f"{days // _YEAR_DAYS}y"
 
 
-def _two(big: int, big_unit: str, small: int, small_unit: str) -> str:
+def _in_two_units(big: int, big_unit: str, small: int, small_unit: str) -> str:
+    """Format a duration such as `5m3s`, leaving out the smaller unit if it is zero."""
     return f"{big}{big_unit}{small}{small_unit}" if small else f"{big}{big_unit}"
 
 

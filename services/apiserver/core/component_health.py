@@ -23,26 +23,28 @@ LEASES: Final[Mapping[str, str]] = MappingProxyType(
 def of_lease(name: str, lease: Json | None, now: datetime) -> Json:
     """Return a component's status from its Lease, which is None if it does not exist."""
     lease_name = f"the Lease {NAMESPACE}/{LEASES[name]}"
-    renewed = trees.text(lease, "spec.renewTime")
+    renew_time = trees.text(lease, "spec.renewTime")
     holder = trees.text(lease, "spec.holderIdentity")
-    if not renewed:
-        return _status(name, "Unknown", f"{lease_name} does not exist")
-    until = timestamps.parse(renewed) + timedelta(
+    if not renew_time:
+        return _component_status(name, "Unknown", f"{lease_name} does not exist")
+    expires_at = timestamps.parse(renew_time) + timedelta(
         seconds=trees.count(lease, "spec.leaseDurationSeconds")
     )
     if not holder:
-        return _status(name, "False", f"{lease_name} has no holder")
-    if until < now:
-        return _status(name, "False", f"{holder} has not renewed {lease_name} since {renewed}")
-    return _status(name, "True", "ok")
+        return _component_status(name, "False", f"{lease_name} has no holder")
+    if expires_at < now:
+        return _component_status(
+            name, "False", f"{holder} has not renewed {lease_name} since {renew_time}"
+        )
+    return _component_status(name, "True", "ok")
 
 
 def of_member(number: int, problem: str) -> Json:
     """Return the status of a store member; an empty `problem` means healthy."""
-    return _status(f"etcd-{number}", "False" if problem else "True", problem or "ok")
+    return _component_status(f"etcd-{number}", "False" if problem else "True", problem or "ok")
 
 
-def _status(name: str, status: str, message: str) -> Json:
+def _component_status(name: str, status: str, message: str) -> Json:
     return {
         "kind": "ComponentStatus",
         "apiVersion": "v1",

@@ -1,5 +1,9 @@
 """API discovery: the served groups, versions and resources, in every supported format.
 
+The older format has one document for each group and version. The aggregated format lists all
+resources in one document. A "remote" group version is one that an extension API server serves,
+through an APIService.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/discovery, and KEP-3352.
 """
 
@@ -89,6 +93,7 @@ class Discovery:
 
     def __init__(self, served: Iterable[Served]) -> None:
         self._groups: dict[str, dict[str, dict[str, Served]]] = {}
+        """The resources of this server, by group, version and plural."""
         self._aggregates: dict[str, orjson.Fragment] = {}
         """The cached aggregated discovery JSON of each group."""
         self._remote: dict[str, GroupVersionDiscovery] = {}
@@ -97,10 +102,12 @@ class Discovery:
 
     def add(self, served: Iterable[Served]) -> None:
         """Add resources to discovery."""
-        for one in served:
-            group = self._groups.setdefault(one.resource.group, {})
-            group.setdefault(one.resource.version, {})[one.resource.plural] = one
-            self._aggregates.pop(one.resource.group, None)
+        for resource_type in served:
+            group = self._groups.setdefault(resource_type.resource.group, {})
+            group.setdefault(resource_type.resource.version, {})[resource_type.resource.plural] = (
+                resource_type
+            )
+            self._aggregates.pop(resource_type.resource.group, None)
 
     def remove(self, group: str, plural: str) -> None:
         """Remove a resource from discovery, in all its versions."""
@@ -115,16 +122,16 @@ class Discovery:
 
     def describe(self, name: str, version_discovery: GroupVersionDiscovery | None) -> None:
         """Set the discovery data of an APIService, or remove it if `version_discovery` is None."""
-        before = self._remote.pop(name, None)
+        previous = self._remote.pop(name, None)
         if version_discovery is not None:
             self._remote[name] = version_discovery
-        for each in (before, version_discovery):
-            if each is not None:
-                self._aggregates.pop(each.group, None)
+        for affected in (previous, version_discovery):
+            if affected is not None:
+                self._aggregates.pop(affected.group, None)
 
     def schemas(self) -> Mapping[str, str]:
         """Return the OpenAPI URLs of extension API servers, by group version path."""
-        return {each.root: each.openapi for each in self._remote.values() if each.openapi}
+        return {remote.root: remote.openapi for remote in self._remote.values() if remote.openapi}
 
     def legacy_versions(self, server_address: str) -> Json:
         """Return `/api`: APIVersions. `server_address` is `host:port`, as clients reach it."""
@@ -138,14 +145,14 @@ class Discovery:
 
     def group_list(self) -> Json:
         """Return `/apis`: APIGroupList."""
-        groups = [self._group(group) for group in self._named_groups()]
+        groups = [self._api_group(group) for group in self._named_groups()]
         return {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}
 
     def group(self, group: str) -> Json | None:
         """Return `/apis/<group>`: APIGroup; None if there is no such group."""
         if not group or not self._versions(group):
             return None
-        return {"kind": "APIGroup", "apiVersion": "v1", **self._group(group)}
+        return {"kind": "APIGroup", "apiVersion": "v1", **self._api_group(group)}
 
     def resource_list(self, group: str, version: str) -> Json | None:
         """Return `/apis/<group>/<version>`: APIResourceList; None if there is no such version."""
@@ -153,9 +160,12 @@ class Discovery:
         if resource_types is None:
             return None
         resources: list[Json] = []
-        for _, one in sorted(resource_types.items()):
-            resources.append(_resource(one))
-            resources += [_subresource(one, name, each) for name, each in one.subresources.items()]
+        for _, resource_type in sorted(resource_types.items()):
+            resources.append(_resource_entry(resource_type))
+            resources += [
+                _subresource_entry(resource_type, name, subresource)
+                for name, subresource in resource_type.subresources.items()
+            ]
         return {
             "kind": "APIResourceList",
             "apiVersion": "v1",
@@ -165,31 +175,35 @@ class Discovery:
 
     def aggregated_legacy(self, version: str = "v2") -> Json:
         """Return `/api` in the aggregated form: the core group's resources."""
-        return _aggregate([self._aggregated_group("")], version)
+        return _discovery_list([self._aggregated_group("")], version)
 
     def aggregated(self, version: str = "v2") -> Json:
         """Return `/apis` in the aggregated form: all groups with their resources."""
         groups = [self._aggregated_group(group) for group in self._named_groups()]
-        return _aggregate(groups, version)
+        return _discovery_list(groups, version)
 
     def _named_groups(self) -> list[str]:
-        priorities = {each.group: each.group_priority for each in self._remote.values()}
+        """Return all groups but the core group, highest priority first."""
+        priorities = {remote.group: remote.group_priority for remote in self._remote.values()}
         priorities |= {group: group_priority(group) for group in self._groups if group}
         return sorted(priorities, key=lambda group: (-priorities[group], group))
 
     def _versions(self, group: str) -> list[str]:
         """Return the versions of a group, preferred version first."""
         priorities = {
-            each: each_.version_priority for each, each_ in self._remote_versions(group).items()
+            version: remote.version_priority
+            for version, remote in self._remote_versions(group).items()
         }
         priorities |= dict.fromkeys(self._groups.get(group, {}), VERSION_PRIORITY)
-        return sorted(priorities, key=lambda each: (-priorities[each], api_versions.rank(each)))
+        return sorted(
+            priorities, key=lambda version: (-priorities[version], api_versions.rank(version))
+        )
 
     def _remote_versions(self, group: str) -> dict[str, GroupVersionDiscovery]:
         """Return the versions of a group that extension API servers serve."""
-        return {each.version: each for each in self._remote.values() if each.group == group}
+        return {remote.version: remote for remote in self._remote.values() if remote.group == group}
 
-    def _group(self, group: str) -> Json:
+    def _api_group(self, group: str) -> Json:
         versions = [
             {"groupVersion": f"{group}/{version}", "version": version}
             for version in self._versions(group)
@@ -197,33 +211,38 @@ class Discovery:
         return {"name": group, "versions": versions, "preferredVersion": versions[0]}
 
     def _aggregated_group(self, group: str) -> orjson.Fragment:
+        """Return a group's entry in aggregated discovery, as cached JSON."""
         fragment = self._aggregates.get(group)
         if fragment is None:
-            encoded = orjson.dumps(self._aggregate_group(group))
+            encoded = orjson.dumps(self._build_aggregated_group(group))
             fragment = self._aggregates[group] = orjson.Fragment(encoded)
         return fragment
 
-    def _aggregate_group(self, group: str) -> Json:
+    def _build_aggregated_group(self, group: str) -> Json:
         local = self._groups.get(group, {})
         remote = self._remote_versions(group)
         return {
             "metadata": {"name": group, "creationTimestamp": None},
             "versions": [
-                _of_version(version, local[version]) if version in local else remote[version].entry
+                _aggregated_version(version, local[version])
+                if version in local
+                else remote[version].entry
                 for version in self._versions(group)
             ],
         }
 
 
-def _of_version(version: str, served: Mapping[str, Served]) -> Json:
+def _aggregated_version(version: str, served: Mapping[str, Served]) -> Json:
     return {
         "version": version,
-        "resources": [_aggregated(one) for _, one in sorted(served.items())],
+        "resources": [
+            _aggregated_resource(resource_type) for _, resource_type in sorted(served.items())
+        ],
         "freshness": "Current",
     }
 
 
-def _aggregate(groups: list[orjson.Fragment], version: str) -> Json:
+def _discovery_list(groups: list[orjson.Fragment], version: str) -> Json:
     return {
         "kind": "APIGroupDiscoveryList",
         "apiVersion": f"apidiscovery.k8s.io/{version}",
@@ -232,7 +251,8 @@ def _aggregate(groups: list[orjson.Fragment], version: str) -> Json:
     }
 
 
-def _resource(served: Served) -> Json:
+def _resource_entry(served: Served) -> Json:
+    """Return a resource's entry in an APIResourceList."""
     resource_entry: Json = {
         "name": served.resource.plural,
         "singularName": served.singular,
@@ -260,7 +280,8 @@ def storage_version_hash(stored: Resource) -> str:
     return base64.b64encode(hashlib.sha256(name.encode()).digest()[:8]).decode()
 
 
-def _subresource(served: Served, name: str, subresource: Subresource) -> Json:
+def _subresource_entry(served: Served, name: str, subresource: Subresource) -> Json:
+    """Return a subresource's entry in an APIResourceList."""
     subresource_entry: Json = {
         "name": f"{served.resource.plural}/{name}",
         "singularName": "",
@@ -268,13 +289,14 @@ def _subresource(served: Served, name: str, subresource: Subresource) -> Json:
         "kind": subresource.kind,
         "verbs": list(subresource.verbs),
     }
-    if _is_foreign(served, subresource):
+    if _has_other_group_version(served, subresource):
         subresource_entry["group"] = subresource.group
         subresource_entry["version"] = subresource.version
     return subresource_entry
 
 
-def _aggregated(served: Served) -> Json:
+def _aggregated_resource(served: Served) -> Json:
+    """Return a resource's entry in aggregated discovery."""
     is_custom = isinstance(served, CustomResource)
     resource_entry: Json = {
         "resource": served.resource.plural,
@@ -295,23 +317,26 @@ def _aggregated(served: Served) -> Json:
         resource_entry["subresources"] = [
             {
                 "subresource": name,
-                "responseKind": _response_kind(served, each),
-                "verbs": list(each.verbs),
+                "responseKind": _response_kind(served, subresource),
+                "verbs": list(subresource.verbs),
             }
-            for name, each in served.subresources.items()
+            for name, subresource in served.subresources.items()
         ]
     return resource_entry
 
 
 def _response_kind(served: Served, subresource: Subresource) -> Json:
-    is_foreign = _is_foreign(served, subresource) or isinstance(served, CustomResource)
+    names_group_version = _has_other_group_version(served, subresource) or isinstance(
+        served, CustomResource
+    )
     return {
-        "group": subresource.group if is_foreign else "",
-        "version": subresource.version if is_foreign else "",
+        "group": subresource.group if names_group_version else "",
+        "version": subresource.version if names_group_version else "",
         "kind": subresource.kind,
     }
 
 
-def _is_foreign(served: Served, subresource: Subresource) -> bool:
+def _has_other_group_version(served: Served, subresource: Subresource) -> bool:
+    """Return whether a subresource's kind is in another group version, as Scale is."""
     group_version = (served.resource.group, served.resource.version)
     return (subresource.group, subresource.version) not in (group_version, ("", ""))

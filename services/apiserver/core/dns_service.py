@@ -1,4 +1,4 @@
-"""The Service `kube-dns`, by which charts find cluster DNS. Pure."""
+"""The Service `kube-dns` and its Endpoints, through which Helm charts find cluster DNS."""
 
 from typing import Final
 
@@ -20,7 +20,11 @@ _PORTS: Final = (
 
 
 def service(address: str, *, is_allocated: bool) -> Json:
-    """Return the Service. If another has the address, it is headless, and resolves to the same."""
+    """Return the `kube-dns` Service for the DNS server at `address`.
+
+    `is_allocated` says that another Service already has this address. `kube-dns` is then headless,
+    so that its name still resolves to the address, through its Endpoints.
+    """
     spec = {"clusterIP": "None" if is_allocated else address, "ports": _PORTS}
     return {"metadata": {"name": NAME, "labels": _LABELS}, "spec": spec}
 

@@ -33,8 +33,10 @@ FIELDS: Final = {
         }
     ]
 }
+"""The structure of the configuration file: every field, with its type."""
 
 KEY_BYTES: Final = {"aesgcm": (16, 24, 32), "aescbc": (16, 24, 32), "secretbox": (32,)}
+"""The key sizes that each provider accepts."""
 KMS_TIMEOUT_S: Final = 3.0
 _UNSERVED: Final = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
 
@@ -63,42 +65,43 @@ class Encrypted:
     def cover(self, group: str, plural: str) -> bool:
         """Return whether this entry matches a resource."""
         qualified = f"{plural}.{group}" if group else plural
-        return any(each in (qualified, f"*.{group}", "*.*") for each in self.resources)
+        return any(pattern in (qualified, f"*.{group}", "*.*") for pattern in self.resources)
 
 
 def read(tree: Json) -> list[Encrypted]:
     """Parse a configuration that has passed `check`."""
-    return [
-        Encrypted(
-            each["resources"],
-            [p for provider_config in each["providers"] for p in _providers(provider_config)],
-        )
-        for each in tree["resources"]
-    ]
+    entries = []
+    for entry in tree["resources"]:
+        providers: list[Provider] = []
+        for provider_config in entry["providers"]:
+            providers.extend(_parse_providers(provider_config))
+        entries.append(Encrypted(entry["resources"], providers))
+    return entries
 
 
 def check(tree: Json) -> Iterator[Cause]:
     """Validate an EncryptionConfiguration."""
     if not trees.items(tree, "resources"):
         yield checks.required("resources", "at least one resources is required")
-    names: set[str] = set()
-    for path, each in trees.indexed(tree, "resources"):
-        resources = trees.items(each, "resources")
-        at = f"{path}.resources"
+    kms_names: set[str] = set()
+    for path, entry in trees.indexed(tree, "resources"):
+        resources = trees.items(entry, "resources")
+        field = f"{path}.resources"
         if not resources:
-            yield checks.required(at, f"at least one {at} is required")
-        yield from _overlap_causes(at, resources)
+            yield checks.required(field, f"at least one {field} is required")
+        yield from _forbid_overlap(field, resources)
         for index, name in enumerate(resources):
             if detail := _resource_name_error(name):
-                yield checks.invalid(f"{at}[{index}]", name, detail)
-        if not trees.items(each, "providers"):
-            at = f"{path}.providers"
-            yield checks.required(at, f"at least one {at} is required")
-        for item_path, provider in trees.indexed(each, "providers", f"{path}."):
-            yield from _provider_causes(item_path, provider, names)
+                yield checks.invalid(f"{field}[{index}]", name, detail)
+        if not trees.items(entry, "providers"):
+            field = f"{path}.providers"
+            yield checks.required(field, f"at least one {field} is required")
+        for item_path, provider in trees.indexed(entry, "providers", f"{path}."):
+            yield from _validate_provider(item_path, provider, kms_names)
 
 
-def _providers(provider_config: Json) -> Iterator[Provider]:
+def _parse_providers(provider_config: Json) -> Iterator[Provider]:
+    """Parse one item of `providers`, into one Provider for each of its keys."""
     [(kind, settings)] = provider_config.items()
     if kind == "identity":
         yield Provider(kind)
@@ -115,15 +118,15 @@ def _providers(provider_config: Json) -> Iterator[Provider]:
             yield Provider(kind, key["name"], base64.b64decode(key["secret"]))
 
 
-def _overlap_causes(path: str, resources: Sequence[str]) -> Iterator[Cause]:
+def _forbid_overlap(path: str, resources: Sequence[str]) -> Iterator[Cause]:
     if len(set(resources)) < len(resources):
         detail = "the same resource cannot be specified multiple times"
         yield checks.invalid(path, resources, detail)
-    pairs = [each.partition(".") for each in dict.fromkeys(resources)]
-    groups = [group for _, _, group in pairs]
-    if len(pairs) > 1 and any(
-        plural == "*" and (group == "*" or groups.count(group) > 1) for plural, _, group in pairs
-    ):
+    patterns = [pattern.partition(".") for pattern in dict.fromkeys(resources)]
+    groups = [group for _, _, group in patterns]
+    wildcard_groups = [group for plural, _, group in patterns if plural == "*"]
+    masks_others = any(group == "*" or groups.count(group) > 1 for group in wildcard_groups)
+    if len(patterns) > 1 and masks_others:
         detail = (
             "using overlapping resources such as 'secrets' and '*.' in the same resource list is "
             "not allowed as they will be masked"
@@ -134,34 +137,28 @@ def _overlap_causes(path: str, resources: Sequence[str]) -> Iterator[Cause]:
 def _resource_name_error(name: str) -> str:
     """Return the error for an invalid resource name, or ""."""
     plural, _, group = name.partition(".")
-    for is_wrong, detail in (
-        (name != name.lower(), "resource name should not contain capital letters"),
-        (
-            name == "*",
+    if name != name.lower():
+        return "resource name should not contain capital letters"
+    if name == "*":
+        return (
             "use '*.' to encrypt all the resources from core API group or *.* to encrypt all "
-            "resources",
-        ),
-        (name in _UNSERVED, "resources which do not have REST API/s cannot be encrypted"),
-        (
-            group == "events.k8s.io",
+            "resources"
+        )
+    if name in _UNSERVED:
+        return "resources which do not have REST API/s cannot be encrypted"
+    if group == "events.k8s.io":
+        return (
             "'*.events.k8s.io' objects are stored using the 'events' API group in etcd. Use "
-            "'events' instead in the config file",
-        ),
-        (
-            group == "extensions",
-            "'extensions' group has been removed and cannot be used for encryption",
-        ),
-        (
-            group == "*" and plural != "*",
-            "encrypting the same resource across groups is not supported",
-        ),
-    ):
-        if is_wrong:
-            return detail
+            "'events' instead in the config file"
+        )
+    if group == "extensions":
+        return "'extensions' group has been removed and cannot be used for encryption"
+    if group == "*" and plural != "*":
+        return "encrypting the same resource across groups is not supported"
     return ""
 
 
-def _provider_causes(path: str, provider: Json, names: set[str]) -> Iterator[Cause]:
+def _validate_provider(path: str, provider: Json, kms_names: set[str]) -> Iterator[Cause]:
     provider_kinds = [kind for kind, settings in provider.items() if settings is not None]
     if len(provider_kinds) != 1:
         detail = (
@@ -175,34 +172,35 @@ def _provider_causes(path: str, provider: Json, names: set[str]) -> Iterator[Cau
         return
     [kind] = provider_kinds
     if kind == "kms":
-        yield from _kms_causes(f"{path}.kms", provider[kind], names)
+        yield from _validate_kms(f"{path}.kms", provider[kind], kms_names)
     elif kind != "identity":
-        at = f"{path}.{kind}.keys"
+        field = f"{path}.{kind}.keys"
         if not trees.items(provider[kind], "keys"):
-            yield checks.required(at, "at least one keys is required")
+            yield checks.required(field, "at least one keys is required")
         for item_path, key in trees.indexed(provider[kind], "keys", f"{path}.{kind}."):
-            yield from _key_causes(item_path, key, KEY_BYTES[kind])
+            yield from _validate_key(item_path, key, KEY_BYTES[kind])
 
 
-def _key_causes(path: str, key: Json, sizes: Sequence[int]) -> Iterator[Cause]:
+def _validate_key(path: str, key: Json, sizes: Sequence[int]) -> Iterator[Cause]:
     if not trees.text(key, "name"):
         yield checks.required(f"{path}.name", "name is a mandatory field for a key")
-    at = f"{path}.secret"
+    field = f"{path}.secret"
     if not trees.text(key, "secret"):
-        yield checks.required(at, "secret is a mandatory field for a key")
+        yield checks.required(field, "secret is a mandatory field for a key")
         return
     try:
         size = len(base64.b64decode(key["secret"], validate=True))
     except binascii.Error:
-        yield checks.invalid(at, "REDACTED", "secrets must be base64 encoded")
+        yield checks.invalid(field, "REDACTED", "secrets must be base64 encoded")
         return
     if size not in sizes:
         sizes_text = " ".join(map(str, sizes))
         detail = f"secret is not of the expected length, got {size}, expected one of [{sizes_text}]"
-        yield checks.invalid(at, "REDACTED", detail)
+        yield checks.invalid(field, "REDACTED", detail)
 
 
-def _kms_causes(path: str, kms: Json, names: set[str]) -> Iterator[Cause]:
+def _validate_kms(path: str, kms: Json, seen_names: set[str]) -> Iterator[Cause]:
+    """Validate a KMS provider, and add its name to `seen_names`."""
     name = trees.text(kms, "name")
     endpoint = trees.text(kms, "endpoint")
     version: Any = kms.get("apiVersion") or "v1"
@@ -211,10 +209,10 @@ def _kms_causes(path: str, kms: Json, names: set[str]) -> Iterator[Cause]:
     elif ":" in name:
         detail = f"invalid KMS provider name {name}, must not contain ':'"
         yield checks.invalid(f"{path}.name", name, detail)
-    elif name in names:
+    elif name in seen_names:
         detail = f"duplicate KMS provider name {name}, names must be unique"
         yield checks.invalid(f"{path}.name", name, detail)
-    names.add(name)
+    seen_names.add(name)
     if timeout := kms.get("timeout"):
         try:
             is_positive = durations.parse(timeout) > 0

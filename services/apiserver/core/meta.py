@@ -30,8 +30,8 @@ _DUPLICATE_OWNERS = (
     "1.20+, and may reject such requests as early as 1.24; please fix your requests; duplicate "
     "UID(s) observed: "
 )
-_DROPPED = ("managedFields", "selfLink", "resourceVersion")
-_SERVER_ONLY = ("deletionTimestamp", "deletionGracePeriodSeconds")
+_DROPPED_ON_CREATE = ("managedFields", "selfLink", "resourceVersion")
+_DELETION_FIELDS = ("deletionTimestamp", "deletionGracePeriodSeconds")
 
 
 class Ids(Protocol):
@@ -56,7 +56,7 @@ def prepare_metadata_for_create(
     metadata = trees.ensure(obj, "metadata")
     check_version_of_new(trees.text(metadata, "resourceVersion"))
     match_request_namespace(metadata, resource, namespace)
-    for key in _DROPPED:
+    for key in _DROPPED_ON_CREATE:
         metadata.pop(key, None)
     if metadata.get("generateName") and not metadata.get("name"):
         suffix = ids.suffix(names.GENERATED_SUFFIX_LENGTH)
@@ -70,7 +70,7 @@ def clear_deletion(obj: Json) -> None:
 
     As in Kubernetes, they stay if an update or an apply creates the object.
     """
-    for key in _SERVER_ONLY:
+    for key in _DELETION_FIELDS:
         trees.members(obj, "metadata").pop(key, None)
 
 
@@ -80,11 +80,11 @@ def drop_duplicate_owners(obj: Json) -> list[str]:
     if len(references) < 2:
         return []
     unique: dict[tuple[Any, ...], Json] = {}
-    repeated = [
-        each.get("uid", "")
-        for each in references
-        if unique.setdefault(tuple(sorted(each.items())), each) is not each
-    ]
+    repeated = []
+    for reference in references:
+        first = unique.setdefault(tuple(sorted(reference.items())), reference)
+        if first is not reference:
+            repeated.append(reference.get("uid", ""))
     obj["metadata"]["ownerReferences"] = list(unique.values())
     return [_DUPLICATE_OWNERS + ", ".join(repeated)] if repeated else []
 
@@ -153,12 +153,12 @@ def check_preconditions(
     uid = expected.get("uid")
     version = expected.get("resourceVersion")
     name = trees.name_of(current)
-    current_value = trees.text(current, "metadata.uid")
-    if uid and uid != current_value:
+    current_uid = trees.text(current, "metadata.uid")
+    if uid and uid != current_uid:
         raise errors.conflict(
             resource,
             name,
-            f"Precondition failed: UID in precondition: {uid}, UID in object meta: {current_value}",
+            f"Precondition failed: UID in precondition: {uid}, UID in object meta: {current_uid}",
         )
     if version and version != trees.text(current, "metadata.resourceVersion"):
         raise errors.conflict(resource, name, STALE)
@@ -191,7 +191,7 @@ def validate_metadata_update(new: Json, old: Json, strategy: Strategy) -> Causes
     """Forbid changing immutable metadata, and adding finalizers to a terminating object."""
     after = trees.members(new, "metadata")
     before = trees.members(old, "metadata")
-    for key in ("name", "namespace", "uid", "creationTimestamp", *_SERVER_ONLY):
+    for key in ("name", "namespace", "uid", "creationTimestamp", *_DELETION_FIELDS):
         yield from checks.immutable(f"metadata.{key}", after.get(key), before.get(key))
     if before.get("deletionTimestamp"):
         added = sorted(set(after.get("finalizers") or ()) - set(before.get("finalizers") or ()))
@@ -231,8 +231,8 @@ def validate_name(metadata: Json, rule: checks.NameRule) -> Causes:
     prefix = metadata.get("generateName")
     if prefix:
         # A prefix may end with a hyphen, since the suffix follows.
-        probe = f"{prefix[:-1]}a" if prefix.endswith("-") else prefix
-        for message in rule(probe):
+        sample_name = f"{prefix[:-1]}a" if prefix.endswith("-") else prefix
+        for message in rule(sample_name):
             yield checks.invalid("metadata.generateName", prefix, message)
     if not metadata.get("name"):
         yield checks.required("metadata.name", "name or generateName is required")
@@ -248,7 +248,7 @@ def _validate_annotations(annotations: Mapping[str, str]) -> Causes:
 
 def _validate_owners(references: list[Json]) -> Causes:
     field = "metadata.ownerReferences"
-    controller = ""
+    first_controller = ""
     for reference in references:
         api_version = reference.get("apiVersion") or ""
         if not api_version.rpartition("/")[2] or api_version.count("/") > 1:
@@ -262,14 +262,14 @@ def _validate_owners(references: list[Json]) -> Causes:
             )
         if reference.get("controller"):
             name = f"{reference.get('kind')}/{reference.get('name')}"
-            if controller:
+            if first_controller:
                 yield checks.invalid(
                     field,
                     references,
                     "Only one reference can have Controller set to true. Found "
-                    f'"true" in references for {controller} and {name}',
+                    f'"true" in references for {first_controller} and {name}',
                 )
-            controller = controller or name
+            first_controller = first_controller or name
 
 
 def _validate_finalizers(finalizers: list[str], *, needs_path: bool) -> Causes:

@@ -1,4 +1,7 @@
-"""The exception with which a pure decision requests data; it is rerun after the fetch."""
+"""The exception with which a pure decision asks for data that needs I/O.
+
+The caller catches it, awaits `fetch`, and runs the decision again.
+"""
 
 
 class MissingInput(Exception):

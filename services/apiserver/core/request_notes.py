@@ -1,6 +1,7 @@
 """Collects a request's warnings, audit annotations and waiting times.
 
 The request handler calls `begin`; any code that runs for the request can then add to them.
+APF is API Priority and Fairness.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -72,7 +73,11 @@ def throttled() -> None:
 
 @contextmanager
 def warn_on_error(*warnings: Sequence[str]) -> Iterator[None]:
-    """Attach the warnings collected so far to an error response; a success returns its own."""
+    """If the block raises ApiError, add `warnings` to the notes, ahead of all others.
+
+    The lists are read only then, so the block may still add to them. A successful write returns its
+    warnings with its result instead.
+    """
     try:
         yield
     except ApiError:

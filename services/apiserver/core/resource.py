@@ -116,8 +116,9 @@ class Strategy:
     allows_unqualified_finalizers: ClassVar[bool] = False
     """Finalizer names need not be qualified with a `/` path."""
     is_templated: ClassVar[bool] = False
-    """Creates that differ only in name have otherwise equal results, so a template can be
-    cached.
+    """Creates that differ only in name have otherwise equal results.
+
+    The result can therefore be cached, as a template for further creates.
     """
     name_rule = staticmethod(names.dns1123_subdomain)
     """Returns the validation errors of a name."""
@@ -131,7 +132,11 @@ class Strategy:
         """Fill in, in place, the defaults that depend on other fields."""
 
     def default_update(self, new: Json, old: Json, *, keeps_spec: bool = False) -> None:
-        """Like `default`, but it may skip a spec that equals that of `old`, or is not read."""
+        """Fill in the defaults of an update, as `default` does.
+
+        An override may skip the spec if it equals that of `old`, or if `keeps_spec` says that the
+        update preserves the stored spec anyway.
+        """
         self.default(new)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
@@ -220,7 +225,7 @@ class Strategy:
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Return every field that a field selector may name, with the object's values."""
-        return {field: _field_text(obj, path) for field, path in self.field_paths.items()}
+        return {field: field_text(obj, path) for field, path in self.field_paths.items()}
 
     def graceful_delete(self, obj: Json, options: Json) -> int:
         """Return the deletion grace period in seconds; 0 deletes immediately.
@@ -255,7 +260,8 @@ def keep(new: Json, old: Json, key: str) -> None:
         new.pop(key, None)
 
 
-def _field_text(obj: Json, path: str) -> str:
+def field_text(obj: Json, path: str) -> str:
+    """Return the value at a path as a field selector compares it; "" if it is missing."""
     value = trees.at(obj, path)
     if value is None:
         return ""

@@ -18,21 +18,22 @@ KUBELET_PATHS: Final = ("/metrics", "/metrics/cadvisor", "/metrics/probes")
 
 def agent_address(node: Json) -> str:
     """Return the address of a Node's agent, or "" if it has not reported one."""
-    shared = trees.annotations_of(node).get(node_agents.ADDRESS)
-    if shared:
-        return str(shared)
+    annotated_address = trees.annotations_of(node).get(node_agents.ADDRESS)
+    if annotated_address:
+        return str(annotated_address)
     port = trees.count(node, "status.daemonEndpoints.kubeletEndpoint.Port")
     for address_type in ("InternalIP", "Hostname"):
         for address in trees.items(node, "status.addresses"):
-            if address.get("type") == address_type and port and (host := address.get("address")):
+            host = address.get("address")
+            if address.get("type") == address_type and port and host:
                 return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     return ""
 
 
 def groups(local: Sequence[Target], nodes: Iterable[Json]) -> Iterator[Json]:
     """Yield target groups for local components, kubelets, and components that kubelets proxy."""
-    yield from map(_group, local)
-    direct = {(each.job, each.instance) for each in local}
+    yield from map(_target_group, local)
+    scraped_directly = {(target.job, target.instance) for target in local}
     for node in nodes:
         name = node["metadata"]["name"]
         address = agent_address(node)
@@ -40,14 +41,14 @@ def groups(local: Sequence[Target], nodes: Iterable[Json]) -> Iterator[Json]:
             continue
         for path in KUBELET_PATHS:
             kubelet = Target("kubelet", address, "https", address, path)
-            yield _group(kubelet, node=name, metrics_path=path)
-        relayed = trees.annotations_of(node).get(node_agents.RELAYED_METRICS, "").split(",")
+            yield _target_group(kubelet, node=name, metrics_path=path)
+        relayed_jobs = trees.annotations_of(node).get(node_agents.RELAYED_METRICS, "").split(",")
         for job in JOBS:
-            if job in relayed and (job, name) not in direct:
-                yield _group(Target(job, name, "https", address, f"/metrics/relay/{job}"))
+            if job in relayed_jobs and (job, name) not in scraped_directly:
+                yield _target_group(Target(job, name, "https", address, f"/metrics/relay/{job}"))
 
 
-def _group(target: Target, **labels: str) -> Json:
+def _target_group(target: Target, **labels: str) -> Json:
     labels |= {"job": target.job, "instance": target.instance}
     labels |= {"__scheme__": target.scheme, "__metrics_path__": target.path}
     return {"targets": [target.address], "labels": labels}

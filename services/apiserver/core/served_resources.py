@@ -1,4 +1,8 @@
-"""The resources of the schema that this server implements and serves."""
+"""The resources that this server serves: built-in ones and those of CRDs.
+
+The scheme describes more than is served. It is trimmed to what the server implements, and to what
+exists in the Kubernetes release that the server emulates.
+"""
 
 import dataclasses
 from collections.abc import Iterator, Sequence
@@ -13,7 +17,7 @@ from .custom.definition import Definition
 from .custom.kind import CustomResource
 from .emulation.strategies import STRATEGIES, OlderResource
 
-_SUBRESOURCES = frozenset(
+_IMPLEMENTED_SUBRESOURCES = frozenset(
     {
         "approval",
         "attach",
@@ -48,21 +52,23 @@ NOT_FOUND_TEXT = "the server could not find the requested resource"
 NOT_ALLOWED_TEXT = "the server does not allow this method on the requested resource"
 
 
-class _Trimmed(Scheme):
-    """The scheme without unimplemented subresources."""
+class _TrimmedScheme(Scheme):
+    """A scheme with only the resources and subresources that are served in a release."""
 
     def __init__(self, full_scheme: Scheme, release: Release, *, addons: bool) -> None:
         super().__init__(full_scheme.types)
         resource_types = [
-            each
-            for each in _implemented(full_scheme, release)
-            if addons or each.resource.group not in _ADDON_GROUPS
+            resource_type
+            for resource_type in _resources_of_release(full_scheme, release)
+            if addons or resource_type.resource.group not in _ADDON_GROUPS
         ]
         self._by_plural = {
-            (*_group_version(each), each.resource.plural): each for each in resource_types
+            (*_group_version(resource_type), resource_type.resource.plural): resource_type
+            for resource_type in resource_types
         }
         self._by_kind = {
-            (*_group_version(each), each.resource.kind): each for each in resource_types
+            (*_group_version(resource_type), resource_type.resource.kind): resource_type
+            for resource_type in resource_types
         }
 
 
@@ -75,13 +81,21 @@ class ServedResources:
 
     def __init__(self, scheme: Scheme, release: Release = DEFAULT, *, addons: bool = True) -> None:
         self.release = release
-        self.scheme: Scheme = _Trimmed(scheme, release, addons=addons)
+        self.scheme: Scheme = _TrimmedScheme(scheme, release, addons=addons)
         """The built-in resources."""
-        stored = Release(max(release.minor, DEFAULT.minor))
-        self.stored = self.scheme if release == stored else _Trimmed(scheme, stored, addons=addons)
-        """Also those that the release lacks: ClusterIPs are always allocated as IPAddresses."""
+        storage_release = Release(max(release.minor, DEFAULT.minor))
+        self.stored = (
+            self.scheme
+            if release == storage_release
+            else _TrimmedScheme(scheme, storage_release, addons=addons)
+        )
+        """The built-in resources that can be stored, including those that an older release lacks.
+
+        For example, ClusterIPs are always allocated as IPAddresses.
+        """
         self._built_in = {
-            (each.resource.group, each.resource.plural) for each in self.stored.resources()
+            (resource_type.resource.group, resource_type.resource.plural)
+            for resource_type in self.stored.resources()
         }
         self.custom = Catalogue()
         """The custom resources, which change with CRDs."""
@@ -98,7 +112,10 @@ class ServedResources:
 
     def group_versions(self) -> Sequence[tuple[str, str]]:
         """Return every (group, version) that has a resource; the core group first."""
-        pairs = ((each.resource.group, each.resource.version) for each in self.all())
+        pairs = (
+            (resource_type.resource.group, resource_type.resource.version)
+            for resource_type in self.all()
+        )
         return tuple(sorted(dict.fromkeys(pairs), key=lambda pair: pair[0] != ""))
 
     def adds(self, definition: Definition) -> bool:
@@ -122,10 +139,10 @@ class ServedResources:
         if resource_type is not None:
             return resource_type
         target = (group, version, kind)
-        for each in self.all():
-            resource = each.resource
+        for resource_type in self.all():
+            resource = resource_type.resource
             if (resource.group, resource.version, resource.kind) == target:
-                return each
+                return resource_type
         return None
 
     def find(self, group: str, version: str, plural: str) -> ResourceType:
@@ -153,26 +170,30 @@ def deprecation_warning(served: ResourceType, release: Release) -> str:
         return deprecation.warning(served.definition, served.resource)
     resource = served.resource
     text = _DEPRECATED.get((resource.group, resource.version, resource.plural), "")
-    return text and "".join(release.warnings([text]))
+    if not text:
+        return ""
+    return "".join(release.warnings([text]))
 
 
-def _implemented(scheme: Scheme, release: Release) -> Iterator[ResourceType]:
-    older = release.without("strategies")
+def _resources_of_release(scheme: Scheme, release: Release) -> Iterator[ResourceType]:
+    """Yield the resources that a release serves, each with only its served subresources."""
+    with_older_strategy = release.without("strategies")
     for resource_type in scheme.resources():
         group = resource_type.resource.group
         plural = resource_type.resource.plural
         if not release.serves(group, plural, resource_type.resource.version):
             continue
         fields = {
-            each.name: getattr(resource_type, each.name)
-            for each in dataclasses.fields(resource_type)
+            field.name: getattr(resource_type, field.name)
+            for field in dataclasses.fields(resource_type)
         }
         fields["subresources"] = {
             name: subresource
             for name, subresource in sorted(resource_type.subresources.items())
-            if name in _SUBRESOURCES and release.serves(group, f"{plural}/{name}")
+            if name in _IMPLEMENTED_SUBRESOURCES and release.serves(group, f"{plural}/{name}")
         }
-        if (name := f"{group}/{plural}".removeprefix("/")) in older:
-            yield OlderResource(**fields, strategy=STRATEGIES[name])
+        qualified_name = f"{group}/{plural}".removeprefix("/")
+        if qualified_name in with_older_strategy:
+            yield OlderResource(**fields, strategy=STRATEGIES[qualified_name])
         else:
             yield ResourceType(**fields)

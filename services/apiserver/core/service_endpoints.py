@@ -25,7 +25,7 @@ def subsets(endpoints: Iterable[Endpoint], port_name: str) -> list[Json]:
             "addresses": [{"ip": address} for address in addresses],
             "ports": [{"name": port_name, "port": port, "protocol": "TCP"}],
         }
-        for port, addresses in _grouped(endpoints, lambda endpoint: endpoint[1])
+        for port, addresses in _group_addresses(endpoints, lambda address, port: port)
     ]
 
 
@@ -37,7 +37,9 @@ def kubernetes_endpoints(servers: Iterable[Endpoint]) -> Json:
 
 def kubernetes_slices(servers: Iterable[Endpoint]) -> list[Json]:
     """Return the `kubernetes` Service's EndpointSlices: one per API server port and IP family."""
-    groups = _grouped(servers, lambda each: (ipaddress.ip_address(each[0]).version, each[1]))
+    groups = _group_addresses(
+        servers, lambda address, port: (ipaddress.ip_address(address).version, port)
+    )
     return [
         {
             "metadata": {
@@ -59,12 +61,13 @@ def is_extra_slice(name: str) -> bool:
     return name.startswith(f"{SERVICE}-ipv")
 
 
-def _grouped(
-    endpoints: Iterable[Endpoint], key: Callable[[Endpoint], K]
+def _group_addresses(
+    endpoints: Iterable[Endpoint], key: Callable[[str, int], K]
 ) -> list[tuple[K, list[str]]]:
+    """Group the endpoints' addresses by `key(address, port)`. Groups and addresses are sorted."""
     groups: dict[K, list[str]] = {}
-    for endpoint in sorted(set(endpoints)):
-        groups.setdefault(key(endpoint), []).append(endpoint[0])
+    for address, port in sorted(set(endpoints)):
+        groups.setdefault(key(address, port), []).append(address)
     return sorted(groups.items())
 
 

@@ -1,4 +1,4 @@
-"""Maps each resource to its strategy."""
+"""Maps each resource to its `Strategy`: its defaults, validation and table columns."""
 
 from importlib import import_module
 
@@ -144,7 +144,11 @@ _GENERIC = Strategy()
 
 
 def of(served: ResourceType) -> Strategy:
-    """Return a served resource's strategy; custom resources and older ones have their own."""
+    """Return a served resource's strategy.
+
+    A custom resource carries its own, and so does a resource that behaves differently in the
+    emulated release.
+    """
     if isinstance(served, (CustomResource, OlderResource)):
         return served.strategy
     return for_resource(served.resource.group, served.resource.plural)

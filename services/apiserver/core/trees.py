@@ -51,7 +51,10 @@ def members(tree: Any, path: str) -> Json:
 
 
 def indexed(tree: Any, path: str, base: str = "") -> Sequence[tuple[str, Any]]:
-    """Return every item of a list with its own path, `spec.ports[0]`."""
+    """Return the items of the list at a path, each after its field path, such as `spec.ports[0]`.
+
+    `base` is put in front of each field path. It is the path of `tree`, with a trailing dot.
+    """
     value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     if not isinstance(value, list):
         return ()

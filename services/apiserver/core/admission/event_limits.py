@@ -32,6 +32,7 @@ class Limit:
         self._burst = float(config["burst"])
         self._buckets_max: int = config.get("cacheSize") or BUCKETS_MAX
         self._buckets: OrderedDict[bytes, tuple[float, float]] = OrderedDict()
+        """Each bucket's tokens and the time of its last update, least recently used first."""
 
     def try_accept(self, key: str, now_s: float) -> bool:
         """Count one event, and return whether it is within the limit."""
@@ -60,18 +61,18 @@ def faults(limits: Sequence[Json]) -> list[Cause]:
     """Validate the configured limits."""
     if not limits:
         return [checks.invalid("limits", None, "must not be empty")]
-    messages = []
+    causes = []
     for index, limit in enumerate(limits):
         path = f"limits[{index}]"
         kind = limit.get("type") or ""
         if kind not in TYPES:
-            messages.append(checks.not_supported(f"{path}.type", kind, TYPES))
+            causes.append(checks.not_supported(f"{path}.type", kind, TYPES))
         for key in ("burst", "qps"):
             if (limit.get(key) or 0) <= 0:
-                messages.append(
+                causes.append(
                     checks.invalid(f"{path}.{key}", limit.get(key) or 0, "must be positive")
                 )
         if kind != "Server" and (limit.get("cacheSize") or 0) < 0:
             size = limit["cacheSize"]
-            messages.append(checks.invalid(f"{path}.cacheSize", size, "must not be negative"))
-    return messages
+            causes.append(checks.invalid(f"{path}.cacheSize", size, "must not be negative"))
+    return causes

@@ -1,4 +1,7 @@
-"""Finds the admission webhooks or policies whose rules match a request, and caches the result."""
+"""Finds the admission webhooks or policies whose rules match a request, and caches the result.
+
+A "hook" is either of the two. A "static" one comes from a manifest file instead of the API.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Generic, Protocol, TypeVar
@@ -49,7 +52,10 @@ class HookIndex(Generic[H]):
     def invocations(
         self, target: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
     ) -> Sequence[Invocation[H]]:
-        """Return the hooks whose rules match a request target; cached."""
+        """Return the hooks whose rules match a request target; cached.
+
+        `equivalents` returns the other versions and groups in which the same objects are served.
+        """
         cached = self._invocations.get(target)
         if cached is None:
             cached = self._invocations[target] = tuple(self._matching(target, equivalents))

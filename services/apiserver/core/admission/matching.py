@@ -49,13 +49,15 @@ class Matcher:
 
     def __init__(self, config: Json) -> None:
         self._rules = trees.items(config, "rules") or trees.items(config, "resourceRules")
-        self._matches_all = not self._rules and "clientConfig" not in config
+        # Without rules, matchResources matches every request, and a webhook none.
+        is_webhook = "clientConfig" in config
+        self._matches_all = not self._rules and not is_webhook
         self._excluded = trees.items(config, "excludeResourceRules")
         self._is_exact = config.get("matchPolicy") == EXACT
         self._objects = labels.from_label_selector(config.get("objectSelector") or {})
         self.namespaces = labels.from_label_selector(config.get("namespaceSelector") or {})
         """The namespaceSelector. Ignored for cluster-scoped resources other than namespaces."""
-        self.has_names = any(map(_names, (*self._rules, *self._excluded)))
+        self.has_names = any(map(_resource_names, (*self._rules, *self._excluded)))
         """Whether any rule has resourceNames, so that matching depends on the object's name."""
 
     def matched(
@@ -67,19 +69,21 @@ class Matcher:
         Without `name`, the result tells whether the request could match for some name.
         """
         others = () if self._is_exact else equivalents
-        excluded = [each for each in self._excluded if name is not None or not _names(each)]
-        if _matched(excluded, target, others, name) is not None:
+        excluded = [
+            rule for rule in self._excluded if name is not None or not _resource_names(rule)
+        ]
+        if _find_match(excluded, target, others, name) is not None:
             return None
         if self._matches_all:
             return target.resource
-        return _matched(self._rules, target, others, name)
+        return _find_match(self._rules, target, others, name)
 
     def selects(self, *objects: Json | None) -> bool:
         """Return whether the objectSelector selects the new object or the old one."""
         if self._objects.is_everything:
             return True
         return any(
-            self._objects.matches(trees.labels_of(each)) for each in objects if each is not None
+            self._objects.matches(trees.labels_of(obj)) for obj in objects if obj is not None
         )
 
 
@@ -102,33 +106,34 @@ def namespace_labels(
     return trees.labels_of(namespace)
 
 
-def _matched(
+def _find_match(
     rules: Sequence[Json], target: RequestTarget, equivalents: Sequence[Resource], name: str | None
 ) -> Resource | None:
+    """Return the requested resource if a rule matches it, else an equivalent that does, or None."""
     for rule in rules:
-        if _is_named(rule, name) and _matches(rule, target, target.resource):
+        if _matches_name(rule, name) and _matches(rule, target, target.resource):
             return target.resource
     for rule in rules:
         for other in equivalents:
-            if _is_named(rule, name) and _matches(rule, target, other):
+            if _matches_name(rule, name) and _matches(rule, target, other):
                 return other
     return None
 
 
-def _names(rule: Json) -> list[str]:
+def _resource_names(rule: Json) -> list[str]:
     return trees.items(rule, "resourceNames")
 
 
-def _is_named(rule: Json, name: str | None) -> bool:
-    rule_names = _names(rule)
+def _matches_name(rule: Json, name: str | None) -> bool:
+    rule_names = _resource_names(rule)
     return name is None or not rule_names or name in rule_names
 
 
 def _matches(rule: Json, target: RequestTarget, resource: Resource) -> bool:
     return (
-        _has(rule, "operations", target.verb.upper())
-        and _has(rule, "apiGroups", resource.group)
-        and _has(rule, "apiVersions", resource.version)
+        _matches_value(rule, "operations", target.verb.upper())
+        and _matches_value(rule, "apiGroups", resource.group)
+        and _matches_value(rule, "apiVersions", resource.version)
         and _is_in_scope(rule.get("scope") or ANY, resource)
         and any(
             _matches_resource(pattern, resource.plural, target.subresource)
@@ -137,7 +142,7 @@ def _matches(rule: Json, target: RequestTarget, resource: Resource) -> bool:
     )
 
 
-def _has(rule: Json, key: str, value: str) -> bool:
+def _matches_value(rule: Json, key: str, value: str) -> bool:
     rule_values = trees.items(rule, key)
     return ANY in rule_values or value in rule_values
 
@@ -148,5 +153,5 @@ def _is_in_scope(scope: str, resource: Resource) -> bool:
 
 def _matches_resource(pattern: str, plural: str, subresource: str) -> bool:
     """Match a resource against a pattern: `pods`, `pods/log`, `pods/*`, `*/status` or `*/*`."""
-    resource, _, part = pattern.partition("/")
-    return resource in (ANY, plural) and part in (ANY, subresource)
+    resource_pattern, _, subresource_pattern = pattern.partition("/")
+    return resource_pattern in (ANY, plural) and subresource_pattern in (ANY, subresource)

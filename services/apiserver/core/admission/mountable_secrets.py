@@ -25,13 +25,14 @@ def violations(pod: Json, account: Json) -> Iterator[str]:
     if trees.annotations_of(account).get(ANNOTATION) not in _TRUE:
         return
     refusal = f"is not allowed because service account {trees.name_of(account)} does not reference"
-    listed = {each.get("name") for each in trees.items(account, "secrets")}
-    for user, name in _uses(pod):
-        if name and name not in listed:
-            yield f'{user} secret.secretName="{name}" {refusal} that secret'
-    listed = {each.get("name") for each in trees.items(account, "imagePullSecrets")}
-    for index, each in enumerate(trees.items(pod, "spec.imagePullSecrets")):
-        if (name := trees.text(each, "name")) not in listed:
+    secrets = {secret.get("name") for secret in trees.items(account, "secrets")}
+    for place, name in _secret_references(pod):
+        if name and name not in secrets:
+            yield f'{place} secret.secretName="{name}" {refusal} that secret'
+    pull_secrets = {secret.get("name") for secret in trees.items(account, "imagePullSecrets")}
+    for index, reference in enumerate(trees.items(pod, "spec.imagePullSecrets")):
+        name = trees.text(reference, "name")
+        if name not in pull_secrets:
             yield f'imagePullSecrets[{index}].name="{name}" {refusal} that imagePullSecret'
 
 
@@ -44,7 +45,7 @@ def mirror_pod_violations(pod: Json) -> Iterator[str]:
             yield "a mirror pod may not reference secrets"
 
 
-def _uses(pod: Json) -> Iterator[tuple[str, str]]:
+def _secret_references(pod: Json) -> Iterator[tuple[str, str]]:
     """Yield each place that may name a Secret, with that name or ""."""
     for volume in trees.items(pod, "spec.volumes"):
         yield "volume with", trees.text(volume, "secret.secretName")

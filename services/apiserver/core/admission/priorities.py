@@ -42,7 +42,8 @@ def classes(objects: Iterable[Json]) -> PriorityClasses:
         by_name[name] = PriorityClass(name, trees.count(tree, "value"), policy)
         if tree.get("globalDefault"):
             defaults.append(by_name[name])
-    return PriorityClasses(by_name, min(defaults, key=lambda each: each.value, default=None))
+    default = min(defaults, key=lambda priority_class: priority_class.value, default=None)
+    return PriorityClasses(by_name, default)
 
 
 def set_priority(spec: Json, resolved: PriorityClass) -> str:

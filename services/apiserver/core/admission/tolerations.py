@@ -1,4 +1,4 @@
-"""The default tolerations that admission adds to pods.
+"""The tolerations that admission plugins add to pods, and how tolerations are merged.
 
 Source: Kubernetes pkg/util/tolerations, plugin/pkg/admission/{defaulttolerationseconds,
 extendedresourcetoleration}.
@@ -24,8 +24,9 @@ def missing(existing: Iterable[Json], seconds: int) -> list[Json]:
         {"key": key, "operator": "Exists", "effect": _NO_EXECUTE, "tolerationSeconds": seconds}
         for key in NODE_FAILURE_TAINTS
         if not any(
-            each.get("key") in (key, None, "") and each.get("effect") in (_NO_EXECUTE, None, "")
-            for each in existing
+            toleration.get("key") in (key, None, "")
+            and toleration.get("effect") in (_NO_EXECUTE, None, "")
+            for toleration in existing
         )
     ]
 
@@ -42,10 +43,14 @@ def for_extended_resources(spec: Json) -> list[Json]:
     pod_tolerations = trees.items(spec, "tolerations")
     for key in sorted(resources):
         added = {"key": key, "operator": "Exists", "effect": "NoSchedule"}
-        same = [_identity(each) == _identity(added) for each in pod_tolerations]
-        pod_tolerations = [
-            added if is_same else each for each, is_same in zip(pod_tolerations, same, strict=True)
-        ] + ([] if any(same) else [added])
+        identity = _identity(added)
+        if identity in map(_identity, pod_tolerations):
+            pod_tolerations = [
+                added if _identity(toleration) == identity else toleration
+                for toleration in pod_tolerations
+            ]
+        else:
+            pod_tolerations = [*pod_tolerations, added]
     return pod_tolerations
 
 
@@ -53,19 +58,19 @@ def merged(first: Sequence[Json], second: Sequence[Json]) -> list[Json]:
     """Merge two lists of tolerations, dropping those that another one covers."""
     combined = [*first, *second]
     result = list[Json]()
-    for index, each in enumerate(combined):
-        later = (other for other in combined[index + 1 :] if other != each)
-        if any(covers(other, each) for other in result):
+    for index, toleration in enumerate(combined):
+        later = (other for other in combined[index + 1 :] if other != toleration)
+        if any(covers(other, toleration) for other in result):
             continue
-        if not any(covers(other, each) for other in later):
-            result.append(each)
+        if not any(covers(other, toleration) for other in later):
+            result.append(toleration)
     return result
 
 
 def are_allowed(pod_tolerations: Sequence[Json], allowed: Sequence[Json]) -> bool:
-    """Return whether every toleration is covered by an allowed one."""
+    """Return whether every toleration is covered by an allowed one. An empty list allows all."""
     return not allowed or all(
-        any(covers(limit, each) for limit in allowed) for each in pod_tolerations
+        any(covers(limit, toleration) for limit in allowed) for toleration in pod_tolerations
     )
 
 
@@ -76,13 +81,15 @@ def covers(wide: Json, narrow: Json) -> bool:
     key = wide.get("key") or ""
     effect = wide.get("effect") or ""
     exists = wide.get("operator") == "Exists"
-    if (narrow.get("key") or "") != key and (key or not exists):
+    matches_any_key = exists and not key
+    if (narrow.get("key") or "") != key and not matches_any_key:
         return False
     if effect and (narrow.get("effect") or "") != effect:
         return False
     forever = float("inf")
-    longest, seconds = (each.get("tolerationSeconds", forever) for each in (wide, narrow))
-    if effect == _NO_EXECUTE and seconds > longest:
+    wide_s = wide.get("tolerationSeconds", forever)
+    narrow_s = narrow.get("tolerationSeconds", forever)
+    if effect == _NO_EXECUTE and narrow_s > wide_s:
         return False
     if exists:
         return True

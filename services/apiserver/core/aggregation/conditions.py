@@ -47,33 +47,34 @@ def check_service(
         return Condition("False", "ServiceNotFound", f"{description} is not present")
     if (trees.text(service, "spec.type") or "ClusterIP") != "ClusterIP":
         return None
-    names = [
-        str(each.get("name") or "")
-        for each in trees.items(service, "spec.ports")
-        if each["port"] == port
+    port_names = [
+        str(service_port.get("name") or "")
+        for service_port in trees.items(service, "spec.ports")
+        if service_port["port"] == port
     ]
-    if not names:
+    if not port_names:
         return Condition(
             "False", "ServicePortError", f"{description} is not listening on port {port}"
         )
     if not slices:
         message = f"cannot find endpointslices for {description}"
         return Condition("False", "EndpointsNotFound", message)
-    if not any(_is_ready(endpoint_slice, names[0]) for endpoint_slice in slices):
-        message = f'endpointslices for {description} have no addresses with port name "{names[0]}"'
+    port_name = port_names[0]
+    if not any(_has_ready_endpoint(endpoint_slice, port_name) for endpoint_slice in slices):
+        message = f'endpointslices for {description} have no addresses with port name "{port_name}"'
         return Condition("False", "MissingEndpoints", message)
     return None
 
 
 def is_available(apiservice: Json) -> bool:
     """Return whether the APIService is Available, so that requests can be proxied to it."""
-    condition = _current(apiservice)
+    condition = _available_condition(apiservice)
     return condition is not None and condition.get("status") == "True"
 
 
 def with_condition(apiservice: Json, new: Condition, now: datetime) -> Json | None:
     """Return the APIService with the condition set, or None if it is unchanged."""
-    old = _current(apiservice)
+    old = _available_condition(apiservice)
     fields = {"status": new.status, "reason": new.reason, "message": new.message}
     if old is not None and fields.items() <= old.items():
         return None
@@ -82,14 +83,15 @@ def with_condition(apiservice: Json, new: Condition, now: datetime) -> Json | No
         since = old.get("lastTransitionTime", "")
     condition = {"type": AVAILABLE, **({"lastTransitionTime": since} if since else {}), **fields}
     conditions: list[Any] = [
-        condition if each is old else each for each in trees.items(apiservice, "status.conditions")
+        condition if existing is old else existing
+        for existing in trees.items(apiservice, "status.conditions")
     ]
     if old is None:
         conditions.append(condition)
     return {**apiservice, "status": {"conditions": conditions}}
 
 
-def _current(apiservice: Json) -> Json | None:
+def _available_condition(apiservice: Json) -> Json | None:
     for existing in trees.items(apiservice, "status.conditions"):
         if existing.get("type") == AVAILABLE:
             condition: Json = existing
@@ -97,12 +99,12 @@ def _current(apiservice: Json) -> Json | None:
     return None
 
 
-def _is_ready(endpoint_slice: Json, port_name: str) -> bool:
+def _has_ready_endpoint(endpoint_slice: Json, port_name: str) -> bool:
     has_port = any(
         (port.get("name") or "") == port_name and port.get("port")
         for port in trees.items(endpoint_slice, "ports")
     )
     return has_port and any(
-        trees.at(each, "conditions.ready") is not False
-        for each in trees.items(endpoint_slice, "endpoints")
+        trees.at(endpoint, "conditions.ready") is not False
+        for endpoint in trees.items(endpoint_slice, "endpoints")
     )

@@ -24,11 +24,17 @@ ACCEPT: Final = ",".join(
 )
 CURRENT = "Current"
 STALE = "Stale"
+_EMPTY_KIND: Final[Json] = {"group": "", "version": "", "kind": ""}
 
+# The fields that we read from an extension API server's documents, with their types.
 _GVK: Final = {"group": str, "version": str, "kind": str}
 _NAMES: Final = {"verbs": [str], "shortNames": [str], "categories": [str]}
 _RESOURCE: Final = {
-    **{"resource": str, "responseKind": _GVK, "scope": str, "singularResource": str, **_NAMES},
+    "resource": str,
+    "responseKind": _GVK,
+    "scope": str,
+    "singularResource": str,
+    **_NAMES,
     "subresources": [
         {"subresource": str, "responseKind": _GVK, "acceptedTypes": [_GVK], "verbs": [str]}
     ],
@@ -39,12 +45,12 @@ _GROUP: Final = {
 }
 GROUP_LIST: Final = {"kind": str, "items": [_GROUP]}
 _RESOURCE_LIST: Final = {
-    **{"kind": str, "apiVersion": str},
+    "kind": str,
+    "apiVersion": str,
     "resources": [{"name": str, "singularName": str, "namespaced": bool, **_GVK, **_NAMES}],
 }
 SWAGGER: Final = {part: {str: object} for part in ("paths", "definitions", "parameters")}
 OPENAPI_INDEX: Final = {"paths": {str: {"serverRelativeURL": str}}}
-"""The shapes of the documents that we read from an extension API server."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,9 +86,9 @@ def of_version(document: Json, group: str, version: str) -> tuple[Json, ...]:
     """Return a version's resources from an aggregated discovery document, or ()."""
     for group_entry in trees.items(document, "items"):
         if trees.name_of(group_entry) == group:
-            for each in trees.items(group_entry, "versions"):
-                if each.get("version") == version:
-                    return tuple(map(_with_kinds, trees.items(each, "resources")))
+            for version_entry in trees.items(group_entry, "versions"):
+                if version_entry.get("version") == version:
+                    return tuple(map(_with_kinds, trees.items(version_entry, "resources")))
     return ()
 
 
@@ -97,32 +103,37 @@ def of_list(document: Any) -> tuple[Json, ...]:
     if listing.get("kind", "") not in ("", "APIResourceList"):
         raise ValueError(f"expected an APIResourceList, got {trees.gvk_text(listing)}")
     by_name: dict[str, Json] = {}
-    for each in sorted(listing.get("resources", ()), key=lambda one: "/" in one.get("name", "")):
-        name, _, part = each.get("name", "").partition("/")
-        scope = "Namespaced" if each.get("namespaced") else "Cluster"
-        if not part:
-            by_name[name] = _resource_entry(each, name, scope)
+    # Subresources, whose names have a slash, come last, so that their parents exist by then.
+    entries = sorted(listing.get("resources", ()), key=lambda entry: "/" in entry.get("name", ""))
+    for entry in entries:
+        name, _, subresource = entry.get("name", "").partition("/")
+        scope = "Namespaced" if entry.get("namespaced") else "Cluster"
+        if not subresource:
+            by_name[name] = _resource_entry(entry, name, scope)
             continue
-        parent = by_name.setdefault(name, {"resource": name, "scope": scope, "responseKind": _KIND})
+        parent = by_name.setdefault(
+            name, {"resource": name, "scope": scope, "responseKind": _EMPTY_KIND}
+        )
         if parent["scope"] != scope:
-            raise ValueError(f"the scope of {name}/{part} differs from that of {name}")
+            raise ValueError(f"the scope of {name}/{subresource} differs from that of {name}")
         parent.setdefault("subresources", []).append(
-            {"subresource": part, "responseKind": _kind(each), "verbs": each.get("verbs") or []}
+            {
+                "subresource": subresource,
+                "responseKind": _response_kind(entry),
+                "verbs": entry.get("verbs") or [],
+            }
         )
     return tuple(by_name.values())
 
 
-_KIND: Final[Json] = {"group": "", "version": "", "kind": ""}
-
-
-def _kind(api_resource: Json) -> Json:
-    return {key: api_resource.get(key) or "" for key in _KIND}
+def _response_kind(api_resource: Json) -> Json:
+    return {key: api_resource.get(key) or "" for key in _EMPTY_KIND}
 
 
 def _resource_entry(api_resource: Json, name: str, scope: str) -> Json:
     resource: Json = {
         "resource": name,
-        "responseKind": _kind(api_resource),
+        "responseKind": _response_kind(api_resource),
         "scope": scope,
         "singularResource": api_resource.get("singularName") or "",
         "verbs": api_resource.get("verbs") or [],
@@ -133,9 +144,9 @@ def _resource_entry(api_resource: Json, name: str, scope: str) -> Json:
 
 def _with_kinds(api_resource: Json) -> Json:
     """Fill in missing responseKind fields, without which some clients crash."""
-    parts = [
-        {**each, "responseKind": each.get("responseKind") or _KIND}
-        for each in trees.items(api_resource, "subresources")
+    subresources = [
+        {**subresource, "responseKind": subresource.get("responseKind") or _EMPTY_KIND}
+        for subresource in trees.items(api_resource, "subresources")
     ]
-    resource = {**api_resource, "responseKind": api_resource.get("responseKind") or _KIND}
-    return {**resource, "subresources": parts} if parts else resource
+    resource = {**api_resource, "responseKind": api_resource.get("responseKind") or _EMPTY_KIND}
+    return {**resource, "subresources": subresources} if subresources else resource

@@ -15,11 +15,11 @@ from .. import trees
 from .conditions import LOCAL, with_condition
 
 MANAGED: Final = "kube-aggregator.kubernetes.io/automanaged"
-"""Label on auto-registered APIServices: created at startup, or kept in sync with a CRD."""
-ON_START = "onstart"
-ALWAYS = "true"
+"""The label on auto-registered APIServices. Its value is one of the next two."""
+ON_START = "onstart"  # for a built-in group version, registered at startup
+ALWAYS = "true"  # for that of a CRD, and deleted when it is no longer served
 
-_GROUPS: Final = {
+_GROUP_PRIORITIES: Final = {
     "apiregistration.k8s.io": 20_000,
     "": 18_000,
     "apps": 17_800,
@@ -43,12 +43,12 @@ _GROUPS: Final = {
     "resource.k8s.io": 15_900,
     "storagemigration.k8s.io": 15_800,
 }
-_VERSIONS: Final = {
+_VERSION_PRIORITIES: Final = {
     ("", "v1"): 1,
     ("autoscaling", "v2"): 30,
     ("flowcontrol.apiserver.k8s.io", "v1"): 21,
 }
-_VERSION: Final = 15
+_BUILT_IN_VERSION_PRIORITY: Final = 15
 GROUP_PRIORITY: Final = 1_000
 VERSION_PRIORITY: Final = 100
 """Priorities of the groups and versions that CRDs add."""
@@ -77,9 +77,9 @@ def changes(
     desired = {f"{version}.{group}": (group, version, ALWAYS) for group, version in custom}
     desired |= {f"{version}.{group}": (group, version, ON_START) for group, version in built_in}
     missing = [
-        _registered(name, *desired[name], now)
-        for name in sorted(desired)
-        if name not in existing and desired[name][0] not in _UNREGISTERED
+        _local_api_service(name, group, version, managed, now)
+        for name, (group, version, managed) in sorted(desired.items())
+        if name not in existing and group not in _UNREGISTERED
     ]
     obsolete = [
         name
@@ -91,18 +91,20 @@ def changes(
         for name, apiservice in existing.items()
         if trees.at(apiservice, "spec.service") is None and name not in obsolete
     ]
-    return Changes(tuple(missing), tuple(obsolete), tuple(each for each in status_updates if each))
+    return Changes(
+        tuple(missing), tuple(obsolete), tuple(update for update in status_updates if update)
+    )
 
 
 def group_priority(group: str) -> int:
     """Return a local group's discovery priority; kubectl prefers higher values."""
-    return _GROUPS.get(group, GROUP_PRIORITY)
+    return _GROUP_PRIORITIES.get(group, GROUP_PRIORITY)
 
 
-def _registered(name: str, group: str, version: str, managed: str, now: datetime) -> Json:
+def _local_api_service(name: str, group: str, version: str, managed: str, now: datetime) -> Json:
     version_priority = VERSION_PRIORITY
-    if group in _GROUPS:
-        version_priority = _VERSIONS.get((group, version), _VERSION)
+    if group in _GROUP_PRIORITIES:
+        version_priority = _VERSION_PRIORITIES.get((group, version), _BUILT_IN_VERSION_PRIORITY)
     spec: Json = {
         "groupPriorityMinimum": group_priority(group),
         "versionPriority": version_priority,

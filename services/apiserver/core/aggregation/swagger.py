@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from pybernetes.machinery.resource import Json
 
-_PARTS: Final = ("definitions", "parameters")
+_SECTIONS: Final = ("definitions", "parameters")
 """The sections that `$ref` can point to, as in `#/definitions/NAME`."""
 
 
@@ -19,32 +19,33 @@ def merged(local: Json, others: Mapping[str, Json]) -> Json:
     are renamed.
     """
     result = {**local, "paths": dict(local["paths"])}
-    for part in _PARTS:
-        result[part] = dict(local.get(part) or {})
+    for section in _SECTIONS:
+        result[section] = dict(local.get(section) or {})
     for root, document in others.items():
         paths = {
             path: item
             for path, item in (document.get("paths") or {}).items()
             if f"{path}/".startswith(f"/{root}/") and path not in result["paths"]
         }
-        names = _names(result, document, _reachable(document, paths))
-        for (part, name), new_name in names.items():
-            result[part][new_name] = _renamed(document[part][name], names)
+        names = _merged_names(result, document, _reachable_entries(document, paths))
+        for (section, name), new_name in names.items():
+            result[section][new_name] = _rewrite_references(document[section][name], names)
         for path, item in paths.items():
-            result["paths"][path] = _renamed(item, names)
+            result["paths"][path] = _rewrite_references(item, names)
     return result
 
 
-def _reachable(document: Json, start: Any) -> list[tuple[str, str]]:
+def _reachable_entries(document: Json, start: Any) -> list[tuple[str, str]]:
     """Return the transitive closure of a tree's references."""
     visited: dict[tuple[str, str], None] = {}
     pending = list(_references(start))
     while pending:
-        part, name = reference = pending.pop()
-        if reference in visited or name not in (document.get(part) or {}):
+        reference = pending.pop()
+        section, name = reference
+        if reference in visited or name not in (document.get(section) or {}):
             continue
         visited[reference] = None
-        pending.extend(_references(document[part][name]))
+        pending.extend(_references(document[section][name]))
     return list(visited)
 
 
@@ -53,20 +54,20 @@ def _references(tree: Any) -> Iterator[tuple[str, str]]:
         target = tree.get("$ref")
         if isinstance(target, str):
             yield _split(target)
-        for each in tree.values():
-            yield from _references(each)
+        for child in tree.values():
+            yield from _references(child)
     elif isinstance(tree, list):
-        for each in tree:
-            yield from _references(each)
+        for child in tree:
+            yield from _references(child)
 
 
 def _split(target: str) -> tuple[str, str]:
     """Split `#/definitions/NAME` into section and name."""
-    part, _, name = target.removeprefix("#/").partition("/")
-    return part, name
+    section, _, name = target.removeprefix("#/").partition("/")
+    return section, name
 
 
-def _names(
+def _merged_names(
     result: Json, document: Json, required: Sequence[tuple[str, str]]
 ) -> dict[tuple[str, str], str]:
     """Return the merged name of each entry, renaming those that conflict with an existing one.
@@ -74,22 +75,24 @@ def _names(
     An entry that references a conflicting entry is renamed too.
     """
     conflicting = {
-        (part, name)
-        for part, name in required
-        if name in result[part] and result[part][name] != document[part][name]
+        (section, name)
+        for section, name in required
+        if name in result[section] and result[section][name] != document[section][name]
     }
     is_complete = False
     while not is_complete:
         conflicts = {
-            (part, name)
-            for part, name in required
-            if conflicting.intersection(_references(document[part][name]))
+            (section, name)
+            for section, name in required
+            if conflicting.intersection(_references(document[section][name]))
         }
         is_complete = conflicts <= conflicting
         conflicting |= conflicts
     return {
-        (part, name): _free_name(result[part], name) if (part, name) in conflicting else name
-        for part, name in required
+        (section, name): _free_name(result[section], name)
+        if (section, name) in conflicting
+        else name
+        for section, name in required
     }
 
 
@@ -102,15 +105,15 @@ def _free_name(existing: Mapping[str, Any], name: str) -> str:
     return new_name
 
 
-def _renamed(tree: Any, names: Mapping[tuple[str, str], str]) -> Any:
+def _rewrite_references(tree: Any, names: Mapping[tuple[str, str], str]) -> Any:
     """Return a copy with every `$ref` rewritten to the new names."""
     if isinstance(tree, list):
-        return [_renamed(each, names) for each in tree]
+        return [_rewrite_references(child, names) for child in tree]
     if not isinstance(tree, dict):
         return tree
-    renamed_tree = {key: _renamed(value, names) for key, value in tree.items()}
+    renamed_tree = {key: _rewrite_references(value, names) for key, value in tree.items()}
     target = tree.get("$ref")
     if isinstance(target, str):
-        part, name = _split(target)
-        renamed_tree["$ref"] = f"#/{part}/{names.get((part, name), name)}"
+        section, name = _split(target)
+        renamed_tree["$ref"] = f"#/{section}/{names.get((section, name), name)}"
     return renamed_tree

@@ -15,8 +15,10 @@ from ..auth.grants import Access
 from ..resource import Requester
 from .policy import LEVELS, Detail
 
-METADATA, REQUEST, RESPONSE = 1, 2, 3
-"""The audit levels above None."""
+# The audit levels above None, as indexes into LEVELS.
+METADATA = 1
+REQUEST = 2
+RESPONSE = 3
 
 AGENT_CHARS_MAX: Final = 1024
 
@@ -58,7 +60,10 @@ class Event:
         version: str,
         now: datetime,
     ) -> None:
-        """`version` is the resource's API version; `user` is None if authentication failed."""
+        """Start the event of a request that was received at `now`.
+
+        `version` is the resource's API version. `user` is None if authentication failed.
+        """
         self.detail = detail
         self.level = detail.level
         self.audit_id = request.audit_id
@@ -81,7 +86,7 @@ class Event:
             "sourceIPs": list(request.sources),
             **({"userAgent": agent} if agent else {}),
         }
-        self._object = {} if access.path else _reference(access, version)
+        self._object_ref = {} if access.path else _reference(access, version)
         self._impersonated: Json = {}
         self._status: Json = {}
         self._bodies: Json = {}
@@ -95,11 +100,11 @@ class Event:
 
     def record_request(self, body: Any) -> None:
         """Record the request body; its metadata completes the objectRef."""
-        if isinstance(body, dict) and self._object:
+        if isinstance(body, dict) and self._object_ref:
             for key in ("namespace", "name", "uid", "resourceVersion"):
                 value = trees.text(body, f"metadata.{key}")
-                if value and not self._object.get(key):
-                    self._object[key] = value
+                if value and not self._object_ref.get(key):
+                    self._object_ref[key] = value
         if self.level >= REQUEST:
             self._bodies["requestObject"] = self._logged_body(body)
 
@@ -143,7 +148,7 @@ class Event:
             **self._request,
             **self._impersonated,
             **self._source,
-            **({"objectRef": _ordered(self._object)} if self._object else {}),
+            **({"objectRef": _format_object_ref(self._object_ref)} if self._object_ref else {}),
             **({"responseStatus": self._status} if self._status else {}),
             **self._bodies,
             "requestReceivedTimestamp": self._received,
@@ -155,14 +160,13 @@ class Event:
         if not self.detail.omits_managed_fields or not isinstance(body, dict):
             return body
         stripped = _without_managed_fields(body)
-        for key, inner in (("items", ""), ("rows", "object")):
-            if isinstance(body.get(key), list):
-                stripped[key] = [
-                    {**each, inner: _without_managed_fields(each.get(inner) or {})}
-                    if inner
-                    else _without_managed_fields(each)
-                    for each in body[key]
-                ]
+        if isinstance(body.get("items"), list):
+            stripped["items"] = [_without_managed_fields(item) for item in body["items"]]
+        if isinstance(body.get("rows"), list):  # a Table
+            stripped["rows"] = [
+                {**row, "object": _without_managed_fields(row.get("object") or {})}
+                for row in body["rows"]
+            ]
         return stripped
 
 
@@ -178,7 +182,7 @@ def user_info(user: AuditedUser) -> Json:
     return info
 
 
-_REFERENCE = (
+_OBJECT_REF_FIELDS = (
     "resource",
     "namespace",
     "name",
@@ -201,8 +205,9 @@ def _reference(access: Access, version: str) -> Json:
     }
 
 
-def _ordered(reference: Json) -> Json:
-    return {key: reference[key] for key in _REFERENCE if reference.get(key)}
+def _format_object_ref(reference: Json) -> Json:
+    """Return an objectRef without its empty fields, and with the others in a fixed order."""
+    return {key: reference[key] for key in _OBJECT_REF_FIELDS if reference.get(key)}
 
 
 def _without_managed_fields(tree: Json) -> Json:

@@ -36,14 +36,14 @@ FIELDS: Final = {
     "omitStages": [str],
     "omitManagedFields": bool,
 }
+"""The structure of the policy file: every field, with its type."""
 
 LEVELS: Final = ("None", "Metadata", "Request", "RequestResponse")
-RECEIVED, STARTED, COMPLETE, PANIC = STAGES = (
-    "RequestReceived",
-    "ResponseStarted",
-    "ResponseComplete",
-    "Panic",
-)
+RECEIVED = "RequestReceived"
+STARTED = "ResponseStarted"
+COMPLETE = "ResponseComplete"
+PANIC = "Panic"
+STAGES = (RECEIVED, STARTED, COMPLETE, PANIC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,10 +75,12 @@ class GroupResources:
             return True
         if self.names and access.name not in self.names:
             return False
-        sub = access.subresource
-        full_name = f"{access.resource}/{sub}" if sub else access.resource
-        patterns = {full_name, "*", f"{access.resource}/*", *([f"*/{sub}"] if sub else [])}
-        return any(each in patterns for each in self.resources)
+        matching = {"*", f"{access.resource}/*"}
+        if access.subresource:
+            matching |= {f"{access.resource}/{access.subresource}", f"*/{access.subresource}"}
+        else:
+            matching.add(access.resource)
+        return any(pattern in matching for pattern in self.resources)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,19 +110,19 @@ class Rule:
     def _covers_resource(self, access: Access) -> bool:
         if access.path or (self.namespaces and access.namespace not in self.namespaces):
             return False
-        return not self.resources or any(each.cover(access) for each in self.resources)
+        return not self.resources or any(group.cover(access) for group in self.resources)
 
 
 class Policy:
     """The ordered rules of an audit policy."""
 
     def __init__(self, tree: Json) -> None:
-        """`tree` must be a validated Policy."""
+        """Parse a Policy that has passed `check`."""
         omitted = trees.items(tree, "omitStages")
         omits_managed_fields = tree.get("omitManagedFields") is True
-        self._default = Detail(0, frozenset(omitted), omits_managed_fields)
+        self._default = Detail(LEVELS.index("None"), frozenset(omitted), omits_managed_fields)
         self._rules = [
-            _rule(each, omitted, omits_managed_fields) for each in trees.items(tree, "rules")
+            _parse_rule(rule, omitted, omits_managed_fields) for rule in trees.items(tree, "rules")
         ]
 
     def detail(self, user: Requester, access: Access) -> Detail:
@@ -133,7 +135,7 @@ class Policy:
 
 def check(tree: Json) -> Iterator[Cause]:
     """Validate an audit Policy."""
-    yield from _stage_causes(tree, "omitStages")
+    yield from _validate_stages(tree, "omitStages")
     if not trees.items(tree, "rules"):
         yield checks.required("rules", "loaded illegal policy with 0 rules")
     for path, rule in trees.indexed(tree, "rules"):
@@ -142,12 +144,12 @@ def check(tree: Json) -> Iterator[Cause]:
             yield checks.required(f"{path}.level")
         elif level not in LEVELS:
             yield checks.not_supported(f"{path}.level", level, LEVELS)
-        yield from _path_causes(rule, path)
-        yield from _resource_causes(rule, path)
-        yield from _stage_causes(rule, "omitStages", f"{path}.")
+        yield from _validate_urls(rule, path)
+        yield from _validate_resources(rule, path)
+        yield from _validate_stages(rule, "omitStages", f"{path}.")
 
 
-def _rule(tree: Json, omitted: Sequence[str], omits_managed_fields: bool) -> Rule:
+def _parse_rule(tree: Json, omitted: Sequence[str], omits_managed_fields: bool) -> Rule:
     override = tree.get("omitManagedFields")
     detail = Detail(
         LEVELS.index(tree["level"]),
@@ -156,11 +158,11 @@ def _rule(tree: Json, omitted: Sequence[str], omits_managed_fields: bool) -> Rul
     )
     resources = [
         GroupResources(
-            trees.text(each, "group"),
-            trees.items(each, "resources"),
-            trees.items(each, "resourceNames"),
+            trees.text(entry, "group"),
+            trees.items(entry, "resources"),
+            trees.items(entry, "resourceNames"),
         )
-        for each in trees.items(tree, "resources")
+        for entry in trees.items(tree, "resources")
     ]
     return Rule(
         detail,
@@ -179,32 +181,32 @@ def _path_matches(path: str, pattern: str) -> bool:
     return path.startswith(pattern.rstrip("*")) if pattern.endswith("*") else path == pattern
 
 
-def _path_causes(rule: Json, path: str) -> Iterator[Cause]:
-    at = f"{path}.nonResourceURLs"
-    paths = trees.items(rule, "nonResourceURLs")
-    for index, each in enumerate(paths):
-        if each != "*" and not each.startswith("/"):
+def _validate_urls(rule: Json, path: str) -> Iterator[Cause]:
+    field = f"{path}.nonResourceURLs"
+    urls = trees.items(rule, "nonResourceURLs")
+    for index, url in enumerate(urls):
+        if url != "*" and not url.startswith("/"):
             detail = "non-resource URL rules must begin with a '/' character"
-            yield checks.invalid(f"{at}[{index}]", each, detail)
-        if "*" in each[:-1]:
+            yield checks.invalid(f"{field}[{index}]", url, detail)
+        if "*" in url[:-1]:
             detail = "non-resource URL wildcards '*' must be the final character of the rule"
-            yield checks.invalid(f"{at}[{index}]", each, detail)
-    if paths and (rule.get("resources") or rule.get("namespaces")):
+            yield checks.invalid(f"{field}[{index}]", url, detail)
+    if urls and (rule.get("resources") or rule.get("namespaces")):
         detail = "rules cannot apply to both regular resources and non-resource URLs"
-        yield checks.invalid(at, paths, detail)
+        yield checks.invalid(field, urls, detail)
 
 
-def _resource_causes(rule: Json, path: str) -> Iterator[Cause]:
-    for each in trees.items(rule, "resources"):
-        group = trees.text(each, "group")
+def _validate_resources(rule: Json, path: str) -> Iterator[Cause]:
+    for entry in trees.items(rule, "resources"):
+        group = trees.text(entry, "group")
         if group not in ("", "*") and (errors := list(names.dns1123_subdomain(group))):
             yield checks.invalid(f"{path}.resources.group", group, ",".join(errors))
-        if (resource_names := each.get("resourceNames")) and not each.get("resources"):
+        if (resource_names := entry.get("resourceNames")) and not entry.get("resources"):
             detail = "using resourceNames requires at least one resource"
             yield checks.invalid(f"{path}.resources.resourceNames", resource_names, detail)
 
 
-def _stage_causes(tree: Json, name: str, base: str = "") -> Iterator[Cause]:
+def _validate_stages(tree: Json, name: str, base: str = "") -> Iterator[Cause]:
     for path, stage in trees.indexed(tree, name, base):
         if stage not in STAGES:
             yield checks.invalid(path, stage, f"allowed stages are {','.join(STAGES)}")

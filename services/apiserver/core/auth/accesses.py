@@ -45,7 +45,7 @@ def access_to(
 
 def from_resource_attributes(attributes: Json) -> tuple[Access, list[str]]:
     """Parse an access review's resourceAttributes. Also return errors for ignored selectors."""
-    faults: list[str] = []
+    errors: list[str] = []
     access = Access(
         verb=trees.text(attributes, "verb"),
         group=trees.text(attributes, "group"),
@@ -60,21 +60,21 @@ def from_resource_attributes(attributes: Json) -> tuple[Access, list[str]]:
     if selector := trees.at(attributes, "fieldSelector"):
         try:
             raw = trees.text(selector, "rawSelector")
-            terms = tuple(map(_term, trees.items(selector, "requirements")))
+            terms = tuple(map(_parse_field_requirement, trees.items(selector, "requirements")))
             by_fields = fields.parse(raw) if raw else FieldSelector(terms)
         except (BadRequest, ValueError):
-            faults.append(_IGNORED.format("fieldSelector"))
+            errors.append(_IGNORED.format("fieldSelector"))
     if selector := trees.at(attributes, "labelSelector"):
         try:
             raw = trees.text(selector, "rawSelector")
             label_selector = {"matchExpressions": trees.items(selector, "requirements")}
             by_labels = labels.parse(raw) if raw else labels.from_label_selector(label_selector)
         except BadRequest:
-            faults.append(_IGNORED.format("labelSelector"))
-    return replace(access, fields=by_fields, labels=by_labels), faults
+            errors.append(_IGNORED.format("labelSelector"))
+    return replace(access, fields=by_fields, labels=by_labels), errors
 
 
-def _term(requirement: Json) -> Term:
+def _parse_field_requirement(requirement: Json) -> Term:
     values: list[str] = requirement.get("values") or []
     operator = requirement.get("operator")
     if operator not in ("In", "NotIn") or len(values) != 1:

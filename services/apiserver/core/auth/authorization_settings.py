@@ -1,5 +1,7 @@
 """Parses an AuthorizationConfiguration: the authorizers, in order.
 
+The parsers below append their errors to `causes` and carry on, so that all are reported at once.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/apis/apiserver/validation.
 """
 
@@ -18,7 +20,7 @@ from ..rules import checks
 GROUP: Final = "apiserver.config.k8s.io"
 KIND: Final = "AuthorizationConfiguration"
 VERSIONS: Final = ("v1", "v1beta1", "v1alpha1")
-_WEBHOOK: Final = {
+_WEBHOOK_FIELDS: Final = {
     "authorizedTTL": str,
     "cacheAuthorizedRequests": bool,
     "unauthorizedTTL": str,
@@ -31,8 +33,9 @@ _WEBHOOK: Final = {
     "matchConditions": [{"expression": str}],
 }
 FIELDS: Final[Mapping[str, Any]] = {
-    "authorizers": [{"type": str, "name": str, "webhook": _WEBHOOK}]
+    "authorizers": [{"type": str, "name": str, "webhook": _WEBHOOK_FIELDS}]
 }
+"""The structure of the configuration file: every field, with its type."""
 
 WEBHOOK: Final = "Webhook"
 MODES: Final = ("AlwaysAllow", "AlwaysDeny", "Node", "RBAC", WEBHOOK)
@@ -41,7 +44,7 @@ CONDITIONS_MAX: Final = 64
 _TIMEOUT_MAX_S: Final = 30.0
 _POLICIES: Final = ("NoOpinion", "Deny")
 _FILE: Final = "KubeConfigFile"
-_SECOND: Final = 1e9
+_NS_PER_S: Final = 1e9
 
 
 class Condition(Protocol):
@@ -67,6 +70,7 @@ class Webhook:
     allowed_s: float
     """How long allow decisions are cached; 0 disables caching."""
     refused_s: float
+    """How long other decisions are cached."""
     timeout_s: float = _TIMEOUT_MAX_S
     denies_on_failure: bool = False
     conditions: tuple[Condition, ...] = ()
@@ -92,9 +96,9 @@ def read(tree: Json, compile_: Compile) -> tuple[list[Mode], list[Cause]]:
         )
     types: set[str] = set()
     seen_names: set[str] = set()
-    for path, each in trees.indexed(tree, "authorizers"):
-        kind = trees.text(each, "type")
-        name = trees.text(each, "name")
+    for path, authorizer in trees.indexed(tree, "authorizers"):
+        kind = trees.text(authorizer, "type")
+        name = trees.text(authorizer, "name")
         if not kind:
             causes.append(checks.required(f"{path}.type"))
         elif kind not in MODES:
@@ -103,14 +107,14 @@ def read(tree: Json, compile_: Compile) -> tuple[list[Mode], list[Cause]]:
             causes.append(checks.duplicate(f"{path}.type", kind))
         else:
             types.add(kind)
-            causes += _name_faults(f"{path}.name", name, seen_names)
+            causes += _validate_name(f"{path}.name", name, seen_names)
             seen_names.add(name)
-            webhook = _webhook(path, each, kind, compile_, causes)
+            webhook = _parse_webhook(path, authorizer, kind, compile_, causes)
             modes.append(Mode(kind, name, webhook))
     return modes, causes
 
 
-def _name_faults(path: str, name: str, seen_names: set[str]) -> Iterator[Cause]:
+def _validate_name(path: str, name: str, seen_names: set[str]) -> Iterator[Cause]:
     if not name:
         yield checks.required(path)
     elif name in seen_names:
@@ -119,10 +123,11 @@ def _name_faults(path: str, name: str, seen_names: set[str]) -> Iterator[Cause]:
         yield checks.invalid(path, name, f"authorizer name is invalid: {', '.join(faults)}")
 
 
-def _webhook(
-    path: str, each: Json, kind: str, compile_: Compile, causes: list[Cause]
+def _parse_webhook(
+    path: str, authorizer: Json, kind: str, compile_: Compile, causes: list[Cause]
 ) -> Webhook | None:
-    config = trees.at(each, "webhook")
+    """Parse an authorizer's webhook settings; None if it is no webhook or they are invalid."""
+    config = trees.at(authorizer, "webhook")
     if kind != WEBHOOK:
         if config is not None:
             detail = "may only be specified when type=Webhook"
@@ -131,20 +136,29 @@ def _webhook(
     if config is None:
         causes.append(checks.required(f"{path}.webhook", "required when type=Webhook"))
         return None
-    before = len(causes)
-    timeout_s = _duration_s(f"{path}.timeout", trees.text(config, "timeout"), causes)
-    if len(causes) == before and not 0 < timeout_s <= _TIMEOUT_MAX_S:
+    earlier_errors = len(causes)
+    timeout_s = _parse_duration_s(f"{path}.timeout", trees.text(config, "timeout"), causes)
+    if len(causes) == earlier_errors and not 0 < timeout_s <= _TIMEOUT_MAX_S:
         detail = "must be > 0s and <= 30s"
         causes.append(checks.invalid(f"{path}.timeout", config["timeout"], detail))
-    allowed_s = _cache_ttl_s(path, config, "authorizedTTL", "5m", "cacheAuthorizedRequests", causes)
-    refused_s = _cache_ttl_s(
-        path, config, "unauthorizedTTL", "30s", "cacheUnauthorizedRequests", causes
+    allowed_s = _parse_cache_ttl_s(
+        path, config, causes, field="authorizedTTL", default="5m", switch="cacheAuthorizedRequests"
     )
-    version = _one_of(path, config, "subjectAccessReviewVersion", REVIEWS, causes)
-    policy = _one_of(path, config, "failurePolicy", _POLICIES, causes)
-    conditions = _conditions(path, config, compile_, causes)
-    file = _file(f"{path}.connectionInfo", trees.members(config, "connectionInfo"), causes)
-    if len(causes) > before:
+    refused_s = _parse_cache_ttl_s(
+        path,
+        config,
+        causes,
+        field="unauthorizedTTL",
+        default="30s",
+        switch="cacheUnauthorizedRequests",
+    )
+    version = _parse_choice(path, config, "subjectAccessReviewVersion", REVIEWS, causes)
+    policy = _parse_choice(path, config, "failurePolicy", _POLICIES, causes)
+    conditions = _compile_conditions(path, config, compile_, causes)
+    file = _parse_kubeconfig_path(
+        f"{path}.connectionInfo", trees.members(config, "connectionInfo"), causes
+    )
+    if len(causes) > earlier_errors:
         return None
     return Webhook(
         file=Path(file),
@@ -157,39 +171,36 @@ def _webhook(
     )
 
 
-def _duration_s(path: str, text: str, causes: list[Cause]) -> float:
+def _parse_duration_s(path: str, text: str, causes: list[Cause]) -> float:
     if not text:
         causes.append(checks.required(path))
         return 0.0
     try:
-        return durations.parse(text) / _SECOND
+        return durations.parse(text) / _NS_PER_S
     except ValueError as error:
         causes.append(checks.invalid(path, text, str(error)))
         return 0.0
 
 
-def _cache_ttl_s(
-    path: str, config: Json, field: str, default: str, switch: str, causes: list[Cause]
+def _parse_cache_ttl_s(
+    path: str, config: Json, causes: list[Cause], *, field: str, default: str, switch: str
 ) -> float:
-    """Parse a cache TTL; 0 if caching is switched off."""
-    ttl_s = _duration_s(f"{path}.{field}", trees.text(config, field) or default, causes)
+    """Parse the cache TTL in `field`; 0 if the field `switch` turns caching off."""
+    ttl_s = _parse_duration_s(f"{path}.{field}", trees.text(config, field) or default, causes)
     if ttl_s < 0:
         causes.append(checks.invalid(f"{path}.{field}", config[field], "must be > 0s"))
     return 0.0 if trees.at(config, switch) is False else ttl_s
 
 
-def _one_of(
+def _parse_choice(
     path: str, config: Json, field: str, supported: tuple[str, ...], causes: list[Cause]
 ) -> str:
     value = trees.text(config, field)
-    if not value:
-        causes.append(checks.required(f"{path}.{field}"))
-    elif value not in supported:
-        causes.append(checks.not_supported(f"{path}.{field}", value, supported))
+    causes += checks.required_one_of(f"{path}.{field}", value, supported)
     return value
 
 
-def _file(path: str, connection: Json, causes: list[Cause]) -> str:
+def _parse_kubeconfig_path(path: str, connection: Json, causes: list[Cause]) -> str:
     kind = trees.text(connection, "type")
     file = trees.text(connection, "kubeConfigFile")
     if not kind:
@@ -203,7 +214,7 @@ def _file(path: str, connection: Json, causes: list[Cause]) -> str:
     return file
 
 
-def _conditions(
+def _compile_conditions(
     path: str, config: Json, compile_: Compile, causes: list[Cause]
 ) -> tuple[Condition, ...]:
     match_conditions = trees.items(config, "matchConditions")

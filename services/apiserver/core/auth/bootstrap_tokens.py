@@ -22,7 +22,7 @@ NAME_PREFIX: Final = "bootstrap-token-"
 USER_PREFIX: Final = "system:bootstrap:"
 GROUP: Final = "system:bootstrappers"
 
-_TOKEN: Final = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
+_TOKEN: Final = re.compile(r"(?P<id>[a-z0-9]{6})\.[a-z0-9]{16}")
 _EXTRA_GROUP: Final = re.compile(r"system:bootstrappers:[a-z0-9:-]{0,255}[a-z0-9]")
 
 
@@ -37,7 +37,7 @@ class Bootstrapper:
 def secret_of(token: str) -> str:
     """Return the name of a bootstrap token's Secret, or "" if the token is malformed."""
     match = _TOKEN.fullmatch(token)
-    return NAME_PREFIX + match[1] if match else ""
+    return NAME_PREFIX + match["id"] if match else ""
 
 
 def verify(token: str, secret: Json, now: datetime) -> Bootstrapper | str:
@@ -48,22 +48,22 @@ def verify(token: str, secret: Json, now: datetime) -> Bootstrapper | str:
         return "is deleted and awaiting removal"
     if trees.text(secret, "type") != well_known.BOOTSTRAP_TOKEN_SECRET:
         return f"has invalid type, expected {well_known.BOOTSTRAP_TOKEN_SECRET}"
-    if not hmac.compare_digest(_value(data, "token-secret"), token_secret.encode()):
+    if not hmac.compare_digest(_decoded_value(data, "token-secret"), token_secret.encode()):
         return "has invalid value for key token-secret"
-    if _value(data, "token-id") != id_.encode():
+    if _decoded_value(data, "token-id") != id_.encode():
         return "has invalid value for key token-id"
-    if _has_expired(_value(data, "expiration").decode("latin-1"), now):
+    if _has_expired(_decoded_value(data, "expiration").decode("latin-1"), now):
         return "has expired"
-    if _value(data, "usage-bootstrap-authentication") != b"true":
+    if _decoded_value(data, "usage-bootstrap-authentication") != b"true":
         return "not marked usage-bootstrap-authentication=true"
-    extra = _value(data, "auth-extra-groups").decode("latin-1")
+    extra = _decoded_value(data, "auth-extra-groups").decode("latin-1")
     groups = {GROUP, *(extra.split(",") if extra else ())}
     if any(not _EXTRA_GROUP.fullmatch(group) for group in groups - {GROUP}):
         return "has invalid value for key auth-extra-groups"
     return Bootstrapper(USER_PREFIX + id_, tuple(sorted(groups)))
 
 
-def _value(data: Json, key: str) -> bytes:
+def _decoded_value(data: Json, key: str) -> bytes:
     try:
         return base64.b64decode(data.get(key) or "")
     except binascii.Error:

@@ -11,6 +11,7 @@ from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import service_accounts
 
 PRIVATE = "kubernetes.io"
+"""The private claim under which Kubernetes puts the ServiceAccount and the bound objects."""
 _EXTRA_PREFIX = "authentication.kubernetes.io/"
 
 
@@ -33,6 +34,7 @@ class Claims:
     id: str
     namespace: str
     account: Ref
+    # The objects that the token is bound to, if any.
     pod: Ref | None = None
     node: Ref | None = None
     secret: Ref | None = None
@@ -103,7 +105,7 @@ def read(payload: Mapping[str, Any]) -> Claims:
 
 
 def _audiences(value: str | Sequence[str]) -> tuple[str, ...]:
-    return (value,) if isinstance(value, str) else tuple(str(each) for each in value)
+    return (value,) if isinstance(value, str) else tuple(str(audience) for audience in value)
 
 
 def _ref(value: Mapping[str, Any]) -> Ref:

@@ -1,4 +1,7 @@
-"""The controllers' RBAC roles and the namespaced Roles, in the format of `default_roles.py`.
+"""The controllers' ClusterRoles and the namespaced Roles. `default_roles.py` parses them.
+
+A role's name is followed by its rules: `VERBS GROUPS RESOURCES [NAMES]`. `read` stands for get,
+list and watch, and `core` for the empty API group.
 
 Differs: the vertical autoscaler and the local snapshot controller are among them, and the node
 controller may read Leases. The certificate controller may approve kubelet-serving renewals, and

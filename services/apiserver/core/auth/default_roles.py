@@ -29,9 +29,10 @@ _READ: Final = ("get", "list", "watch")
 _WRITE: Final = ("create", "delete", "deletecollection", "patch", "update")
 _AGGREGATED: Final = ("view", "edit", "admin")
 """The aggregated user-facing roles; each aggregates into the next."""
-_SYSTEM: Final = "kube-system"
+_SYSTEM_NAMESPACE: Final = "kube-system"
 _CONTROLLER_PREFIX: Final = "system:controller:"
 
+# The subjects that each ClusterRole is bound to.
 _TO_USERS: Final = {
     "system:pybernetes-gateway": ("system:kube-proxy",),  # not the proxies of joined machines
     "system:auth-delegator": ("system:kube-proxy",),  # Differs: its metrics need authorization
@@ -82,18 +83,18 @@ def default_objects(release: Release = DEFAULT) -> Iterator[DefaultObject]:
         yield DefaultObject("roles", role)
     for name in sorted({*_TO_USERS, *_TO_GROUPS, *_TO_ACCOUNTS, _NODE_ROLE} & cluster_roles.keys()):
         subjects = [
-            *(_subject("User", each) for each in _TO_USERS.get(name, ())),
-            *(_subject("Group", each) for each in _TO_GROUPS.get(name, ())),
-            *(_account(each) for each in _TO_ACCOUNTS.get(name, ())),
+            *(_subject("User", user) for user in _TO_USERS.get(name, ())),
+            *(_subject("Group", group) for group in _TO_GROUPS.get(name, ())),
+            *(_account_subject(account_name) for account_name in _TO_ACCOUNTS.get(name, ())),
         ]
         yield DefaultObject("clusterrolebindings", _binding("ClusterRole", name, subjects))
     for role in controller_roles:
         name = trees.name_of(role)
-        account = _account(name.removeprefix(_CONTROLLER_PREFIX))
+        account = _account_subject(name.removeprefix(_CONTROLLER_PREFIX))
         yield DefaultObject("clusterrolebindings", _binding("ClusterRole", name, [account]))
     for role in namespaced_roles:
         yield DefaultObject(
-            "rolebindings", _local_binding(trees.name_of(role), trees.namespace_of(role))
+            "rolebindings", _role_binding(trees.name_of(role), trees.namespace_of(role))
         )
 
 
@@ -108,13 +109,13 @@ def node_rules(release: Release = DEFAULT) -> list[Json]:
 def roles_of(text: str) -> Iterator[Json]:
     """Parse roles from the text format described above."""
     role: Json = {}
-    for line in text.replace("\n      ", "").splitlines():
+    for line in text.replace("\n      ", "").splitlines():  # with continuation lines joined
         if line.startswith("  "):
-            role["rules"].append(_rule(line.split()))
+            role["rules"].append(_parse_rule(line.split()))
         elif line:
             if role:
                 yield role
-            role = _role(line)
+            role = _parse_role_header(line)
     yield role
 
 
@@ -127,17 +128,17 @@ def reconciled(stored: Json, desired: Json) -> Json | None:
     expected = desired["metadata"]
     if (metadata.get("annotations") or {}).get(AUTOUPDATE) == "false":
         return None
-    marks = {
+    merged_metadata = {
         key: {**expected[key], **(metadata.get(key) or {})} for key in ("annotations", "labels")
     }
-    new = {**stored, "metadata": {**metadata, **marks}}
+    new = {**stored, "metadata": {**metadata, **merged_metadata}}
     if "roleRef" not in desired:
         _reconcile_rules(new, desired)
     elif stored["roleRef"] != desired["roleRef"]:
         return desired
     else:
         existing = stored.get("subjects") or []
-        missing = [each for each in desired.get("subjects", ()) if each not in existing]
+        missing = [subject for subject in desired.get("subjects", ()) if subject not in existing]
         if missing:
             new["subjects"] = [*existing, *missing]
     return new if new != stored else None
@@ -147,14 +148,22 @@ def _roles_in(release: Release, text: str, gated: Mapping[str, str]) -> dict[str
     """Return ClusterRoles by name, with the additions of the gates that are on."""
     roles = {trees.name_of(role): role for role in roles_of(text)}
     for gate, additions in gated.items():
-        for role in () if release.disables(gate) else roles_of(additions):
-            if (existing := roles.setdefault(trees.name_of(role), role)) is not role:
-                existing["rules"] += role["rules"]
+        if release.disables(gate):
+            continue
+        for role in roles_of(additions):
+            name = trees.name_of(role)
+            if name in roles:
+                roles[name]["rules"] += role["rules"]
+            else:
+                roles[name] = role
     return roles
 
 
 def _allow_patch(role: Json) -> None:
-    """Differs: add `patch` to `update` rules, as our controllers patch where upstream's update."""
+    """Add `patch` to a role's rules with `update`.
+
+    Differs: our controllers patch where those of Kubernetes update.
+    """
     for rule in role["rules"]:
         if "update" in rule["verbs"] and "patch" not in rule["verbs"]:
             rule["verbs"] = sorted([*rule["verbs"], "patch"])
@@ -172,28 +181,25 @@ def _aggregate(roles: list[Json]) -> None:
 
 
 def _reconcile_rules(role: Json, desired: Json) -> None:
+    """Add the rules and aggregation selectors that a role lacks, in place."""
     current = role.get("rules") or []
     required = [] if "aggregationRule" in desired else desired["rules"]
     if current != required and (missing := list(_missing_grants(current, required))):
         role["rules"] = [*current, *map(grants.rule, missing)]
-    existing = role.get("aggregationRule")
-    selectors = "clusterRoleSelectors"
-    expected = trees.items(desired.get("aggregationRule"), selectors)
-    if existing is not None and not expected:
+    selectors = trees.items(role, "aggregationRule.clusterRoleSelectors")
+    expected = trees.items(desired, "aggregationRule.clusterRoleSelectors")
+    missing_selectors = [selector for selector in expected if selector not in selectors]
+    if role.get("aggregationRule") is not None and not expected:
         del role["aggregationRule"]
-    elif missing_selectors := [
-        each for each in expected if each not in trees.items(existing, selectors)
-    ]:
-        role["aggregationRule"] = {
-            selectors: [*trees.items(existing, selectors), *missing_selectors]
-        }
+    elif missing_selectors:
+        role["aggregationRule"] = {"clusterRoleSelectors": [*selectors, *missing_selectors]}
 
 
 def _missing_grants(current: list[Json], required: list[Json]) -> Iterator[Grant]:
     return escalation.uncovered(grants.of_rules(current), grants.of_rules(required))
 
 
-def _role(line: str) -> Json:
+def _parse_role_header(line: str) -> Json:
     qualified_name, *marks = line.split()
     namespace, _, name = qualified_name.rpartition("/")
     metadata: Json = {
@@ -212,7 +218,7 @@ def _role(line: str) -> Json:
     return role
 
 
-def _rule(words: list[str]) -> Json:
+def _parse_rule(words: list[str]) -> Json:
     verbs: list[str] = []
     for verb in words[0].split(","):
         verbs += {"read": _READ, "write": _WRITE}.get(verb, (verb,))
@@ -228,19 +234,19 @@ def _rule(words: list[str]) -> Json:
     }
 
 
-def _local_binding(role: str, namespace: str) -> Json:
+def _role_binding(role: str, namespace: str) -> Json:
     """Return the RoleBinding for a namespaced default Role."""
     name = role
-    subjects = [_account(role.removeprefix(_CONTROLLER_PREFIX))]
+    subjects = [_account_subject(role.removeprefix(_CONTROLLER_PREFIX))]
     if role == _READER:
         name = f"system::{role}"
         users = ("system:kube-controller-manager", "system:kube-scheduler")
         subjects = [_subject("User", user) for user in users]
     elif role.startswith(_LOCKING):
         component = role.removeprefix(_LOCKING)
-        subjects = [_subject("User", f"system:{component}"), _account(component)]
+        subjects = [_subject("User", f"system:{component}"), _account_subject(component)]
         if component == "kube-controller-manager":
-            subjects.append(_account("leader-election-controller"))
+            subjects.append(_account_subject("leader-election-controller"))
     binding = _binding("Role", role, subjects)
     binding["metadata"] |= {"name": name, "namespace": namespace}
     return binding
@@ -262,5 +268,5 @@ def _subject(kind: str, name: str) -> Json:
     return {"apiGroup": GROUP, "kind": kind, "name": name}
 
 
-def _account(name: str) -> Json:
-    return {"kind": "ServiceAccount", "name": name, "namespace": _SYSTEM}
+def _account_subject(name: str) -> Json:
+    return {"kind": "ServiceAccount", "name": name, "namespace": _SYSTEM_NAMESPACE}

@@ -11,25 +11,26 @@ import orjson
 from .grants import ALL, Grant, PathGrant, ResourceGrant, path_covers
 
 
-def uncovered(have: Iterable[Grant], requested: Iterable[Grant]) -> Iterator[Grant]:
+def uncovered(held: Iterable[Grant], requested: Iterable[Grant]) -> Iterator[Grant]:
     """Yield the wanted permissions that are not held, each as one verb on one resource or path."""
-    have = list(have)
+    held = list(held)
     for grant in requested:
-        for part in _parts(grant):
-            if not any(_covers(held_grant, part) for held_grant in have):
+        for part in _split(grant):
+            if not any(_covers(held_grant, part) for held_grant in held):
                 yield part
 
 
 def refusal(name: str, groups: Sequence[str], missing: Iterable[Grant]) -> str:
     """Return Kubernetes' error message for an RBAC escalation attempt."""
-    texts = "\n".join(sorted({_text(grant) for grant in _joined(missing)}))
+    texts = "\n".join(sorted({_format_grant(grant) for grant in _merge_verbs(missing)}))
     return (
-        f"user {_quoted(name)} (groups={_listed(groups)}) is attempting to grant RBAC permissions "
-        f"not currently held:\n{texts}"
+        f"user {_quoted(name)} (groups={_list_text(groups)}) is attempting to grant RBAC "
+        f"permissions not currently held:\n{texts}"
     )
 
 
-def _parts(grant: Grant) -> Iterator[Grant]:
+def _split(grant: Grant) -> Iterator[Grant]:
+    """Split a grant into grants that each have one verb and one target."""
     if isinstance(grant, PathGrant):
         yield from (PathGrant((verb,), (path,)) for path in grant.paths for verb in grant.verbs)
         return
@@ -62,7 +63,7 @@ def _covers(held_grant: Grant, part: Grant) -> bool:
     return bool(slash) and f"*/{subresource}" in held_grant.resources
 
 
-def _joined(parts: Iterable[Grant]) -> Iterator[Grant]:
+def _merge_verbs(parts: Iterable[Grant]) -> Iterator[Grant]:
     """Merge the verbs of grants on the same resource."""
     verbs: dict[tuple[Sequence[str], ...], list[str]] = {}
     for part in parts:
@@ -74,17 +75,17 @@ def _joined(parts: Iterable[Grant]) -> Iterator[Grant]:
         yield ResourceGrant(merged_verbs, groups, resources, names)
 
 
-def _text(grant: Grant) -> str:
+def _format_grant(grant: Grant) -> str:
     if isinstance(grant, PathGrant):
-        return f"{{NonResourceURLs:{_listed(grant.paths)}, Verbs:{_listed(grant.verbs)}}}"
-    names = f", ResourceNames:{_listed(grant.names)}" if grant.names else ""
+        return f"{{NonResourceURLs:{_list_text(grant.paths)}, Verbs:{_list_text(grant.verbs)}}}"
+    names = f", ResourceNames:{_list_text(grant.names)}" if grant.names else ""
     return (
-        f"{{APIGroups:{_listed(grant.groups)}, Resources:{_listed(grant.resources)}{names}, "
-        f"Verbs:{_listed(grant.verbs)}}}"
+        f"{{APIGroups:{_list_text(grant.groups)}, Resources:{_list_text(grant.resources)}{names}, "
+        f"Verbs:{_list_text(grant.verbs)}}}"
     )
 
 
-def _listed(texts: Sequence[str]) -> str:
+def _list_text(texts: Sequence[str]) -> str:
     return f"[{' '.join(map(_quoted, texts))}]"
 
 

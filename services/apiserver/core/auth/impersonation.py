@@ -1,7 +1,9 @@
-"""The permissions that impersonation requires: several modes, of which one must pass. Pure.
+"""The permissions that a client needs to impersonate another user.
 
-Constrained impersonation permissions, such as `impersonate-on:user-info:list`, apply only to some
-requests; the legacy `impersonate` verb applies to all.
+A request is allowed if it meets all requirements of one mode. The constrained modes need a
+permission for the identity, and one for the request, such as `impersonate-on:user-info:list`. The
+legacy mode needs only the verb `impersonate`, which applies to all requests.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation/mode.go.
 """
 
@@ -71,15 +73,18 @@ def modes(
     node = node_of(requested.name)
     account = account_of(requested.name)
     if requested.is_name_only and node:
-        if account_of(requester) and dict(requester_extra).get(NODE_NAME) in ((node,), [node]):
-            yield _constrained("associated-node", requested, access, ALL)
-        yield _constrained("arbitrary-node", requested, access, node)
+        is_own_node = dict(requester_extra).get(NODE_NAME) in ((node,), [node])
+        if account_of(requester) and is_own_node:
+            yield _constrained_mode("associated-node", requested, access, node=ALL)
+        yield _constrained_mode("arbitrary-node", requested, access, node=node)
     if requested.is_name_only and account:
-        yield _constrained("serviceaccount", requested, access)
+        yield _constrained_mode("serviceaccount", requested, access)
     if not node and not account:
-        yield _constrained("user-info", requested, access)
+        yield _constrained_mode("user-info", requested, access)
     yield Mode(
-        "", list(_needs("impersonate", "", requested)), _implied(requested, is_constrained=False)
+        constraint="",
+        needs=list(_identity_requirements("impersonate", requested, is_constrained=False)),
+        groups=_effective_groups(requested, is_constrained=False),
     )
 
 
@@ -90,28 +95,32 @@ def node_of(user: str) -> str:
     return name if is_node else ""
 
 
-def _constrained(kind: str, requested: ImpersonatedUser, access: Access, node: str = "") -> Mode:
+def _constrained_mode(
+    kind: str, requested: ImpersonatedUser, access: Access, node: str = ""
+) -> Mode:
     verb = f"impersonate:{kind}"
-    on = replace(access, verb=f"impersonate-on:{kind}:{access.verb}")
-    needs = [Requirement([on]), *_needs(verb, AUTHENTICATION, requested, node)]
-    return Mode(verb, needs, _implied(requested, is_constrained=True))
+    request_access = replace(access, verb=f"impersonate-on:{kind}:{access.verb}")
+    needs = [
+        Requirement([request_access]),
+        *_identity_requirements(verb, requested, is_constrained=True, node=node),
+    ]
+    return Mode(verb, needs, _effective_groups(requested, is_constrained=True))
 
 
-def _implied(requested: ImpersonatedUser, *, is_constrained: bool) -> Sequence[str]:
+def _effective_groups(requested: ImpersonatedUser, *, is_constrained: bool) -> Sequence[str]:
     if requested.groups:
         return requested.groups
     if account := account_of(requested.name):
-        return "system:serviceaccounts", f"system:serviceaccounts:{account[0]}"
+        namespace, _ = account
+        return "system:serviceaccounts", f"system:serviceaccounts:{namespace}"
     return (NODES,) if is_constrained and node_of(requested.name) else ()
 
 
-def _needs(
-    verb: str, group: str, requested: ImpersonatedUser, node: str = ""
+def _identity_requirements(
+    verb: str, requested: ImpersonatedUser, *, is_constrained: bool, node: str = ""
 ) -> Iterator[Requirement]:
-    """Yield the permissions required per user attribute.
-
-    `group` is the API group of the `users` and `groups` resources.
-    """
+    """Yield the permissions required for the requested name, UID, groups and extra."""
+    group = AUTHENTICATION if is_constrained else ""
     account = account_of(requested.name)
     if node:
         yield Requirement([Access(verb=verb, group=group, resource="nodes", name=node)])
@@ -128,25 +137,28 @@ def _needs(
             [Access(verb=verb, group=AUTHENTICATION, resource="uids", name=requested.uid)]
         )
     if requested.groups:
-        yield _groups(verb, group, requested.groups)
+        yield _groups_requirement(verb, requested.groups, is_constrained=is_constrained)
     if requested.extra:
-        yield _extra(verb, requested.extra, is_constrained=bool(group))
+        yield _extra_requirement(verb, requested.extra, is_constrained=is_constrained)
 
 
-def _groups(verb: str, group: str, requested: Sequence[str]) -> Requirement:
-    base = Access(verb=verb, group=group, resource="groups")
-    if group and "" in requested:
+def _groups_requirement(
+    verb: str, requested: Sequence[str], *, is_constrained: bool
+) -> Requirement:
+    base = Access(verb=verb, group=AUTHENTICATION if is_constrained else "", resource="groups")
+    if is_constrained and "" in requested:
         return Requirement([base], refusal="impersonating the empty string group is not allowed")
-    if group and MASTERS in requested:
+    if is_constrained and MASTERS in requested:
         reason = "impersonating the system:masters group is not allowed"
         return Requirement([replace(base, name=MASTERS)], refusal=reason)
-    wildcard = replace(base, name=ALL) if group and len(requested) >= WILDCARD_CHECK_MIN else None
+    is_many = len(requested) >= WILDCARD_CHECK_MIN
+    wildcard = replace(base, name=ALL) if is_constrained and is_many else None
     return Requirement([replace(base, name=name) for name in requested], wildcard)
 
 
-def _extra(verb: str, extra: Extra, *, is_constrained: bool) -> Requirement:
+def _extra_requirement(verb: str, extra: Extra, *, is_constrained: bool) -> Requirement:
     base = Access(verb=verb, group=AUTHENTICATION, resource="userextras")
-    if is_constrained and (reason := next(_extra_faults(extra), "")):
+    if is_constrained and (reason := next(_extra_errors(extra), "")):
         return Requirement([base], refusal=reason)
     accesses = [
         replace(base, subresource=key, name=value) for key, values in extra for value in values
@@ -156,7 +168,7 @@ def _extra(verb: str, extra: Extra, *, is_constrained: bool) -> Requirement:
     return Requirement(accesses, wildcard)
 
 
-def _extra_faults(extra: Extra) -> Iterator[str]:
+def _extra_errors(extra: Extra) -> Iterator[str]:
     for key, values in extra:
         if not key:
             yield "impersonating the empty string key in extra is not allowed"

@@ -48,6 +48,7 @@ FIELDS: Final = {
     ],
     "anonymous": {"enabled": bool, "conditions": [{"path": str}]},
 }
+"""The structure of the configuration file: every field, with its type."""
 _RESERVED: Final = ("k8s.io", "kubernetes.io")
 
 
@@ -124,6 +125,7 @@ class _Parser:
             return None
 
     def mapping(self, tree: Json, path: str, *, has_prefix: bool) -> Mapping:
+        """Parse a claim mapping. `has_prefix` says that a mapped claim needs a `prefix`."""
         claim = trees.text(tree, "claim")
         text = trees.text(tree, "expression")
         prefix = tree.get("prefix")
@@ -144,60 +146,61 @@ class _Parser:
         return Mapping(claim, prefix or "")
 
     def claim_rules(self, tree: Json, path: str) -> tuple[dict[str, str], list[Rule]]:
+        """Parse claimValidationRules into the required claim values and the CEL rules."""
         required: dict[str, str] = {}
         rules: dict[str, Rule] = {}
-        for at, rule in trees.indexed(tree, "claimValidationRules", path):
+        for rule_path, rule in trees.indexed(tree, "claimValidationRules", path):
             claim = trees.text(rule, "claim")
             text = trees.text(rule, "expression")
             message = trees.text(rule, "message")
             value = trees.text(rule, "requiredValue")
             if claim and text:
                 detail = "claim and expression can't both be set"
-                self.causes.append(checks.invalid(at, claim, detail))
+                self.causes.append(checks.invalid(rule_path, claim, detail))
             elif claim:
                 if message:
                     detail = "may not be specified when claim is set"
-                    self.causes.append(checks.invalid(f"{at}.message", message, detail))
+                    self.causes.append(checks.invalid(f"{rule_path}.message", message, detail))
                 if claim in required:
-                    self.causes.append(checks.duplicate(f"{at}.claim", claim))
+                    self.causes.append(checks.duplicate(f"{rule_path}.claim", claim))
                 required[claim] = value
             elif text:
                 if value:
                     detail = "may not be specified when expression is set"
-                    self.causes.append(checks.invalid(f"{at}.requiredValue", value, detail))
-                self._rule(rules, f"{at}.expression", text, message, "claims")
+                    self.causes.append(checks.invalid(f"{rule_path}.requiredValue", value, detail))
+                self._add_rule(rules, f"{rule_path}.expression", text, message, "claims")
             else:
-                self.causes.append(checks.required(at, "claim or expression is required"))
+                self.causes.append(checks.required(rule_path, "claim or expression is required"))
         return required, list(rules.values())
 
     def user_rules(self, tree: Json, path: str) -> list[Rule]:
         rules: dict[str, Rule] = {}
-        for at, rule in trees.indexed(tree, "userValidationRules", path):
+        for rule_path, rule in trees.indexed(tree, "userValidationRules", path):
             text = trees.text(rule, "expression")
             message = trees.text(rule, "message")
             if text:
-                self._rule(rules, f"{at}.expression", text, message, "user")
+                self._add_rule(rules, f"{rule_path}.expression", text, message, "user")
             else:
-                self.causes.append(checks.required(f"{at}.expression"))
+                self.causes.append(checks.required(f"{rule_path}.expression"))
         return list(rules.values())
 
     def extra(self, tree: Json, path: str) -> list[tuple[str, Expression]]:
         expressions: dict[str, Expression] = {}
-        for at, each in trees.indexed(tree, "extra", path):
-            key = trees.text(each, "key")
-            text = trees.text(each, "valueExpression")
-            self.causes += _key_causes(f"{at}.key", key)
+        for item_path, item in trees.indexed(tree, "extra", path):
+            key = trees.text(item, "key")
+            text = trees.text(item, "valueExpression")
+            self.causes += _validate_extra_key(f"{item_path}.key", key)
             if key in expressions:
-                self.causes.append(checks.duplicate(f"{at}.key", key))
+                self.causes.append(checks.duplicate(f"{item_path}.key", key))
             elif not text:
-                self.causes.append(checks.required(f"{at}.valueExpression"))
+                self.causes.append(checks.required(f"{item_path}.valueExpression"))
             else:
                 expressions[key] = self.expression(
-                    f"{at}.valueExpression", text, "claims", is_boolean=False
+                    f"{item_path}.valueExpression", text, "claims", is_boolean=False
                 )
         return list(expressions.items())
 
-    def _rule(
+    def _add_rule(
         self, rules: dict[str, Rule], path: str, text: str, message: str, variable: str
     ) -> None:
         if text in rules:
@@ -218,10 +221,10 @@ def read(
     parser = _Parser(compile_)
     issuers: list[Issuer] = []
     seen: dict[str, set[str]] = {"url": set(), "discoveryURL": set()}
-    for path, each in trees.indexed(tree, "jwt"):
-        issuers.append(_issuer(each, path, parser, own_issuers))
+    for path, authenticator in trees.indexed(tree, "jwt"):
+        issuers.append(_parse_issuer(authenticator, path, parser, own_issuers))
         for name, urls in seen.items():
-            if url := trees.text(each, f"issuer.{name}"):
+            if url := trees.text(authenticator, f"issuer.{name}"):
                 if url in urls:
                     parser.causes.append(checks.duplicate(f"{path}.issuer.{name}", url))
                 urls.add(url)
@@ -232,43 +235,42 @@ def read(
     return issuers, parser.causes
 
 
-def _issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[str]) -> Issuer:
+def _parse_issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[str]) -> Issuer:
     issuer = trees.members(tree, "issuer")
-    at = f"{path}.issuer"
+    issuer_path = f"{path}.issuer"
     url = trees.text(issuer, "url")
     discovery_url = trees.text(issuer, "discoveryURL")
-    parser.causes += _url_causes(f"{at}.url", url, own_issuers)
+    parser.causes += _validate_url(f"{issuer_path}.url", url, own_issuers)
     if discovery_url:
         if url.rstrip("/") == discovery_url.rstrip("/"):
             detail = "discoveryURL must be different from URL"
-            parser.causes.append(checks.invalid(f"{at}.discoveryURL", discovery_url, detail))
-        parser.causes += _url_causes(f"{at}.discoveryURL", discovery_url, ())
-    parser.causes += _audience_causes(at, issuer)
+            parser.causes.append(
+                checks.invalid(f"{issuer_path}.discoveryURL", discovery_url, detail)
+            )
+        parser.causes += _validate_url(f"{issuer_path}.discoveryURL", discovery_url, ())
+    parser.causes += _validate_audiences(issuer_path, issuer)
     required, claim_rules = parser.claim_rules(tree, f"{path}.")
     mappings = trees.members(tree, "claimMappings")
-    at = f"{path}.claimMappings"
-    username = parser.mapping(
-        trees.members(mappings, "username"), f"{at}.username", has_prefix=True
-    )
-    if not trees.text(mappings, "username.claim") and not trees.text(
-        mappings, "username.expression"
-    ):
+    mappings_path = f"{path}.claimMappings"
+    username_config = trees.members(mappings, "username")
+    username = parser.mapping(username_config, f"{mappings_path}.username", has_prefix=True)
+    if not trees.text(username_config, "claim") and not trees.text(username_config, "expression"):
         detail = "claim or expression is required"
-        parser.causes.append(checks.required(f"{at}.username", detail))
-    extra = parser.extra(mappings, f"{at}.")
-    _check_email(
-        username,
-        mappings,
-        [*(each for _, each in extra), *(r.expression for r in claim_rules)],
-        at,
-        parser,
-    )
+        parser.causes.append(checks.required(f"{mappings_path}.username", detail))
+    extra = parser.extra(mappings, f"{mappings_path}.")
+    other_expressions = [expression for _, expression in extra]
+    other_expressions += [rule.expression for rule in claim_rules]
+    _check_email(username, mappings, other_expressions, mappings_path, parser)
     return Issuer(
         url=url,
         audiences=tuple(trees.items(issuer, "audiences")),
         username=username,
-        groups=parser.mapping(trees.members(mappings, "groups"), f"{at}.groups", has_prefix=True),
-        uid=parser.mapping(trees.members(mappings, "uid"), f"{at}.uid", has_prefix=False),
+        groups=parser.mapping(
+            trees.members(mappings, "groups"), f"{mappings_path}.groups", has_prefix=True
+        ),
+        uid=parser.mapping(
+            trees.members(mappings, "uid"), f"{mappings_path}.uid", has_prefix=False
+        ),
         extra=extra,
         required=required,
         claim_rules=claim_rules,
@@ -279,14 +281,19 @@ def _issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[str]) 
 
 
 def _check_email(
-    username: Mapping, mappings: Json, others: Sequence[Expression | None], at: str, parser: _Parser
+    username: Mapping,
+    mappings: Json,
+    others: Sequence[Expression | None],
+    path: str,
+    parser: _Parser,
 ) -> None:
     """Require `claims.email_verified` to be checked if the username uses `claims.email`."""
     expression = username.expression
     if expression is None or not expression.mentions("claims", "email"):
         return
     if not any(
-        each and each.mentions("claims", "email_verified") for each in (expression, *others)
+        candidate and candidate.mentions("claims", "email_verified")
+        for candidate in (expression, *others)
     ):
         detail = (
             "claims.email_verified must be used in claimMappings.username.expression or "
@@ -294,10 +301,10 @@ def _check_email(
             "claims.email is used in claimMappings.username.expression"
         )
         text = trees.text(mappings, "username.expression")
-        parser.causes.append(checks.invalid(f"{at}.username.expression", text, detail))
+        parser.causes.append(checks.invalid(f"{path}.username.expression", text, detail))
 
 
-def _url_causes(path: str, url: str, own_issuers: Sequence[str]) -> Iterator[Cause]:
+def _validate_url(path: str, url: str, own_issuers: Sequence[str]) -> Iterator[Cause]:
     if not url:
         yield checks.required(path)
         return
@@ -306,17 +313,17 @@ def _url_causes(path: str, url: str, own_issuers: Sequence[str]) -> Iterator[Cau
         detail = f"URL must not overlap with disallowed issuers: [{issuers_text}]"
         yield checks.invalid(path, url, detail)
     parts = urlsplit(url)
-    for is_wrong, detail in (
-        (parts.scheme != "https", "URL scheme must be https"),
-        ("@" in parts.netloc, "URL must not contain a username or password"),
-        (parts.query, "URL must not contain a query"),
-        (parts.fragment, "URL must not contain a fragment"),
-    ):
-        if is_wrong:
-            yield checks.invalid(path, url, detail)
+    if parts.scheme != "https":
+        yield checks.invalid(path, url, "URL scheme must be https")
+    if "@" in parts.netloc:
+        yield checks.invalid(path, url, "URL must not contain a username or password")
+    if parts.query:
+        yield checks.invalid(path, url, "URL must not contain a query")
+    if parts.fragment:
+        yield checks.invalid(path, url, "URL must not contain a fragment")
 
 
-def _audience_causes(path: str, issuer: Json) -> Iterator[Cause]:
+def _validate_audiences(path: str, issuer: Json) -> Iterator[Cause]:
     audiences = trees.items(issuer, "audiences")
     policy = trees.text(issuer, "audienceMatchPolicy")
     if not audiences:
@@ -334,11 +341,13 @@ def _audience_causes(path: str, issuer: Json) -> Iterator[Cause]:
         yield checks.invalid(f"{path}.audienceMatchPolicy", policy, detail)
 
 
-def _key_causes(path: str, key: str) -> Iterator[Cause]:
+def _validate_extra_key(path: str, key: str) -> Iterator[Cause]:
     yield from checks.domain_path(path, key)
     if key != key.lower():
         yield checks.invalid(path, key, "must be lowercase")
     domain, slash, _ = key.partition("/")
-    if slash and any(domain == each or domain.endswith(f".{each}") for each in _RESERVED):
+    if slash and any(
+        domain == reserved or domain.endswith(f".{reserved}") for reserved in _RESERVED
+    ):
         detail = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use"
         yield checks.invalid(path, key, detail)

@@ -16,7 +16,11 @@ from .jwt_settings import Expression, Issuer, Rule
 
 CLOCK_SKEW_S: Final = 300
 """How far in the future `nbf` may be, as in go-oidc."""
-_STANDARD: Final = {"iss": str, "sub": str, **dict.fromkeys(("aud", "exp", "nbf", "iat"), object)}
+_STANDARD_CLAIMS: Final = {
+    "iss": str,
+    "sub": str,
+    **dict.fromkeys(("aud", "exp", "nbf", "iat"), object),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,13 +35,15 @@ class JwtUser:
 
 def check_standard_claims(issuer: Issuer, claims: Any, now_s: float) -> None:
     """Raise ValueError unless a JWT is from an issuer, for one of its audiences, and current."""
-    standard = unmarshal(claims, _STANDARD, folds_case=True)
-    expires_s, starts_s, _ = (_seconds(standard, claim) for claim in ("exp", "nbf", "iat"))
+    standard = unmarshal(claims, _STANDARD_CLAIMS, folds_case=True)
+    expires_s = _parse_time_s(standard, "exp")
+    starts_s = _parse_time_s(standard, "nbf")
+    _parse_time_s(standard, "iat")  # unused, but it must be well-formed
     if claims and claims.get("iat", 0) is None:
         raise ValueError("iat: not a number")
     if standard.get("iss") != issuer.url:
         raise ValueError(f'oidc: id token issued by a different provider, expected "{issuer.url}"')
-    audiences = _strings(standard.get("aud"))
+    audiences = _claim_strings(standard.get("aud"))
     if not set(audiences) & set(issuer.audiences):
         raise ValueError(f"oidc: expected audience in {list(issuer.audiences)} got {audiences}")
     if expires_s < now_s:
@@ -46,7 +52,7 @@ def check_standard_claims(issuer: Issuer, claims: Any, now_s: float) -> None:
         raise ValueError("oidc: current time before the nbf (not before) time")
 
 
-def _seconds(claims: Json, claim: str) -> int:
+def _parse_time_s(claims: Json, claim: str) -> int:
     """Read a time, which Go also accepts as a number in a string."""
     value = claims.get(claim, 0)
     if type(value) in (int, float, str):
@@ -55,7 +61,7 @@ def _seconds(claims: Json, claim: str) -> int:
     raise ValueError(f"{claim}: not a number")
 
 
-def _strings(value: Any) -> list[str]:
+def _claim_strings(value: Any) -> list[str]:
     """Read a claim that is a string or a list of strings. Raises ValueError."""
     strings: list[str] = unmarshal([value] if isinstance(value, str) else value, [str])
     return strings
@@ -77,14 +83,14 @@ def user_of(issuer: Issuer, claims: Json) -> JwtUser:
                 f"oidc: required claim {claim} value does not match. Got = {claims[claim]}, "
                 f"want = {expected}"
             )
-    _check(issuer.claim_rules, claims, "error evaluating claim validation expression")
+    _check_rules(issuer.claim_rules, claims, "claim validation expression")
     user_info = {
         "username": user.name,
         "uid": user.uid,
         "groups": list(user.groups),
         "extra": {key: list(values) for key, values in user.extra.items()},
     }
-    _check(issuer.user_rules, user_info, "error evaluating user info validation rule")
+    _check_rules(issuer.user_rules, user_info, "user info validation rule")
     return user
 
 
@@ -112,7 +118,7 @@ def _username(issuer: Issuer, claims: Json) -> str:
     mapping = issuer.username
     description = "username claim expression"
     if mapping.expression is not None:
-        value = _value(mapping.expression, claims, description)
+        value = _evaluate(mapping.expression, claims, description)
         if not isinstance(value, str):
             raise ValueError(
                 f"oidc: error evaluating {description}: {description} must return a string"
@@ -120,7 +126,7 @@ def _username(issuer: Issuer, claims: Json) -> str:
         if not value:
             raise ValueError("oidc: empty username via CEL expression is not allowed")
         return value
-    name = _text(claims, mapping.claim, "username claims")
+    name = _string_claim(claims, mapping.claim, "username claims")
     if mapping.claim == "email" and claims.get("email_verified", True) is not True:
         raise ValueError("oidc: email not verified")
     return mapping.prefix + name
@@ -130,8 +136,8 @@ def _uid(issuer: Issuer, claims: Json) -> str:
     mapping = issuer.uid
     description = "uid claim expression"
     if mapping.expression is None:
-        return _text(claims, mapping.claim, "uid claim") if mapping.claim else ""
-    value = _value(mapping.expression, claims, description)
+        return _string_claim(claims, mapping.claim, "uid claim") if mapping.claim else ""
+    value = _evaluate(mapping.expression, claims, description)
     if not isinstance(value, str):
         raise ValueError(
             f"oidc: error evaluating {description}: {description} must return a string"
@@ -143,11 +149,11 @@ def _groups(issuer: Issuer, claims: Json) -> tuple[str, ...]:
     mapping = issuer.groups
     if mapping.expression is not None:
         description = "group claim expression"
-        return _texts(_value(mapping.expression, claims, description), description)
+        return _result_strings(_evaluate(mapping.expression, claims, description), description)
     if not mapping.claim or mapping.claim not in claims:
         return ()
     try:
-        return tuple(mapping.prefix + group for group in _strings(claims[mapping.claim]))
+        return tuple(mapping.prefix + group for group in _claim_strings(claims[mapping.claim]))
     except ValueError:
         raise ValueError(
             f'oidc: parse groups claim "{mapping.claim}": neither a string nor a list of strings'
@@ -160,28 +166,28 @@ def _extra(issuer: Issuer, claims: Json) -> Mapping[str, tuple[str, ...]]:
         extra[well_known.CREDENTIAL_ID] = (f"JTI={claims['jti']}",)
     for key, expression in issuer.extra:
         description = "extra claim expression"
-        if values := _texts(_value(expression, claims, description), description):
+        if values := _result_strings(_evaluate(expression, claims, description), description):
             extra[key] = values
     return extra
 
 
-def _check(rules: Sequence[Rule], variable: Json, description: str) -> None:
+def _check_rules(rules: Sequence[Rule], variable: Json, description: str) -> None:
     for rule in rules:
-        result = _value(rule.expression, variable, description.removeprefix("error evaluating "))
-        if result is not True:
+        if _evaluate(rule.expression, variable, description) is not True:
             raise ValueError(
-                f"oidc: {description}: validation expression '{rule.text}' failed: {rule.message}"
+                f"oidc: error evaluating {description}: "
+                f"validation expression '{rule.text}' failed: {rule.message}"
             )
 
 
-def _value(expression: Expression, variable: Json, description: str) -> Any:
+def _evaluate(expression: Expression, variable: Json, description: str) -> Any:
     try:
         return expression.value(variable)
     except ValueError as error:
         raise ValueError(f"oidc: error evaluating {description}: {error}") from error
 
 
-def _text(claims: Json, claim: str, description: str) -> str:
+def _string_claim(claims: Json, claim: str, description: str) -> str:
     value = claims.get(claim)
     if claim not in claims:
         raise ValueError(f'oidc: parse {description} "{claim}": claim not present')
@@ -190,12 +196,12 @@ def _text(claims: Json, claim: str, description: str) -> str:
     return value
 
 
-def _texts(value: Any, label: str) -> tuple[str, ...]:
+def _result_strings(value: Any, label: str) -> tuple[str, ...]:
     """Convert a string or list of strings to a tuple, dropping empty strings."""
     if value is None:
         return ()
     values = [value] if isinstance(value, str) else value
-    if not isinstance(values, list) or not all(isinstance(each, str) for each in values):
+    if not isinstance(values, list) or not all(isinstance(item, str) for item in values):
         raise ValueError(
             f"oidc: error evaluating {label}: expression must return a string or a list of strings"
         )

@@ -1,5 +1,9 @@
 """Node authorizer rules: a node's access to its own objects and to those its pods reference.
 
+`_RULES` has a function for each resource with rules of its own. It returns None to allow the
+request, and otherwise the reason for the refusal, which may be empty. The NodeRestriction admission
+plugin further limits the writes that are allowed here.
+
 Source: Kubernetes plugin/pkg/auth/authorizer/node/node_authorizer.go. Differs: a node may watch the
 local PVs whose directories it hosts, and remove their finalizer; and it may read the
 ConfigMaps with the rules for fake pods.
@@ -16,7 +20,10 @@ from .node_graph import PODS, VOLUMES, NodeGraph
 from .pod_references import ACCOUNTS, CLAIMS, CONFIG_MAPS, RESOURCE_CLAIMS, SECRETS
 
 LEASE_NAMESPACE = "kube-node-lease"
-_ALLOWED = Verdict(True)
+_ALLOWED = Verdict(allowed=True)
+_NO_REASON = ""
+"""The result of a rule that refuses a request without giving a reason."""
+_READ_VERBS = ("get", "list", "watch")
 _UPDATE_VERBS = ("update", "patch")
 _OWN_OBJECT_VERBS = ("get", "create", "update", "patch", "delete")
 
@@ -26,16 +33,17 @@ def authorize(
 ) -> Verdict:
     """Authorize a node's request; `rules` are the static rules that apply to every node."""
     rule = _RULES.get((access.group, access.resource)) if not access.path else None
-    if rule is _pod_certificate and release.disables("PodCertificateRequest"):
+    # Only this rule depends on a feature gate. While that is off, the static rules decide.
+    if rule is _authorize_pod_certificate and release.disables("PodCertificateRequest"):
         rule = None
     if rule is not None:
         denial_reason = rule(node, access, graph)
     else:
-        denial_reason = None if grants.covers(rules, access) else ""
-    return _ALLOWED if denial_reason is None else Verdict(False, denial_reason)
+        denial_reason = None if grants.covers(rules, access) else _NO_REASON
+    return _ALLOWED if denial_reason is None else Verdict(allowed=False, reason=denial_reason)
 
 
-def _related(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _require_related(node: str, access: Access, graph: NodeGraph) -> str | None:
     if not access.name:
         return "No Object name found"
     if graph.is_related(node, access.resource, access.namespace, access.name):
@@ -43,58 +51,60 @@ def _related(node: str, access: Access, graph: NodeGraph) -> str | None:
     return f"no relationship found between node '{node}' and this object"
 
 
-def _read(node: str, access: Access, graph: NodeGraph) -> str | None:
-    if access.verb not in ("get", "list", "watch"):
+def _authorize_read(node: str, access: Access, graph: NodeGraph) -> str | None:
+    if access.verb not in _READ_VERBS:
         return "can only read resources of this type"
     if access.subresource:
         return "cannot read subresource"
     if not access.namespace:
         return "can only read namespaced object of this type"
-    return _related(node, access, graph)
+    return _require_related(node, access, graph)
 
 
-def _config_map(node: str, access: Access, graph: NodeGraph) -> str | None:
-    is_read = access.verb in ("get", "list", "watch") and not access.subresource
-    return None if is_read and access.name == pod_rules.CONFIG_MAP else _read(node, access, graph)
+def _authorize_config_map(node: str, access: Access, graph: NodeGraph) -> str | None:
+    is_read = access.verb in _READ_VERBS and not access.subresource
+    if is_read and access.name == pod_rules.CONFIG_MAP:
+        return None
+    return _authorize_read(node, access, graph)
 
 
-def _get(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_get(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.verb != "get":
         return "can only get individual resources of this type"
     if access.subresource:
         return "cannot get subresource"
-    return _related(node, access, graph)
+    return _require_related(node, access, graph)
 
 
-def _pvc(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_pvc(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.subresource != "status":
-        return _get(node, access, graph)
+        return _authorize_get(node, access, graph)
     if access.verb not in _UPDATE_VERBS:
         return "can only get/update/patch this type"
-    return _related(node, access, graph)
+    return _require_related(node, access, graph)
 
 
-def _volume(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_pv(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.verb in ("list", "watch"):
         for term in access.labels.requirements:
             if (term.key, term.values) == (local_volumes.NODE, (node,)) and term.operator == "=":
                 return None
     if access.verb == "patch" and not access.subresource and graph.hosts_volume(node, access.name):
         return None
-    return _get(node, access, graph)
+    return _authorize_get(node, access, graph)
 
 
-def _account(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_service_account(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.verb == "get" and not access.subresource:
-        return _read(node, access, graph)
+        return _authorize_read(node, access, graph)
     if access.verb != "create" or not access.name:
         return "can only create tokens for individual service accounts"
     if access.subresource != "token":
         return "can only create token subresource of serviceaccount"
-    return _related(node, access, graph)
+    return _require_related(node, access, graph)
 
 
-def _lease(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_lease(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.verb not in _OWN_OBJECT_VERBS:
         return "can only get, create, update, patch, or delete a node lease"
     if access.namespace != LEASE_NAMESPACE:
@@ -104,7 +114,7 @@ def _lease(node: str, access: Access, graph: NodeGraph) -> str | None:
     return None
 
 
-def _csi_node(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_csi_node(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.verb not in _OWN_OBJECT_VERBS:
         return "can only get, create, update, patch, or delete a CSINode"
     if access.subresource:
@@ -114,13 +124,13 @@ def _csi_node(node: str, access: Access, graph: NodeGraph) -> str | None:
     return None
 
 
-def _slice(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_resource_slice(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.subresource:
         return "cannot authorize ResourceSlice subresources"
     if access.verb == "create":
         return None
     if access.verb in ("get", "update", "patch", "delete"):
-        return _related(node, access, graph)
+        return _require_related(node, access, graph)
     if access.verb in ("list", "watch", "deletecollection"):
         if access.fields.required("spec.nodeName") == node:
             return None
@@ -131,11 +141,11 @@ def _slice(node: str, access: Access, graph: NodeGraph) -> str | None:
     )
 
 
-def _pod_certificate(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_pod_certificate(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.subresource:
         return "nodes may not access the status subresource of PodCertificateRequests"
     if access.verb == "get":
-        return _related(node, access, graph)
+        return _require_related(node, access, graph)
     if access.verb in ("list", "watch"):
         if access.fields.required("spec.nodeName") == node:
             return None
@@ -145,46 +155,49 @@ def _pod_certificate(node: str, access: Access, graph: NodeGraph) -> str | None:
     return f"nodes may not {access.verb} podcertificaterequests"
 
 
-def _node(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_node(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.subresource:
-        return None if access.subresource == "status" and access.verb in _UPDATE_VERBS else ""
-    if access.verb in ("create", *_UPDATE_VERBS) or access.name == node:
-        return None if access.verb in ("create", "get", "list", "watch", *_UPDATE_VERBS) else ""
-    if access.verb not in ("get", "list", "watch"):
-        return ""
+        is_status_update = access.subresource == "status" and access.verb in _UPDATE_VERBS
+        return None if is_status_update else _NO_REASON
+    if access.verb in ("create", *_UPDATE_VERBS):
+        return None
+    if access.verb not in _READ_VERBS:
+        return _NO_REASON
+    if access.name == node:
+        return None
     if not access.name:
         return f"node '{node}' cannot read all nodes, only its own Node object"
     return f"node '{node}' cannot read '{access.name}', only its own Node object"
 
 
-def _pod(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _authorize_pod(node: str, access: Access, graph: NodeGraph) -> str | None:
     match access.subresource, access.verb:
         case "", "get":
-            return _get(node, access, graph)
+            return _authorize_get(node, access, graph)
         case "", "list" | "watch":
             if access.fields.required("spec.nodeName") == node:
                 return None
             if access.name:
-                return _related(node, access, graph)
+                return _require_related(node, access, graph)
             return "can only list/watch pods with spec.nodeName field selector"
         case ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create"):
             return None
-    return ""
+    return _NO_REASON
 
 
 _RULES: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]] = {
-    ("", SECRETS): _read,
-    ("", CONFIG_MAPS): _config_map,
-    ("", CLAIMS): _pvc,
-    ("", VOLUMES): _volume,
-    ("", ACCOUNTS): _account,
-    ("", "nodes"): _node,
-    ("", PODS): _pod,
-    ("resource.k8s.io", RESOURCE_CLAIMS): _get,
-    ("resource.k8s.io", "resourceslices"): _slice,
-    ("storage.k8s.io", "volumeattachments"): _get,
-    ("storage.k8s.io", "csinodes"): _csi_node,
-    ("certificates.k8s.io", "podcertificaterequests"): _pod_certificate,
-    ("coordination.k8s.io", "leases"): _lease,
+    ("", SECRETS): _authorize_read,
+    ("", CONFIG_MAPS): _authorize_config_map,
+    ("", CLAIMS): _authorize_pvc,
+    ("", VOLUMES): _authorize_pv,
+    ("", ACCOUNTS): _authorize_service_account,
+    ("", "nodes"): _authorize_node,
+    ("", PODS): _authorize_pod,
+    ("resource.k8s.io", RESOURCE_CLAIMS): _authorize_get,
+    ("resource.k8s.io", "resourceslices"): _authorize_resource_slice,
+    ("storage.k8s.io", "volumeattachments"): _authorize_get,
+    ("storage.k8s.io", "csinodes"): _authorize_csi_node,
+    ("certificates.k8s.io", "podcertificaterequests"): _authorize_pod_certificate,
+    ("coordination.k8s.io", "leases"): _authorize_lease,
 }
-"""The authorization rules; each returns the reason for denial, or None to allow."""
+"""The rule for each API group and resource."""

@@ -87,11 +87,12 @@ class NodeGraph:
     def set_volume(self, name: str, volume: Json | None) -> None:
         """Add or update a PV, or remove it if `volume` is None."""
         old = self._volumes.pop(name, None)
-        for key in old.secrets if old is not None else ():
-            volumes = self._volumes_with[key]
-            volumes.discard(name)
-            if not volumes:
-                del self._volumes_with[key]
+        if old is not None:
+            for key in old.secrets:
+                volumes = self._volumes_with[key]
+                volumes.discard(name)
+                if not volumes:
+                    del self._volumes_with[key]
         if volume is None:
             return
         claim_ref = trees.members(volume, "spec.claimRef")
@@ -102,9 +103,9 @@ class NodeGraph:
             if secret and claim_ref
         )
         self._volumes[name] = _Volume(
-            (CLAIMS, namespace, claim_ref.get("name") or ""),
-            trees.labels_of(volume).get(local_volumes.NODE, ""),
-            secrets,
+            claim=(CLAIMS, namespace, claim_ref.get("name") or ""),
+            node=trees.labels_of(volume).get(local_volumes.NODE, ""),
+            secrets=secrets,
         )
         for key in secrets:
             self._volumes_with.setdefault(key, set()).add(name)
@@ -126,6 +127,7 @@ class NodeGraph:
                 del self._nodes_of[key]
 
     def _refers(self, node: str, key: Object) -> bool:
+        """Return whether a pod on the node references an object."""
         nodes = self._nodes_of.get(key)
         return nodes is not None and node in nodes
 

@@ -65,7 +65,7 @@ def pod(write: NodeWrite) -> str | None:
         )
     if trees.text(new, "spec.nodeName") != write.node:
         return f"{node} can only create pods with spec.nodeName set to itself"
-    if (fault := _owner(write, trees.items(new, "metadata.ownerReferences"))) is not None:
+    if (fault := _check_owner(write, trees.items(new, "metadata.ownerReferences"))) is not None:
         return fault
     referenced = _referenced_resource(new)
     return f"{node} can not create pods that reference {referenced}" if referenced else None
@@ -137,11 +137,10 @@ def pvc_status(write: NodeWrite) -> str | None:
 
 def volume(write: NodeWrite) -> str | None:
     """Allow a node only to report that it has copied or deleted a local volume's directory."""
-    new, old = (_without_directory_state(tree) for tree in (write.new, write.old))
-    new_source, old_source = (
-        trees.members(tree or {}, "metadata.annotations").get(local_volumes.COPY_FROM)
-        for tree in (write.new, write.old)
-    )
+    new = _without_directory_state(write.new)
+    old = _without_directory_state(write.old)
+    new_source = trees.annotations_of(write.new).get(local_volumes.COPY_FROM)
+    old_source = trees.annotations_of(write.old).get(local_volumes.COPY_FROM)
     if new == old and new_source in (None, old_source):
         return None
     text = f"remove the finalizer {local_volumes.FINALIZER}, and report the result of a copy"
@@ -176,8 +175,8 @@ def foreign_audience(write: NodeWrite) -> str | None:
     if len(audiences) > 1:
         raise ValueError("node may only request 0 or 1 audiences")
     audience = str(audiences[0]) if audiences else ""
-    for each in trees.items(write.pod, "spec.volumes"):
-        for source in trees.items(each, "projected.sources"):
+    for pod_volume in trees.items(write.pod, "spec.volumes"):
+        for source in trees.items(pod_volume, "projected.sources"):
             if "serviceAccountToken" in source and trees.text(source, _AUDIENCE) == audience:
                 return None
     return audience
@@ -249,7 +248,7 @@ RULES: Final[Mapping[tuple[str, str, str], Callable[[NodeWrite], str | None]]] =
 """The NodeRestriction rules, keyed by API group, resource and subresource."""
 
 
-def _owner(write: NodeWrite, owners: list[Json]) -> str | None:
+def _check_owner(write: NodeWrite, owners: list[Json]) -> str | None:
     """Check that a mirror pod's only ownerReference is its node."""
     subject = f'node "{write.node}"'
     if len(owners) > 1:
@@ -275,8 +274,8 @@ def _referenced_resource(new: Json) -> str:
             return resource
     if trees.items(new, "spec.resourceClaims"):
         return "resourceclaims"
-    for each in trees.items(new, "spec.volumes"):
-        for kind in each.keys() - {"name"} - _SELF_CONTAINED_VOLUMES:
+    for pod_volume in trees.items(new, "spec.volumes"):
+        for kind in pod_volume.keys() - {"name"} - _SELF_CONTAINED_VOLUMES:
             match kind:
                 case "persistentVolumeClaim":
                     return "persistentvolumeclaims"
@@ -285,7 +284,7 @@ def _referenced_resource(new: Json) -> str:
                 case "csi":
                     return "csidrivers (via CSI volumes)"
                 case "projected":
-                    sources = trees.items(each, "projected.sources")
+                    sources = trees.items(pod_volume, "projected.sources")
                     for key in ("clusterTrustBundle", "podCertificate"):
                         if any(key in source for source in sources):
                             return f"{key.lower()}s"
@@ -297,6 +296,7 @@ def _referenced_resource(new: Json) -> str:
 
 
 def _forbidden_labels(new: Mapping[str, str], old: Mapping[str, str]) -> str:
+    """Return the changed labels that a node may not set, comma-separated; "" if there are none."""
     changed = (key for key in sorted({*new, *old}) if new.get(key) != old.get(key))
     return ", ".join(key for key in changed if not node_labels.is_settable_by_node(key))
 
@@ -311,10 +311,11 @@ def _without_resize_status(pvc: Json | None) -> Any:
 
 
 def _without_directory_state(obj: Json | None) -> Any:
+    """Return a PV without the finalizer and annotations that its node may change."""
     obj = obj or {}
     metadata = trees.without(obj.get("metadata") or {}, "managedFields", "resourceVersion")
     finalizers = [
-        each for each in metadata.get("finalizers") or () if each != local_volumes.FINALIZER
+        name for name in metadata.get("finalizers") or () if name != local_volumes.FINALIZER
     ]
     annotations = trees.without(
         metadata.get("annotations") or {}, local_volumes.COPY_FROM, local_volumes.COPY_ERROR

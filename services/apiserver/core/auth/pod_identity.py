@@ -21,14 +21,15 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
     pod = f'pod "{write.namespace}/{spec["podName"]}"'
     request = f"PodCertificateRequest for {pod}"
     if not write.uid:
-        raise _missing(f'node "{node}"', f'node "{node}"')
+        raise _not_found_error(f'node "{node}"', f'node "{node}"')
     if spec["nodeUID"] != write.uid:
         detail = f'inconsistent with the running node ("{write.uid}")'
         raise Unexplained(f'{request} names node UID "{spec["nodeUID"]}", {detail}')
     if write.pod is None:
-        raise _missing(pod, f'pod "{spec["podName"]}"')
-    if spec["podUID"] != (uid := trees.text(write.pod, "metadata.uid")):
-        detail = f'which differs from running pod "{uid}"'
+        raise _not_found_error(pod, f'pod "{spec["podName"]}"')
+    pod_uid = trees.text(write.pod, "metadata.uid")
+    if spec["podUID"] != pod_uid:
+        detail = f'which differs from running pod "{pod_uid}"'
         raise Unexplained(f'{request} contains pod UID ("{spec["podUID"]}") {detail}')
     if trees.text(write.pod, "spec.nodeName") != node:
         return f'{pod} is not running on node "{node}" named in the PodCertificateRequest'
@@ -36,13 +37,17 @@ def violation(write: NodeWrite, account: Json | None) -> str | None:
         return f"{pod} is a mirror pod"
     name = spec["serviceAccountName"]
     named_uid = spec["serviceAccountUID"]
-    if name != (actual := trees.text(write.pod, "spec.serviceAccountName")):
-        detail = f'that differs from running pod ("{actual}")'
+    pod_account = trees.text(write.pod, "spec.serviceAccountName")
+    if name != pod_account:
+        detail = f'that differs from running pod ("{pod_account}")'
         return f'{request} contains serviceAccountName ("{name}") {detail}'
     if account is None:
-        raise _missing(f'service account "{write.namespace}/{name}"', f'serviceaccount "{name}"')
-    if named_uid != (uid := trees.text(account, "metadata.uid")):
-        detail = f'which differs from the running service account ("{uid}")'
+        raise _not_found_error(
+            f'service account "{write.namespace}/{name}"', f'serviceaccount "{name}"'
+        )
+    account_uid = trees.text(account, "metadata.uid")
+    if named_uid != account_uid:
+        detail = f'which differs from the running service account ("{account_uid}")'
         raise Unexplained(f'{request} names service account UID "{named_uid}", {detail}')
     return None
 
@@ -56,7 +61,7 @@ def mounts_signer(pod: Json | None, signer: str) -> bool:
     )
 
 
-def _missing(subject: str, key: str) -> Unexplained:
+def _not_found_error(subject: str, key: str) -> Unexplained:
     return Unexplained(
         f"while retrieving {subject} named in the PodCertificateRequest: {key} not found"
     )

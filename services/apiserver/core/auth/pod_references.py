@@ -73,9 +73,9 @@ def _of_volume(volume: Json) -> Iterator[tuple[str, str]]:
             case "persistentVolumeClaim":
                 yield CLAIMS, source.get("claimName") or ""
             case "projected":
-                for each in source.get("sources") or ():
-                    yield SECRETS, trees.text(each, "secret.name")
-                    yield CONFIG_MAPS, trees.text(each, "configMap.name")
+                for projection in source.get("sources") or ():
+                    yield SECRETS, trees.text(projection, "secret.name")
+                    yield CONFIG_MAPS, trees.text(projection, "configMap.name")
             case _:
                 yield SECRETS, source.get("secretName") or ""
                 yield SECRETS, trees.text(source, "secretRef.name")

@@ -1,5 +1,9 @@
 """RBAC bindings indexed by subject, so that a check costs a few lookups.
 
+Each user and group has a `_SubjectRules` for every namespace in which it is bound, and one for the
+whole cluster. That holds an index of the granted rules by API group and resource. A change of a
+role or binding only discards the affected indexes, and the next check rebuilds them.
+
 Source: Kubernetes pkg/registry/rbac/validation/rule.go, plugin/pkg/auth/authorizer/rbac.
 """
 
@@ -33,14 +37,21 @@ class _Binding:
     role: ObjectKey
     subjects: tuple[_Subject, ...]
 
+    @property
+    def namespace(self) -> str:
+        """The binding's namespace; empty for a ClusterRoleBinding."""
+        namespace, _ = self.key
+        return namespace
+
     def reason(self, subject: _Subject) -> str:
         """Return the reason for an allow decision through this binding."""
         namespace, name = self.key
         binding = (
             f'RoleBinding "{name}/{namespace}"' if namespace else f'ClusterRoleBinding "{name}"'
         )
-        kind = "Role" if self.role[0] else "ClusterRole"
-        return f'RBAC: allowed by {binding} of {kind} "{self.role[1]}" to {subject.display_name}'
+        role_namespace, role_name = self.role
+        kind = "Role" if role_namespace else "ClusterRole"
+        return f'RBAC: allowed by {binding} of {kind} "{role_name}" to {subject.display_name}'
 
 
 _Rule = tuple[frozenset[str], frozenset[str], Verdict]
@@ -55,6 +66,7 @@ class _SubjectRules:
     rules: dict[str, dict[str, list[_Rule]]] | None = None
     """The rule index by API group and resource; None if it must be rebuilt."""
     paths: list[tuple[str, frozenset[str], Verdict]] = field(default_factory=list)
+    """The non-resource URLs, each with its verbs and decision; rebuilt with `rules`."""
 
 
 _RulesBySubject = dict[str, dict[str, _SubjectRules]]
@@ -67,7 +79,7 @@ class Policy:
     def __init__(self) -> None:
         self._roles: dict[ObjectKey, tuple[Grant, ...]] = {}
         self._bindings: dict[ObjectKey, _Binding] = {}
-        self._bound: dict[ObjectKey, set[ObjectKey]] = {}
+        self._bindings_by_role: dict[ObjectKey, set[ObjectKey]] = {}
         """The bindings of each role."""
         self._users: _RulesBySubject = {}
         self._groups: _RulesBySubject = {}
@@ -78,40 +90,43 @@ class Policy:
             self._roles.pop(key, None)
         else:
             self._roles[key] = tuple(grants.of_rules(role.get("rules") or ()))
-        for binding in self._bound.get(key, ()):
-            for holder in self._holders(self._bindings[binding]):
-                holder.rules = None
+        for binding in self._bindings_by_role.get(key, ()):
+            for subject_rules in self._rules_affected_by(self._bindings[binding]):
+                subject_rules.rules = None
 
     def set_binding(self, key: ObjectKey, binding: Json | None) -> None:
         """Add or update a binding, or remove it if `binding` is None."""
         old = self._bindings.pop(key, None)
         if old is not None:
-            self._bound[old.role].discard(key)
-            if not self._bound[old.role]:
-                del self._bound[old.role]
-            for holder in self._holders(old):
-                holder.bindings.pop(key, None)
-                holder.rules = None
+            self._bindings_by_role[old.role].discard(key)
+            if not self._bindings_by_role[old.role]:
+                del self._bindings_by_role[old.role]
+            for subject_rules in self._rules_affected_by(old):
+                subject_rules.bindings.pop(key, None)
+                subject_rules.rules = None
             self._drop_unbound(old)
         if binding is None:
             return
-        new = self._bindings[key] = _binding(key, binding)
-        self._bound.setdefault(new.role, set()).add(key)
+        new = self._bindings[key] = _parse_binding(key, binding)
+        self._bindings_by_role.setdefault(new.role, set()).add(key)
         for subject in reversed(new.subjects):  # of subjects with the same identity, the first wins
-            holder = self._named(subject).setdefault(key[0], _SubjectRules())
-            holder.bindings[key] = (new, subject)
-            holder.rules = None
+            subject_rules = self._ensure_subject(subject).setdefault(new.namespace, _SubjectRules())
+            subject_rules.bindings[key] = (new, subject)
+            subject_rules.rules = None
 
     def authorize(self, user: Requester, access: Access) -> Verdict | None:
         """Return the allow decision for an access, or None if no role grants it."""
         namespace = access.namespace
-        for holders in self._of(user):
-            holder = holders.get("")
-            if holder is not None and (verdict := self._match(holder, access)) is not None:
-                return verdict
-            if namespace:
-                holder = holders.get(namespace)
-                if holder is not None and (verdict := self._match(holder, access)) is not None:
+        for by_namespace in self._rules_of_user(user):
+            cluster_rules = by_namespace.get("")
+            if cluster_rules is not None:
+                verdict = self._match(cluster_rules, access)
+                if verdict is not None:
+                    return verdict
+            namespace_rules = by_namespace.get(namespace) if namespace else None
+            if namespace_rules is not None:
+                verdict = self._match(namespace_rules, access)
+                if verdict is not None:
                     return verdict
         return None
 
@@ -126,44 +141,52 @@ class Policy:
 
     def faults(self, user: Requester, namespace: str) -> list[str]:
         """Return an error for each missing role that the user is bound to."""
-        messages = [
-            f"{'role' if binding.role[0] else 'clusterrole'}.rbac.authorization.k8s.io "
-            f'"{binding.role[1]}" not found'
-            for binding in self._bindings_of(user, namespace)
-            if binding.role not in self._roles
-        ]
+        messages = []
+        for binding in self._bindings_of(user, namespace):
+            if binding.role not in self._roles:
+                role_namespace, role_name = binding.role
+                kind = "role" if role_namespace else "clusterrole"
+                messages.append(f'{kind}.rbac.authorization.k8s.io "{role_name}" not found')
         return list(dict.fromkeys(messages))
 
     def _bindings_of(self, user: Requester, namespace: str) -> Iterator[_Binding]:
-        subject_bindings = list(self._of(user))
+        subject_bindings = list(self._rules_of_user(user))
         seen: set[ObjectKey] = set()
-        for scope in ("", namespace) if namespace else ("",):
-            for holders in subject_bindings:
-                holder = holders.get(scope)
-                for key, (binding, _) in holder.bindings.items() if holder else ():
+        scopes = ("", namespace) if namespace else ("",)
+        for scope in scopes:
+            for by_namespace in subject_bindings:
+                subject_rules = by_namespace.get(scope)
+                if subject_rules is None:
+                    continue
+                for key, (binding, _) in subject_rules.bindings.items():
                     if key not in seen:
                         seen.add(key)
                         yield binding
 
-    def _of(self, user: Requester) -> Iterator[Mapping[str, _SubjectRules]]:
-        if (holders := self._users.get(user.name)) is not None:
-            yield holders
+    def _rules_of_user(self, user: Requester) -> Iterator[Mapping[str, _SubjectRules]]:
+        """Yield the rules by namespace of a user, and then of each of its groups."""
+        if (by_namespace := self._users.get(user.name)) is not None:
+            yield by_namespace
         groups = self._groups
         for group in user.groups:
-            if (holders := groups.get(group)) is not None:
-                yield holders
+            if (by_namespace := groups.get(group)) is not None:
+                yield by_namespace
 
-    def _match(self, holder: _SubjectRules, access: Access) -> Verdict | None:
-        rules = holder.rules if holder.rules is not None else self._build_index(holder)
+    def _match(self, subject_rules: _SubjectRules, access: Access) -> Verdict | None:
+        rules = (
+            subject_rules.rules
+            if subject_rules.rules is not None
+            else self._build_index(subject_rules)
+        )
         verb = access.verb
         if access.path:
-            for path, verbs, verdict in holder.paths:
+            for path, verbs, verdict in subject_rules.paths:
                 if (verb in verbs or ALL in verbs) and path_covers(path, access.path):
                     return verdict
             return None
         resources: tuple[str, ...] = (access.resource, ALL)
-        if sub := access.subresource:
-            resources = (f"{access.resource}/{sub}", ALL, f"*/{sub}")
+        if subresource := access.subresource:
+            resources = (f"{access.resource}/{subresource}", ALL, f"*/{subresource}")
         for group in (access.group, ALL):
             by_resource = rules.get(group)
             if by_resource is None:
@@ -174,67 +197,67 @@ class Policy:
                         return verdict
         return None
 
-    def _build_index(self, holder: _SubjectRules) -> dict[str, dict[str, list[_Rule]]]:
+    def _build_index(self, subject_rules: _SubjectRules) -> dict[str, dict[str, list[_Rule]]]:
         rules: dict[str, dict[str, list[_Rule]]] = {}
-        holder.paths.clear()
-        for binding, subject in holder.bindings.values():
+        subject_rules.paths.clear()
+        for binding, subject in subject_rules.bindings.values():
             verdict = Verdict(True, binding.reason(subject))
             for grant in self._roles.get(binding.role, ()):
                 verbs = frozenset(grant.verbs)
                 if isinstance(grant, PathGrant):
-                    holder.paths += ((path, verbs, verdict) for path in grant.paths)
+                    subject_rules.paths += ((path, verbs, verdict) for path in grant.paths)
                     continue
                 rule = (verbs, frozenset(grant.names), verdict)
                 for group in grant.groups:
                     by_resource = rules.setdefault(group, {})
                     for resource in grant.resources:
                         by_resource.setdefault(resource, []).append(rule)
-        holder.rules = rules
+        subject_rules.rules = rules
         return rules
 
-    def _named(self, subject: _Subject) -> dict[str, _SubjectRules]:
+    def _ensure_subject(self, subject: _Subject) -> dict[str, _SubjectRules]:
+        """Return a subject's rules by namespace, adding the subject if it is new."""
         by_name = self._groups if subject.is_group else self._users
         return by_name.setdefault(subject.name, {})
 
-    def _holders(self, binding: _Binding) -> Iterator[_SubjectRules]:
+    def _rules_affected_by(self, binding: _Binding) -> Iterator[_SubjectRules]:
         for subject in binding.subjects:
-            yield self._named(subject)[binding.key[0]]
+            yield self._ensure_subject(subject)[binding.namespace]
 
     def _drop_unbound(self, binding: _Binding) -> None:
         """Drop subjects that have no bindings left."""
         for subject in binding.subjects:
             by_name = self._groups if subject.is_group else self._users
-            holders = by_name.get(subject.name, {})
-            holder = holders.get(binding.key[0])
-            if holder is not None and not holder.bindings:
-                del holders[binding.key[0]]
-            if not holders:
+            by_namespace = by_name.get(subject.name, {})
+            subject_rules = by_namespace.get(binding.namespace)
+            if subject_rules is not None and not subject_rules.bindings:
+                del by_namespace[binding.namespace]
+            if not by_namespace:
                 by_name.pop(subject.name, None)
 
 
-def _binding(key: ObjectKey, binding: Json) -> _Binding:
-    namespace = key[0]
+def _parse_binding(key: ObjectKey, binding: Json) -> _Binding:
+    namespace, _ = key
     reference = trees.members(binding, "roleRef")
     role_namespace = namespace if reference.get("kind") == "Role" else ""
-    subjects = {
-        subject: None
-        for each in trees.items(binding, "subjects")
-        if (subject := _subject(each, namespace)) is not None
-    }
+    parsed = (_parse_subject(subject, namespace) for subject in trees.items(binding, "subjects"))
+    subjects = dict.fromkeys(subject for subject in parsed if subject is not None)
     return _Binding(key, (role_namespace, reference.get("name", "")), tuple(subjects))
 
 
-def _subject(subject: Json, namespace: str) -> _Subject | None:
+def _parse_subject(subject: Json, namespace: str) -> _Subject | None:
+    """Parse a subject of a binding in `namespace`; None if it cannot match any user."""
     kind = subject.get("kind")
     name = subject.get("name", "")
     if kind == "ServiceAccount":
         account_ns = subject.get("namespace") or namespace
-        display_name = f'ServiceAccount "{name}/{account_ns}"'
-        return (
-            _Subject(False, service_accounts.user_of(account_ns, name), display_name)
-            if account_ns
-            else None
+        if not account_ns:
+            return None
+        return _Subject(
+            is_group=False,
+            name=service_accounts.user_of(account_ns, name),
+            display_name=f'ServiceAccount "{name}/{account_ns}"',
         )
     if kind in ("User", "Group"):
-        return _Subject(kind == "Group", name, f'{kind} "{name}"')
+        return _Subject(is_group=kind == "Group", name=name, display_name=f'{kind} "{name}"')
     return None

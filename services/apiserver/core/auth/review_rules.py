@@ -17,53 +17,55 @@ _RESOURCE_ATTRIBUTES = "spec.resourceAttributes"
 
 def validate_self(review: Json) -> Causes:
     """Validate a SelfSubjectAccessReview."""
-    yield from _attributes(review)
-    yield from _selectors(review)
-    yield from _metadata(review)
+    yield from _validate_attributes(review)
+    yield from _validate_selectors(review)
+    yield from _validate_metadata(review)
 
 
 def validate_subject(review: Json) -> Causes:
     """Validate a SubjectAccessReview."""
-    yield from _subject_spec(review)
-    yield from _metadata(review)
+    yield from _validate_subject_spec(review)
+    yield from _validate_metadata(review)
 
 
 def validate_local(review: Json) -> Causes:
     """Validate a LocalSubjectAccessReview whose namespace is already set."""
-    yield from _subject_spec(review)
-    yield from _metadata(review, "namespace")
+    yield from _validate_subject_spec(review)
+    yield from _validate_metadata(review, "namespace")
     attributes = trees.at(review, _RESOURCE_ATTRIBUTES)
-    path = trees.at(review, _NON_RESOURCE_ATTRIBUTES)
+    non_resource = trees.at(review, _NON_RESOURCE_ATTRIBUTES)
     namespace = trees.text(attributes, "namespace") if attributes is not None else ""
     if attributes is not None and namespace != trees.namespace_of(review):
         yield checks.invalid(
             f"{_RESOURCE_ATTRIBUTES}.namespace", namespace, "must match metadata.namespace"
         )
-    if path is not None:
+    if non_resource is not None:
         yield checks.invalid(
-            _NON_RESOURCE_ATTRIBUTES, _internal_form(path), "disallowed on this kind of request"
+            _NON_RESOURCE_ATTRIBUTES,
+            _internal_form(non_resource),
+            "disallowed on this kind of request",
         )
 
 
-def _subject_spec(review: Json) -> Causes:
-    yield from _attributes(review)
+def _validate_subject_spec(review: Json) -> Causes:
+    yield from _validate_attributes(review)
     if not trees.text(review, "spec.user") and not trees.items(review, "spec.groups"):
         yield checks.invalid("spec.user", "", "at least one of user or group must be specified")
-    yield from _selectors(review)
+    yield from _validate_selectors(review)
 
 
-def _attributes(review: Json) -> Causes:
+def _validate_attributes(review: Json) -> Causes:
     attributes = trees.at(review, _RESOURCE_ATTRIBUTES)
-    path = trees.at(review, _NON_RESOURCE_ATTRIBUTES)
-    if attributes is not None and path is not None:
+    non_resource = trees.at(review, _NON_RESOURCE_ATTRIBUTES)
+    if attributes is not None and non_resource is not None:
         detail = "cannot be specified in combination with resourceAttributes"
-        yield checks.invalid(_NON_RESOURCE_ATTRIBUTES, _internal_form(path), detail)
-    if attributes is None and path is None:
+        yield checks.invalid(_NON_RESOURCE_ATTRIBUTES, _internal_form(non_resource), detail)
+    if attributes is None and non_resource is None:
         detail = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
         yield checks.invalid(_RESOURCE_ATTRIBUTES, None, detail)
 
 
-def _selectors(review: Json) -> Causes:
+def _validate_selectors(review: Json) -> Causes:
     """Require either rawSelector or requirements. Unknown operators are allowed and match all."""
     for kind in ("fieldSelector", "labelSelector"):
         field = f"{_RESOURCE_ATTRIBUTES}.{kind}"
@@ -87,7 +89,8 @@ def _selectors(review: Json) -> Causes:
             yield from checks.label_operator(item_path, requirement, is_lenient=True)
 
 
-def _metadata(review: Json, *allowed: str) -> Causes:
+def _validate_metadata(review: Json, *allowed: str) -> Causes:
+    """Require empty metadata, except for managedFields and the `allowed` keys."""
     metadata = review.get("metadata") or {}
     if any(value for key, value in metadata.items() if key not in ("managedFields", *allowed)):
         yield checks.invalid("metadata", metadata, _must_be_empty(allowed))
@@ -97,5 +100,5 @@ def _must_be_empty(allowed: Iterable[str]) -> str:
     return " ".join(["must be empty", *(f"except for {key}" for key in allowed)])
 
 
-def _internal_form(path: Json) -> dict[str, str]:
-    return checks.internal(path, Path="path", Verb="verb")
+def _internal_form(non_resource: Json) -> dict[str, str]:
+    return checks.with_go_names(non_resource, Path="path", Verb="verb")

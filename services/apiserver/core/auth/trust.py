@@ -1,4 +1,6 @@
-"""Merges our CAs and settings into the ConfigMap that extension API servers trust. Pure.
+"""Builds the data of the ConfigMap `extension-apiserver-authentication`.
+
+Extension API servers read from it which CAs and request headers to trust.
 
 Source: Kubernetes pkg/controlplane/controller/clusterauthenticationtrust.
 """
@@ -50,8 +52,10 @@ def with_proxies(
         merged = [*_parse_list(data[key]), *lists[key]]
         if key != ALLOWED_NAMES:
             trust_data[key] = _format_list(_unique_headers(merged))
+        elif list(lists[key]):
+            trust_data[key] = _format_list(dict.fromkeys(merged))
         else:
-            trust_data[key] = _format_list(dict.fromkeys(merged) if list(lists[key]) else ())
+            trust_data[key] = _format_list(())  # any name is allowed
     return trust_data
 
 
@@ -73,8 +77,8 @@ def combined(
     trust_data = {}
     for key in (CLIENT_CA, REQUEST_HEADER_CA):
         merged = [*certificates(data.get(key, "")), *certificates(local.get(key, ""))]
-        if valid := [each for each in dict.fromkeys(merged) if is_valid(each)]:
-            trust_data[key] = "".join(f"{each}\n" for each in valid)
+        if valid := [certificate for certificate in dict.fromkeys(merged) if is_valid(certificate)]:
+            trust_data[key] = "".join(f"{certificate}\n" for certificate in valid)
     if REQUEST_HEADER_CA in trust_data:
         for key in LISTS:
             merged = [*_parse_list(data.get(key, "")), *_parse_list(local.get(key, ""))]
@@ -92,7 +96,7 @@ def _parse_list(text: str) -> list[str]:
         value = orjson.loads(text or "[]")
     except orjson.JSONDecodeError:
         return []
-    return [each for each in value if isinstance(each, str)] if isinstance(value, list) else []
+    return [item for item in value if isinstance(item, str)] if isinstance(value, list) else []
 
 
 def _format_list(texts: Iterable[str]) -> str:

@@ -5,7 +5,7 @@ pkg/controller/apiapproval.
 """
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from pybernetes.formats.urls import urlsplit
 
@@ -20,26 +20,34 @@ _SEE: Final = "see https://github.com/kubernetes/enhancements/pull/1111"
 _NEEDED: Final = f'protected groups must have approval annotation "{ANNOTATION}"'
 
 
+class ApprovalCondition(NamedTuple):
+    """The content of the condition that says whether a CRD is approved."""
+
+    status: str
+    reason: str
+    message: str
+
+
 def is_protected(group: str) -> bool:
     """Return whether a group needs an approval."""
     return f".{group}".endswith((".k8s.io", ".kubernetes.io"))
 
 
-def approval_condition(annotations: Mapping[str, str]) -> tuple[str, str, str]:
-    """Return status, reason and message of the condition."""
+def approval_condition(annotations: Mapping[str, str]) -> ApprovalCondition:
+    """Return the condition that a CRD with these annotations should have."""
     text = annotations.get(ANNOTATION) or ""
     if not text:
-        return "False", "MissingAnnotation", f"{_NEEDED}, {_SEE}"
+        return ApprovalCondition("False", "MissingAnnotation", f"{_NEEDED}, {_SEE}")
     if text.startswith("unapproved"):
-        return "False", "UnapprovedAnnotation", f'not approved: "{text}"'
+        return ApprovalCondition("False", "UnapprovedAnnotation", f'not approved: "{text}"')
     try:
         url = urlsplit(text)
     except ValueError:
         url = urlsplit("")
     if url.scheme and url.netloc:
-        return "True", "ApprovedAnnotation", f"approved in {text}"
+        return ApprovalCondition("True", "ApprovedAnnotation", f"approved in {text}")
     either = 'with either a URL or a reason starting with "unapproved"'
-    return "False", "InvalidAnnotation", f"{_NEEDED} {either}, {_SEE}"
+    return ApprovalCondition("False", "InvalidAnnotation", f"{_NEEDED} {either}, {_SEE}")
 
 
 def check(group: str, new: Mapping[str, str], old: Mapping[str, str] | None = None) -> Causes:
@@ -47,7 +55,7 @@ def check(group: str, new: Mapping[str, str], old: Mapping[str, str] | None = No
     if not is_protected(group):
         return
     _, reason, message = approval_condition(new)
-    if old is not None and approval_condition(old)[1] == reason:
+    if old is not None and approval_condition(old).reason == reason:
         return
     if reason == "MissingAnnotation":
         yield checks.required(_FIELD, message)

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pybernetes.machinery.resource import Json
 
-from .. import trees
+from ..resource import field_text
 from .definition import Definition
 from .kind import CustomResource, served_by
 
@@ -33,6 +33,7 @@ class Catalogue:
         self.converter: WebhookConverter | None = None
         """The client for conversion webhooks."""
         self._served: dict[tuple[str, str], dict[str, CustomResource]] = {}
+        """The served resources, by (group, plural) and then by version."""
 
     def at(self, group: str, version: str, plural: str) -> CustomResource | None:
         """Look up a served custom resource, or return None."""
@@ -43,14 +44,12 @@ class Catalogue:
         """Yield the resources that discovery lists for a CRD."""
         if not definition.is_true("Established"):
             return
-        for resource_type in self._served.get(
-            (definition.group, definition.names.plural), {}
-        ).values():
-            yield (
-                replace(resource_type, verbs=TERMINATING_VERBS)
-                if definition.is_terminating
-                else resource_type
-            )
+        versions = self._served.get((definition.group, definition.names.plural), {})
+        for resource_type in versions.values():
+            if definition.is_terminating:
+                yield replace(resource_type, verbs=TERMINATING_VERBS)
+            else:
+                yield resource_type
 
     def put(self, definition: Definition) -> None:
         """Add or update a CRD."""
@@ -81,18 +80,10 @@ class Catalogue:
             definition = self.definitions.get(f"{plural}.{group}")
             versions = definition.versions if definition is not None else ()
             paths = {path for version in versions for path in version.selectable}
-            return {path: _text(trees.at(obj, path)) for path in (*_METADATA, *sorted(paths))}
+            return {path: field_text(obj, path) for path in (*_METADATA, *sorted(paths))}
 
         return read
 
     def _notify(self, before: Definition | None, after: Definition | None) -> None:
         for listener in self.listeners:
             listener(before, after)
-
-
-def _text(value: Any) -> str:
-    if value is None:
-        return ""
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    return str(value)

@@ -1,8 +1,11 @@
 """Prunes and defaults custom resources by their structural schema, in one pass and in place.
 
-Unknown fields are pruned and reported, as are nulls in non-nullable fields. The metadata of
-embedded resources is normalized, then defaults are applied. Each schema that needs work is compiled
-to a closure on first use; other schemas have none, so a plain value costs one dict lookup.
+Kubernetes calls this coercion. Unknown fields are pruned and reported, and nulls in non-nullable
+fields are dropped. The metadata of embedded resources is normalized, then defaults are applied.
+
+For speed, each schema that needs work is compiled to a closure on first use. Other schemas have
+none, so a plain value costs one dict lookup. Field paths are built only for violations, while the
+recursion unwinds.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/{pruning,
 defaulting,objectmeta}.
@@ -27,6 +30,7 @@ IDENTITY: Final = frozenset({"apiVersion", "kind", "metadata"})
 
 _SCALARS: Final = frozenset({"string", "integer", "number", "boolean"})
 _UNKNOWN: Final = object()
+"""Stands for the handler of a field that is not in `properties`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +53,12 @@ class Violation:
 
 
 Coerce = Callable[[Any, list[Violation]], None]
+"""Coerces a value in place, and appends its violations to the list."""
 Factory = Callable[[], Any]
+"""Returns a fresh copy of a default value."""
 
 
-def compiled(schema: Json, mode: Mode, *, is_root: bool = False) -> Coerce | None:
+def compile_schema(schema: Json, mode: Mode, *, is_root: bool = False) -> Coerce | None:
     """Compile a schema to a coercion function, or return None if no value needs coercion."""
     if _is_scalar(schema):
         return None
@@ -60,21 +66,23 @@ def compiled(schema: Json, mode: Mode, *, is_root: bool = False) -> Coerce | Non
     items = schema.get("items")
     has_members = schema.get("properties") or schema.get("additionalProperties") is not None
     if schema.get("type") == "array" or (isinstance(items, dict) and not has_members):
-        return _list(
+        return _compile_list(
             items if isinstance(items, dict) else None, mode, preserves_unknown=preserves_unknown
         )
     if preserves_unknown and not has_members and not schema.get(EMBEDDED):
         return None
-    return _object(schema, mode, preserves_unknown=preserves_unknown, is_root=is_root)
+    return _compile_object(schema, mode, preserves_unknown=preserves_unknown, is_root=is_root)
 
 
-def _lazy(handlers: dict[str, Coerce | None], name: str, schema: Json, mode: Mode) -> Coerce | None:
+def _compile_lazily(
+    handlers: dict[str, Coerce | None], name: str, schema: Json, mode: Mode
+) -> Coerce | None:
     """Return a stub that compiles a property's schema on first use and replaces itself."""
     if _is_scalar(schema):
         return None
 
     def coerce(value: Any, violations: list[Violation]) -> None:
-        handler = handlers[name] = compiled(schema, mode)
+        handler = handlers[name] = compile_schema(schema, mode)
         if handler is not None:
             handler(value, violations)
 
@@ -86,6 +94,7 @@ def _is_scalar(schema: Json) -> bool:
 
 
 def _fills_null(schema: Any) -> bool:
+    """Return whether a schema's default replaces an explicit null."""
     return (
         isinstance(schema, dict)
         and not schema.get("nullable")
@@ -93,13 +102,14 @@ def _fills_null(schema: Any) -> bool:
     )
 
 
-def _prefix(violations: list[Violation], start: int, part: str) -> None:
-    for each in violations[start:]:
-        separator = "." if each.path and each.path[0] != "[" else ""
-        each.path = f"{part}{separator}{each.path}"
+def _prefix_paths(violations: list[Violation], start: int, part: str) -> None:
+    """Put a field name or index in front of the paths of the violations from `start` on."""
+    for violation in violations[start:]:
+        separator = "." if violation.path and violation.path[0] != "[" else ""
+        violation.path = f"{part}{separator}{violation.path}"
 
 
-def _object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_root: bool) -> Coerce:
+def _compile_object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_root: bool) -> Coerce:
     properties: Json = dict(schema.get("properties") or {})
     is_embedded = bool(schema.get(EMBEDDED)) and not is_root
     if is_root:
@@ -109,13 +119,17 @@ def _object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_root: bool)
         properties["metadata"] = {**properties["metadata"], PRESERVE: True}
     handlers: dict[str, Coerce | None] = {}
     for name, child in properties.items():
-        handlers[name] = _lazy(handlers, name, child, mode)
+        handlers[name] = _compile_lazily(handlers, name, child, mode)
     nullable = {name for name, child in properties.items() if child.get("nullable")}
     factories = {
-        name: factory for name, child in properties.items() if (factory := _default(child, mode))
+        name: factory
+        for name, child in properties.items()
+        if (factory := _default_factory(child, mode))
     }
-    fills = tuple(factories.items()) if mode.fills_defaults else ()
-    others = _additional_fields(schema, mode, preserves_unknown=preserves_unknown)
+    defaults = tuple(factories.items()) if mode.fills_defaults else ()
+    coerce_additional = _compile_additional_fields(
+        schema, mode, preserves_unknown=preserves_unknown
+    )
     has_identity = is_root or is_embedded
 
     def coerce(tree: Any, violations: list[Violation]) -> None:
@@ -125,32 +139,35 @@ def _object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_root: bool)
         for key, value in tree.items():
             handle: Any = handlers.get(key, _UNKNOWN)
             if value is None or handle is _UNKNOWN:
-                if value is None and handle is not _UNKNOWN:
-                    if key in nullable or key in factories:
-                        continue
-                elif (has_identity and key in IDENTITY) or others(tree, key, value, violations):
+                if handle is _UNKNOWN:
+                    is_identity = has_identity and key in IDENTITY
+                    is_kept = is_identity or coerce_additional(tree, key, value, violations)
+                else:
+                    is_kept = key in nullable or key in factories
+                if is_kept:
                     continue
                 if dropped is None:
                     dropped = []
                 dropped.append(key)
             elif handle is not None:
-                before = len(violations)
+                first_new = len(violations)
                 handle(value, violations)
-                if len(violations) != before:
-                    _prefix(violations, before, key)
+                if len(violations) != first_new:
+                    _prefix_paths(violations, first_new, key)
         if dropped is not None:
             for key in dropped:
                 del tree[key]
         if is_embedded:
             _coerce_identity(tree, violations, mode)
-        for key, make in fills:
+        for key, make_default in defaults:
+            # An explicit null stays in a nullable field.
             if tree.get(key) is None and (key not in tree or key not in nullable):
-                tree[key] = make()
+                tree[key] = make_default()
 
     return coerce
 
 
-def _additional_fields(
+def _compile_additional_fields(
     schema: Json, mode: Mode, *, preserves_unknown: bool
 ) -> Callable[[Json, str, Any, list[Violation]], bool]:
     """Return the handler for fields not in `properties`; it returns whether to keep the field."""
@@ -167,29 +184,29 @@ def _additional_fields(
 
         def any_value(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
             if not preserves_unknown:
-                before = len(violations)
+                first_new = len(violations)
                 _prune_all(value, violations)
-                _prefix(violations, before, key)
+                _prefix_paths(violations, first_new, key)
             return True
 
         return any_value
-    handle = compiled(additional, mode)
-    factory = _default(additional, mode)
+    handle = compile_schema(additional, mode)
+    factory = _default_factory(additional, mode)
     is_nullable = bool(additional.get("nullable"))
 
-    def one_of_many(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
+    def typed_value(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
         if value is None:
             if factory is not None and not is_nullable and mode.fills_defaults:
                 tree[key] = factory()
             return is_nullable or factory is not None
         if handle is not None:
-            before = len(violations)
+            first_new = len(violations)
             handle(value, violations)
-            if len(violations) != before:
-                _prefix(violations, before, key)
+            if len(violations) != first_new:
+                _prefix_paths(violations, first_new, key)
         return True
 
-    return one_of_many
+    return typed_value
 
 
 def _prune_all(value: Any, violations: list[Violation]) -> None:
@@ -198,17 +215,18 @@ def _prune_all(value: Any, violations: list[Violation]) -> None:
         value.clear()
     elif value.__class__ is list:
         for index, item in enumerate(value):
-            before = len(violations)
+            first_new = len(violations)
             _prune_all(item, violations)
-            _prefix(violations, before, f"[{index}]")
+            _prefix_paths(violations, first_new, f"[{index}]")
 
 
-def _list(items: Json | None, mode: Mode, *, preserves_unknown: bool) -> Coerce | None:
+def _compile_list(items: Json | None, mode: Mode, *, preserves_unknown: bool) -> Coerce | None:
     if items is not None and preserves_unknown:  # a list's marker applies to its items
         items = {**items, PRESERVE: True}
-    handle = compiled(items, mode) if items is not None else None
-    factory = _default(items, mode) if items is not None and _fills_null(items) else None
-    factory = factory if mode.fills_defaults else None
+    handle = compile_schema(items, mode) if items is not None else None
+    factory = None
+    if items is not None and mode.fills_defaults and _fills_null(items):
+        factory = _default_factory(items, mode)
     if items is not None and handle is None and factory is None:
         return None
 
@@ -224,15 +242,15 @@ def _list(items: Json | None, mode: Mode, *, preserves_unknown: bool) -> Coerce 
                 if factory is not None:
                     value[index] = factory()
             elif handle is not None:
-                before = len(violations)
+                first_new = len(violations)
                 handle(item, violations)
-                if len(violations) != before:
-                    _prefix(violations, before, f"[{index}]")
+                if len(violations) != first_new:
+                    _prefix_paths(violations, first_new, f"[{index}]")
 
     return coerce
 
 
-def _default(schema: Json, mode: Mode) -> Factory | None:
+def _default_factory(schema: Json, mode: Mode) -> Factory | None:
     """Return a factory for a schema's default, with nested defaults applied, or None."""
     default = schema.get("default")
     if default is None:
@@ -245,7 +263,7 @@ def _default(schema: Json, mode: Mode) -> Factory | None:
         nonlocal raw
         if raw is None:
             value = orjson.loads(orjson.dumps(default))
-            coerce = compiled(schema, mode)
+            coerce = compile_schema(schema, mode)
             if coerce is not None:
                 coerce(value, [])
             raw = orjson.dumps(value)
@@ -275,13 +293,14 @@ def _coerce_identity(tree: Json, violations: list[Violation], mode: Mode) -> Non
         if problem.code == "unknown":
             violations.append(Violation(f"metadata.{problem.path}"))
         elif mode.is_lenient:
-            metadata.pop(problem.path.partition(".")[0].partition("[")[0], None)
+            top_level_field = problem.path.partition(".")[0].partition("[")[0]
+            metadata.pop(top_level_field, None)
         else:
             violations.append(Violation("metadata", problem.message, original))
             return
 
 
-def format_violation(each: Violation) -> str:
+def format_violation(violation: Violation) -> str:
     """Format the error for a malformed embedded resource."""
-    cause = checks.invalid(each.path, each.value, each.fault)
+    cause = checks.invalid(violation.path, violation.value, violation.fault)
     return f"{cause.field}: {cause.message}"

@@ -60,6 +60,7 @@ def _cell(path: JsonPath, type_: str, obj: Json, now: datetime) -> Cell:
 
 
 def _typed_cell(type_: str, value: Any, now: datetime) -> Cell:
+    """Convert a value to the column's type. None, an empty cell, if it has another type."""
     match type_, value:
         case "string", _:
             return _text(value)

@@ -48,7 +48,10 @@ def failed(subject: str, problem: str) -> Unexplained:
 def converted(
     request_review: Json, response_review: Json, subject: str, *, is_list: bool = False
 ) -> list[Json]:
-    """Return the response's objects, with their original metadata restored. Raises Unexplained."""
+    """Return the response's objects, with their original metadata restored.
+
+    `subject` names their kind in errors, as for `failed`. Raises Unexplained.
+    """
     request = request_review["request"]
     converted_objects = _converted_objects(request_review, response_review, subject)
     originals = request["objects"]
@@ -68,7 +71,8 @@ def _converted_objects(request_review: Json, response_review: Json, subject: str
     except ValueError as error:
         raise failed(subject, str(error)) from None
     response = response_review.get("response")
-    if request_review["apiVersion"].endswith("/v1"):
+    is_strict = request_review["apiVersion"].endswith("/v1")  # v1beta1 needs no kind or UID
+    if is_strict:
         actual = trees.gvk_text(response_review)
         desired = trees.gvk_text(request_review)
         if actual != desired:
@@ -77,7 +81,7 @@ def _converted_objects(request_review: Json, response_review: Json, subject: str
         raise failed(subject, "no response provided")
     request_uid = request_review["request"]["uid"]
     uid = response.get("uid") or ""
-    if request_review["apiVersion"].endswith("/v1") and uid != request_uid:
+    if is_strict and uid != request_uid:
         raise failed(subject, f'expected response.uid="{request_uid}", got "{uid}"')
     result = trees.members(response, "result")
     if result.get("status") != "Success":
@@ -96,16 +100,14 @@ def _check_object(before: Json, after: Any, desired: str, index: int, *, is_list
     if (kind := trees.text(after, "kind")) != before["kind"]:
         return f"{item}: invalid kind (expected {before['kind']}, received {kind})"
     for name in ("name", "namespace", "UID"):
-        old, new = (trees.text(obj, f"metadata.{name.lower()}") for obj in (before, after))
+        old = trees.text(before, f"metadata.{name.lower()}")
+        new = trees.text(after, f"metadata.{name.lower()}")
         if old != new:
             where = item if is_list else "object"
             return f"{where}: must have the same {name}: {old} != {new}"
     if problem := _restore_metadata(before, after):
-        return (
-            f"metadata in {item.removeprefix('converted ')}: {problem}"
-            if is_list
-            else (f"metadata: {problem}")
-        )
+        where = f"metadata in object at index {index}" if is_list else "metadata"
+        return f"{where}: {problem}"
     return ""
 
 
@@ -130,6 +132,7 @@ def _restore_metadata(before: Json, after: Json) -> str:
 
 
 def _check_string_map(name: str, string_map: Any, original: Any) -> str:
+    """Return the error in a converted object's labels or annotations, or "" if they are valid."""
     if not isinstance(string_map, dict):
         return f"invalid metadata.{name} of type {golang.type_of(string_map)} in converted object"
     for key, value in string_map.items():
@@ -144,4 +147,4 @@ def _check_string_map(name: str, string_map: Any, original: Any) -> str:
         else checks.annotation_keys("metadata.annotation", string_map)
     )
     messages = [f"{cause.field}: {cause.message}" for cause in causes]
-    return messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]" if messages else ""
+    return checks.aggregate(messages) if messages else ""

@@ -1,4 +1,7 @@
-"""CRD deletion: the custom resources are deleted first, then the CRD.
+"""The Terminating condition and the cleanup finalizer of a CRD that is being deleted.
+
+The CRD controller deletes the custom resources first, reports its progress in the condition, and
+then removes the finalizer.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/controller/finalizer and
 pkg/registry/customresourcedefinition/etcd.go.
@@ -56,8 +59,8 @@ def with_terminating(status: Mapping[str, object], condition: ConditionText, now
     return {**status, "conditions": updated}
 
 
-def without_finalizer(tree: Json) -> Json:
+def without_finalizer(crd: Json) -> Json:
     """Return a CRD without the cleanup finalizer."""
-    metadata = dict(tree["metadata"])
-    metadata["finalizers"] = [each for each in metadata["finalizers"] if each != FINALIZER]
-    return {**tree, "metadata": metadata}
+    metadata = dict(crd["metadata"])
+    metadata["finalizers"] = [name for name in metadata["finalizers"] if name != FINALIZER]
+    return {**crd, "metadata": metadata}

@@ -1,5 +1,8 @@
 """Validates the defaults in a CRD schema against that schema.
 
+A default within the apiVersion, kind or metadata of an embedded resource must also make a valid
+resource. To check this, a `Wrap` function builds a minimal resource around it.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/defaulting/
 validation.go.
 """
@@ -25,77 +28,79 @@ _TYPE_META: Final = {"apiVersion": "validation/v1", "kind": "Validation"}
 
 
 def validate(field: str, schema: Json, wrap: Wrap | None = None) -> Causes:
-    """Validate the defaults of a schema and its subschemas."""
+    """Validate the defaults of a schema and its subschemas.
+
+    `wrap` is set within the apiVersion, kind and metadata of an embedded resource.
+    """
     default = schema.get("default")
     if default is not None:
-        validator = _in_metadata if wrap is not None else _plain
-        yield from validator(f"{field}.default", schema, default, wrap or _unwrapped)
+        if wrap is None:
+            yield from _validate_default(f"{field}.default", schema, default)
+        else:
+            yield from _validate_metadata_default(f"{field}.default", schema, default, wrap)
     items = schema.get("items")
     if isinstance(items, dict):
         wrap_item = None if wrap is None else lambda value: wrap([value])
         yield from validate(f"{field}.items", items, wrap_item)
-    is_object = bool(schema.get(EMBEDDED))
     for name, child in (schema.get("properties") or {}).items():
-        is_identity = is_object and name in IDENTITY
-        wrapped = (
-            _member(name, _with_type_meta if is_identity else wrap) if is_identity or wrap else None
-        )
-        yield from validate(f"{field}.properties[{name}]", child, wrapped)
-
-
-def _unwrapped(value: Any) -> Any:
-    return value
+        wrap_child = None
+        if schema.get(EMBEDDED) and name in IDENTITY:
+            wrap_child = _field_wrapper(name, _with_type_meta)
+        elif wrap is not None:
+            wrap_child = _field_wrapper(name, wrap)
+        yield from validate(f"{field}.properties[{name}]", child, wrap_child)
 
 
 def _with_type_meta(value: Json) -> Json:
     return {**_TYPE_META, **value}
 
 
-def _member(name: str, wrap: Wrap | None) -> Wrap:
-    outer = wrap or _unwrapped
-    return lambda value: outer({name: value})
+def _field_wrapper(name: str, wrap_parent: Wrap) -> Wrap:
+    return lambda value: wrap_parent({name: value})
 
 
-def _plain(field: str, schema: Json, default: Any, wrap: Wrap) -> Causes:
-    coerced = _coerced(schema, default)
-    if any(not each.fault for each in coerced):
+def _validate_default(field: str, schema: Json, default: Any) -> Causes:
+    violations = _pruning_violations(schema, default)
+    if any(not violation.fault for violation in violations):
         yield checks.invalid(field, default, "must not have unknown fields")
     errors = [
-        checks.invalid(f"{field}.{each.path}", each.value, each.fault)
-        for each in coerced
-        if each.fault
+        checks.invalid(f"{field}.{violation.path}", violation.value, violation.fault)
+        for violation in violations
+        if violation.fault
     ]
-    yield from (
-        errors or _embedded(schema, default, field) or faults.faults(schema, default, at=field)
-    )
+    if not errors:
+        errors = _embedded_resource_errors(schema, default, field)
+    if not errors:
+        errors = faults.faults(schema, default, at=field)
+    yield from errors
 
 
-def _in_metadata(field: str, schema: Json, default: Any, wrap: Wrap) -> Causes:
+def _validate_metadata_default(field: str, schema: Json, default: Any, wrap: Wrap) -> Causes:
     embedded_schema = {"type": "object", EMBEDDED: True, coercion.PRESERVE: True}
     obj = wrap(default)
-    errors = [
-        coercion.format_violation(each) for each in _coerced(embedded_schema, obj) if each.fault
-    ]
-    errors = errors or [
-        f"{each.field}: {each.message}" for each in _embedded(embedded_schema, obj, "")
-    ]
+    violations = _pruning_violations(embedded_schema, obj)
+    errors = [coercion.format_violation(violation) for violation in violations if violation.fault]
+    if not errors:
+        causes = _embedded_resource_errors(embedded_schema, obj, "")
+        errors = [f"{cause.field}: {cause.message}" for cause in causes]
     if errors:
         yield checks.invalid(field, default, f"must result in valid metadata: {errors[0]}")
     else:
         yield from faults.faults(schema, default, at=field)
 
 
-def _coerced(schema: Json, value: Any) -> list[Violation]:
+def _pruning_violations(schema: Json, value: Any) -> list[Violation]:
+    """Prune a copy of a value, and return its unknown fields and malformed metadata."""
     violations: list[Violation] = []
-    coerce = coercion.compiled(schema, _ONLY_PRUNES)
+    coerce = coercion.compile_schema(schema, _ONLY_PRUNES)
     if coerce is not None:
         coerce(orjson.loads(orjson.dumps(value)), violations)
     return violations
 
 
-def _embedded(schema: Json, value: Any, field: str) -> list[Cause]:
+def _embedded_resource_errors(schema: Json, value: Any, field: str) -> list[Cause]:
     causes: list[Cause] = []
-    check = list_and_embedded_checks.embedded(schema)
+    check = list_and_embedded_checks.compile_embedded(schema)
     if check is not None:
         check(value, field, causes)
     return causes

@@ -18,7 +18,7 @@ from . import approval
 from .versions import Versions
 
 if TYPE_CHECKING:
-    from .versions import Versions, WebhookConverter
+    from .versions import WebhookConverter
 
 GROUP: Final = "apiextensions.k8s.io"
 PLURAL: Final = "customresourcedefinitions"
@@ -41,12 +41,12 @@ class Names:
     def of(cls, names: Mapping[str, Any]) -> "Names":
         """Read `spec.names` or `status.acceptedNames`."""
         return cls(
-            names.get("plural") or "",
-            names.get("singular") or "",
-            names.get("kind") or "",
-            names.get("listKind") or "",
-            tuple(names.get("shortNames") or ()),
-            tuple(names.get("categories") or ()),
+            plural=names.get("plural") or "",
+            singular=names.get("singular") or "",
+            kind=names.get("kind") or "",
+            list_kind=names.get("listKind") or "",
+            short_names=tuple(names.get("shortNames") or ()),
+            categories=tuple(names.get("categories") or ()),
         )
 
 
@@ -92,13 +92,13 @@ class Definition:
     )
 
     def __init__(self, raw: bytes, revision: int, before: "Definition | None" = None) -> None:
-        """`before` is the previous revision of the CRD, if any."""
+        """Parse a CRD as stored at `revision`. `before` is its previous revision, if any."""
         tree: Json = orjson.loads(raw)
         metadata = tree["metadata"]
         spec = tree["spec"]
         status = tree.get("status") or {}
         self.raw = raw
-        """Its JSON, shared with the cache."""
+        """The CRD's JSON, shared with the watch cache."""
         self.revision = revision
         self.name: str = metadata["name"]
         self.uid: str = metadata.get("uid", "")
@@ -118,11 +118,13 @@ class Definition:
         self.changed_at = revision
         """Objects written after this revision conform to the current schemas."""
         if before is not None and before.uid == self.uid:
-            # earlier releases bump the generation when they mark a CRD for deletion
-            is_marked = self.is_deleted and not before.is_deleted
-            if self.generation - before.generation in (0, is_marked):
+            # Earlier releases bump the generation when they mark a CRD for deletion.
+            is_newly_deleted = self.is_deleted and not before.is_deleted
+            increase = self.generation - before.generation
+            is_spec_unchanged = increase == 0 or (increase == 1 and is_newly_deleted)
+            if is_spec_unchanged:
                 self.changed_at = before.changed_at
-        self.versions = tuple(_version(each) for each in spec["versions"])
+        self.versions = tuple(_parse_version(version) for version in spec["versions"])
         self.uses_webhook = (spec.get("conversion") or {}).get("strategy") == "Webhook"
         """Whether the conversion strategy is Webhook."""
         self.converter: WebhookConverter | None = None
@@ -146,7 +148,7 @@ class Definition:
     @property
     def stored(self) -> Version:
         """The storage version."""
-        return next(each for each in self.versions if each.is_stored)
+        return next(version for version in self.versions if version.is_stored)
 
     @property
     def objects(self) -> "Versions":
@@ -168,7 +170,7 @@ class Definition:
         return parsed
 
 
-def _version(version: Json) -> Version:
+def _parse_version(version: Json) -> Version:
     subresources = version.get("subresources") or {}
     return Version(
         version["name"],
@@ -178,7 +180,7 @@ def _version(version: Json) -> Version:
         deprecation=version.get("deprecationWarning") or "",
         columns=tuple(version.get("additionalPrinterColumns") or ()),
         selectable=tuple(
-            each["jsonPath"].removeprefix(".") for each in version.get("selectableFields") or ()
+            field["jsonPath"].removeprefix(".") for field in version.get("selectableFields") or ()
         ),
         has_status=subresources.get("status") is not None,
         scale=subresources.get("scale"),

@@ -12,15 +12,19 @@ from .definition import Definition
 
 def warning(definition: Definition, resource: Resource) -> str:
     """Return the warning of a version, "" if it is not deprecated."""
-    version = next(each for each in definition.versions if each.name == resource.version)
+    version = next(
+        candidate for candidate in definition.versions if candidate.name == resource.version
+    )
     if not version.is_deprecated:
         return ""
     if version.deprecation:
         return version.deprecation
     newer = [
-        each.name
-        for each in definition.versions
-        if each.is_served and not each.is_deprecated and rank(each.name) < rank(version.name)
+        candidate.name
+        for candidate in definition.versions
+        if candidate.is_served
+        and not candidate.is_deprecated
+        and rank(candidate.name) < rank(version.name)
     ]
     text = f"{resource.api_version} {resource.kind} is deprecated"
     if not newer:

@@ -11,7 +11,7 @@ from pybernetes.schema.published import Published
 from pybernetes.schema.scheme import ResourceType, Scheme
 
 from .kind import CustomResource
-from .openapi import published
+from .openapi import published_kinds
 
 _FORMAT_VERSION: Final = "1"
 """Format version: bump it when the same CRDs produce a different document."""
@@ -27,20 +27,20 @@ class Served(Protocol):
 
 def resources(resource_types: Served) -> Iterator[CustomResource]:
     """Yield the custom resources that are served."""
-    return (each for each in resource_types.all() if isinstance(each, CustomResource))
+    return (served for served in resource_types.all() if isinstance(served, CustomResource))
 
 
 def by_version(resource_types: Served) -> Mapping[tuple[str, str], list[CustomResource]]:
     """Return the custom resources by group and version."""
     grouped: dict[tuple[str, str], list[CustomResource]] = {}
-    for each in resources(resource_types):
-        grouped.setdefault((each.resource.group, each.resource.version), []).append(each)
+    for served in resources(resource_types):
+        grouped.setdefault((served.resource.group, served.resource.version), []).append(served)
     return grouped
 
 
 def digest(custom: Iterable[CustomResource]) -> str:
     """Return a hash that changes whenever one of the CRDs does."""
-    definitions = sorted((each.definition.uid, each.definition.generation) for each in custom)
+    definitions = sorted((served.definition.uid, served.definition.generation) for served in custom)
     return hashlib.sha512(f"{_FORMAT_VERSION} {definitions}".encode()).hexdigest().upper()
 
 
@@ -48,9 +48,9 @@ def document(scheme: Scheme, custom: Sequence[CustomResource], group: str, versi
     """Return the OpenAPI document of a group version, including its built-in resources."""
     group_version = (group, version)
     built_in = [
-        each
-        for each in scheme.resources()
-        if (each.resource.group, each.resource.version) == group_version
+        served
+        for served in scheme.resources()
+        if (served.resource.group, served.resource.version) == group_version
     ]
     return openapi.document(scheme_with(scheme.only(built_in), custom), group, version)
 
@@ -59,22 +59,26 @@ def scheme_with(scheme: Scheme, custom: Iterable[CustomResource]) -> Scheme:
     """Return the scheme extended with the custom resources' published OpenAPI types."""
     resource_types: list[ResourceType] = list(scheme.resources())
     kinds: list[Published] = []
-    for each in custom:
-        definition = each.definition
-        version = each.resource.version
-        selectable = next(v.selectable for v in definition.versions if v.name == version)
-        published_schemas = published(each, partial(definition.schema, version), selectable)
-        kinds += published_schemas
+    for served in custom:
+        definition = served.definition
+        version = served.resource.version
+        selectable = next(
+            crd_version.selectable
+            for crd_version in definition.versions
+            if crd_version.name == version
+        )
+        kind, list_kind = published_kinds(served, partial(definition.schema, version), selectable)
+        kinds += (kind, list_kind)
         resource_types.append(
             ResourceType(
-                resource=each.resource,
-                singular=each.singular,
-                short_names=each.short_names,
-                categories=each.categories,
-                verbs=each.verbs,
-                subresources=each.subresources,
-                type=published_schemas[0],
-                list_kind=each.list_kind,
+                resource=served.resource,
+                singular=served.singular,
+                short_names=served.short_names,
+                categories=served.categories,
+                verbs=served.verbs,
+                subresources=served.subresources,
+                type=kind,
+                list_kind=served.list_kind,
             )
         )
     return scheme.only(resource_types, kinds)

@@ -1,8 +1,13 @@
-"""Schema validation errors of custom resources, in Kubernetes' wording.
+"""Produces the schema validation errors of custom resources, in Kubernetes' wording.
 
-If no anyOf or oneOf alternative matches, the errors of the closest one are reported. Ratcheting:
-errors in values that an update leaves unchanged are ignored, where old and new can be correlated
-(object fields and items of map lists).
+This is the slow path: `values` decides quickly whether an object is valid at all.
+
+If no anyOf or oneOf alternative matches, the errors of the closest one are reported. That is the
+one with the highest match count, which grows with every step of validation. The increments follow
+kube-openapi's, so that both pick the same alternative.
+
+Ratcheting: errors in values that an update leaves unchanged are ignored, where old and new can be
+correlated (object fields and items of map lists).
 
 Source: kube-openapi pkg/validation/validate, Kubernetes staging/src/k8s.io/apiextensions-apiserver/
 pkg/apiserver/validation/{validation,ratcheting}.go.
@@ -19,7 +24,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..rules import checks
 from . import formats, numbers
-from .correlation import by_keys, is_same
+from .correlation import is_same, item_finder
 from .json_types import NAMES, allows_type, has_duplicates, is_in_enum, types_of
 
 ABSENT: Final = object()
@@ -33,57 +38,58 @@ ROOT_FIELD: Final = "<nil>"
 class _Result:
     """Errors and a match count, which is used to pick the closest alternative."""
 
-    found: list[Cause] = field(default_factory=list)
+    errors: list[Cause] = field(default_factory=list)
     match_count: int = 0
 
     def add(self, other: "_Result") -> None:
-        self.found += other.found
+        self.errors += other.errors
         self.match_count += other.match_count
 
 
 def faults(schema: Json, value: Any, old: Any = ABSENT, *, at: str = "") -> list[Cause]:
     """Validate a value at the field `at`, or at the object's root if `at` is empty."""
-    return list(dict.fromkeys(_Validator(at).value(schema, value, "", old).found))
+    result = _Validator(at).validate(schema, value, "", old)
+    return list(dict.fromkeys(result.errors))  # without duplicates
 
 
 class _Validator:
     """One validation run. Paths are relative to the schema's root."""
 
-    def __init__(self, at: str) -> None:
-        self._at = at
+    def __init__(self, root_field: str) -> None:
+        self._root_field = root_field
 
-    def value(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
+    def validate(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
         """Validate a value, ignoring its errors if it is unchanged (ratcheting)."""
-        result = self._validate(schema, value, path, old)
-        if result.found and old is not ABSENT and is_same(schema, value, old):
+        result = self._validate_strictly(schema, value, path, old)
+        if result.errors and old is not ABSENT and is_same(schema, value, old):
             return _Result([], result.match_count)
         return result
 
-    def _validate(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
+    def _validate_strictly(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
         result = _Result()
         if value is None:
             if allows_type(schema, None):
                 result.match_count += 1
             else:
-                result.found.append(self._type(path, ",".join(types_of(schema)), "null"))
-            result.found += self._enum(schema, None, path)
+                result.errors.append(self._type_error(path, ",".join(types_of(schema)), "null"))
+            result.errors += self._enum_errors(schema, None, path)
             return result
         if types_of(schema) or formats.of(schema):
             if allows_type(schema, value):
                 result.match_count += 1
             else:
-                result.found.append(self._wrong_type(schema, value, path))
+                result.errors.append(self._wrong_type(schema, value, path))
             result.match_count += 1
-        result.add(self._junctors(schema, value, path, old))
+        result.add(self._validate_junctors(schema, value, path, old))
         result.match_count += 1
-        self._scalar(schema, value, path, result)
+        self._validate_scalar(schema, value, path, result)
         if value.__class__ is list:
-            result.add(self._list(schema, value, path, old))
+            result.add(self._validate_list(schema, value, path, old))
             result.match_count += 1
-        result.found += self._enum(schema, value, path)
+        result.errors += self._enum_errors(schema, value, path)
         result.match_count += 1
         if value.__class__ is dict:
-            result.add(self._object(schema, value, path, old))
+            result.add(self._validate_object(schema, value, path, old))
             result.match_count += 1
         result.match_count += 1
         return result
@@ -91,55 +97,53 @@ class _Validator:
     def _field(self, path: str) -> str:
         path = path.removeprefix(".")
         if not path:
-            return self._at or ROOT_FIELD
-        return f"{self._at}.{path}" if self._at else path
+            return self._root_field or ROOT_FIELD
+        return f"{self._root_field}.{path}" if self._root_field else path
 
     def _invalid(self, path: str, value: Any, detail: str) -> Cause:
         return checks.invalid(self._field(path), value, detail)
 
     def _root_error(self, detail: str) -> Cause:
-        return checks.invalid(self._at or ROOT_FIELD, "", detail)
+        return checks.invalid(self._root_field or ROOT_FIELD, "", detail)
 
-    def _type(self, path: str, expected: str, actual: str) -> Cause:
-        detail = f'{path} in body must be of type {expected}: "{actual}"'
-        message = f'Invalid value: "{actual}": {detail}'
+    def _type_error(self, path: str, expected: str, actual: str) -> Cause:
+        """Return a type error. `actual` is the value's type, or a string in the wrong format."""
+        quoted = _json(actual)
+        message = f"Invalid value: {quoted}: {path} in body must be of type {expected}: {quoted}"
         return Cause(self._field(path), "FieldValueTypeInvalid", message)
 
     def _wrong_type(self, schema: Json, value: Any, path: str) -> Cause:
         format_ = formats.of(schema)
         if format_ and value.__class__ not in (str, list):
             actual = {int: "int64", float: "float64"}.get(value.__class__, "")
-            return self._type(path, format_, actual)
-        return self._type(path, ",".join(types_of(schema)), NAMES[value.__class__])
+            return self._type_error(path, format_, actual)
+        return self._type_error(path, ",".join(types_of(schema)), NAMES[value.__class__])
 
-    def _enum(self, schema: Json, value: Any, path: str) -> list[Cause]:
+    def _enum_errors(self, schema: Json, value: Any, path: str) -> list[Cause]:
         allowed = schema.get("enum")
         if not allowed or is_in_enum(value, allowed):
             return []
-        allowed_texts = [each if each.__class__ is str else _json(each) for each in allowed]
+        allowed_texts = [choice if choice.__class__ is str else _json(choice) for choice in allowed]
         return [checks.not_supported(self._field(path), value, allowed_texts)]
 
-    def _scalar(self, schema: Json, value: Any, path: str, result: _Result) -> None:
+    def _validate_scalar(self, schema: Json, value: Any, path: str, result: _Result) -> None:
         if value.__class__ is str:
-            result.found += self._string(schema, value, path)
+            result.errors += self._string_errors(schema, value, path)
             result.match_count += 1
             format_ = formats.of(schema)
             if format_ and format_ not in ("int32", "int64", "float", "double"):
                 if not formats.matches(format_, value):
-                    result.found.append(self._type_of_text(path, format_, value))
+                    result.errors.append(self._type_error(path, format_, value))
                 result.match_count += 1
         elif value.__class__ in (int, float):
-            for detail, is_own in numbers.faults(schema, value, path):
-                cause = self._invalid(path, value, detail) if is_own else self._root_error(detail)
-                result.found.append(cause)
+            for error in numbers.faults(schema, value, path):
+                if error.is_at_root:
+                    result.errors.append(self._root_error(error.detail))
+                else:
+                    result.errors.append(self._invalid(path, value, error.detail))
             result.match_count += 2
 
-    def _type_of_text(self, path: str, expected: str, text: str) -> Cause:
-        quoted = _json(text)
-        message = f"Invalid value: {quoted}: {path} in body must be of type {expected}: {quoted}"
-        return Cause(self._field(path), "FieldValueTypeInvalid", message)
-
-    def _string(self, schema: Json, value: str, path: str) -> list[Cause]:
+    def _string_errors(self, schema: Json, value: str, path: str) -> list[Cause]:
         max_length = schema.get("maxLength")
         min_length = schema.get("minLength")
         if max_length is not None and len(value) > max_length:
@@ -157,94 +161,106 @@ class _Validator:
             pattern = f"{pattern}, but pattern is invalid: {error}"
         return [self._invalid(path, value, f"{path} in body should match '{pattern}'")]
 
-    def _list(self, schema: Json, value: list[Any], path: str, old: Any) -> _Result:
+    def _validate_list(self, schema: Json, value: list[Any], path: str, old: Any) -> _Result:
         result = _Result(match_count=1)
-        items, maximum, minimum = (schema.get(key) for key in ("items", "maxItems", "minItems"))
+        items = schema.get("items")
+        maximum = schema.get("maxItems")
+        minimum = schema.get("minItems")
         if isinstance(items, dict):
-            find = by_keys(schema, old) if old.__class__ is list else None
+            find = item_finder(schema, old) if old.__class__ is list else None
             for index, item in enumerate(value):
                 before = None if find is None else find(item)
                 old_value = ABSENT if before is None else before
-                result.add(self.value(items, item, f"{path}[{index}]", old_value))
+                result.add(self.validate(items, item, f"{path}[{index}]", old_value))
         if minimum is not None and len(value) < minimum:
             detail = f"{path} in body should have at least {minimum} items"
-            result.found.append(self._invalid(path, len(value), detail))
+            result.errors.append(self._invalid(path, len(value), detail))
         if maximum is not None and len(value) > maximum:
-            result.found.append(checks.too_many(self._field(path), len(value), maximum))
+            result.errors.append(checks.too_many(self._field(path), len(value), maximum))
         if schema.get("uniqueItems") and has_duplicates(value):
             detail = f"{path} in body shouldn't contain duplicates"
-            result.found.append(self._invalid(path, "", detail))
+            result.errors.append(self._invalid(path, "", detail))
         return result
 
-    def _object(self, schema: Json, value: Json, path: str, old: Any) -> _Result:
+    def _validate_object(self, schema: Json, value: Json, path: str, old: Any) -> _Result:
         result = _Result()
         minimum = schema.get("minProperties")
         maximum = schema.get("maxProperties")
         if minimum is not None and len(value) < minimum:
             detail = f"{path} in body should have at least {minimum} properties"
-            result.found.append(self._invalid(path, len(value), detail))
+            result.errors.append(self._invalid(path, len(value), detail))
         if maximum is not None and len(value) > maximum:
-            result.found.append(checks.too_many(self._field(path), len(value), maximum))
+            result.errors.append(checks.too_many(self._field(path), len(value), maximum))
         properties = schema.get("properties") or {}
         additional = schema.get("additionalProperties")
         before = old if old.__class__ is dict else {}
         for key, item in value.items():
             old_value = before.get(key, ABSENT)
-            if not path and not self._at and key in ("apiVersion", "kind"):
+            if not path and not self._root_field and key in ("apiVersion", "kind"):
                 old_value = ABSENT  # old and new have been converted to the same version
             if key in properties:
                 child_path = f"{path}.{key}" if path else key
-                result.add(self.value(properties[key], item, child_path, old_value))
+                result.add(self.validate(properties[key], item, child_path, old_value))
             elif isinstance(additional, dict):
-                result.add(self.value(additional, item, f"{path}.{key}", old_value))
+                result.add(self.validate(additional, item, f"{path}.{key}", old_value))
             elif additional is False:
                 detail = f"{path}.{key} in body is a forbidden property"
-                result.found.append(self._invalid(path, key, detail))
-        result.found += [
+                result.errors.append(self._invalid(path, key, detail))
+        result.errors += [
             checks.required(self._field(f"{path}.{key}"))
             for key in schema.get("required") or ()
             if key not in value
         ]
         return result
 
-    def _junctors(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
+    def _validate_junctors(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
+        """Validate a value against anyOf, oneOf, allOf and not."""
         result = _Result(match_count=1)
         quoted = _json(path)
         if schema.get("anyOf"):
-            results = [self._validate(each, value, path, old) for each in schema["anyOf"]]
-            matching = [each for each in results if not each.found]
+            results = [
+                self._validate_strictly(branch, value, path, old) for branch in schema["anyOf"]
+            ]
+            matching = [outcome for outcome in results if not outcome.errors]
             if not matching:
                 detail = f"{quoted} must validate at least one schema (anyOf)"
-                result.found.append(self._root_error(detail))
-            result.add(matching[0] if matching else _best(results))
+                result.errors.append(self._root_error(detail))
+            result.add(matching[0] if matching else _closest(results))
         if schema.get("oneOf"):
-            results = [self._validate(each, value, path, old) for each in schema["oneOf"]]
-            matching = [each for each in results if not each.found]
+            results = [
+                self._validate_strictly(branch, value, path, old) for branch in schema["oneOf"]
+            ]
+            matching = [outcome for outcome in results if not outcome.errors]
             if len(matching) == 1:
                 result.add(matching[0])
             else:
                 many = f"Found {len(matching)} valid alternatives"
                 suffix = many if matching else "Found none valid"
                 detail = f"{quoted} must validate one and only one schema (oneOf). {suffix}"
-                result.found.append(self._root_error(detail))
+                result.errors.append(self._root_error(detail))
                 if not matching:
-                    result.add(_best(results))
+                    result.add(_closest(results))
         if schema.get("allOf"):
-            results = [self._validate(each, value, path, old) for each in schema["allOf"]]
-            for each in results:
-                result.add(each)
-            if any(each.found for each in results):
-                none = ". None validated" if all(each.found for each in results) else ""
+            results = [
+                self._validate_strictly(branch, value, path, old) for branch in schema["allOf"]
+            ]
+            for outcome in results:
+                result.add(outcome)
+            if any(outcome.errors for outcome in results):
+                none = ". None validated" if all(outcome.errors for outcome in results) else ""
                 detail = f"{quoted} must validate all the schemas (allOf){none}"
-                result.found.append(self._root_error(detail))
+                result.errors.append(self._root_error(detail))
         forbidden = schema.get("not")
-        if forbidden is not None and not self._validate(forbidden, value, path, old).found:
-            result.found.append(self._root_error(f"{quoted} must not validate the schema (not)"))
+        if (
+            forbidden is not None
+            and not self._validate_strictly(forbidden, value, path, old).errors
+        ):
+            result.errors.append(self._root_error(f"{quoted} must not validate the schema (not)"))
         return result
 
 
-def _best(results: list[_Result]) -> _Result:
-    return max(results, key=lambda each: each.match_count)
+def _closest(results: list[_Result]) -> _Result:
+    return max(results, key=lambda result: result.match_count)
 
 
 def _json(value: Any) -> str:

@@ -27,17 +27,18 @@ _ESCAPES: Final = {
 
 
 def resolve(path: str, schema: Json) -> str | None:
-    """Return the path as errors show it, like `spec.ports[http].number`, or None if it is
-    invalid.
+    """Return a fieldPath as errors show it, such as `spec.ports[http].number`.
+
+    Returns None if it is malformed, or names a field that the schema lacks.
     """
     resolved = ""
-    at = 0
-    while at < len(path):
-        step = _STEP.match(path, at)
+    position = 0
+    while position < len(path):
+        step = _STEP.match(path, position)
         if step is None:
             return None
-        name = _name(step)
-        at = step.end()
+        name = _field_name(step)
+        position = step.end()
         properties = schema.get("properties")
         additional = schema.get("additionalProperties")
         if name is not None and properties and name in properties:
@@ -51,10 +52,11 @@ def resolve(path: str, schema: Json) -> str | None:
     return resolved
 
 
-def _name(step: re.Match[str]) -> str | None:
+def _field_name(step: re.Match[str]) -> str | None:
+    """Return the field name in one step of a path, or None if it has an unknown escape."""
     if step["name"] is not None:
         return step["name"]
     escaped = _ESCAPE.findall(step["quoted"])
     if any(letter not in _ESCAPES for letter in escaped):
         return None
-    return _ESCAPE.sub(lambda found: _ESCAPES[found[1]], step["quoted"])
+    return _ESCAPE.sub(lambda escape: _ESCAPES[escape[1]], step["quoted"])

@@ -24,7 +24,10 @@ _HOSTNAME: Final = (
     r"|([a-zA-Z0-9\p{S}\p{L}](([a-zA-Z0-9-\p{S}\p{L}]{0,61}[a-zA-Z0-9\p{S}\p{L}])?)(\.)){1,}"
     r"([a-zA-Z\p{L}]){2,63})$"
 )
-_TIME: Final = r"([0-9]{2}):([0-9]{2}):([0-9]{2})(.[0-9]+)?(z|([+-][0-9]{2}:[0-9]{2}))"
+_TIME: Final = (
+    r"(?P<hour>[0-9]{2}):(?P<minute>[0-9]{2}):(?P<second>[0-9]{2})"
+    r"(.[0-9]+)?(z|([+-][0-9]{2}:[0-9]{2}))"
+)
 _LABEL: Final = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _CARD: Final = (
     r"(?:4[0-9]{12}(?:[0-9]{3})?|5[1-5][0-9]{14}|6(?:011|5[0-9][0-9])[0-9]{12}|3[47][0-9]{13}"
@@ -49,7 +52,8 @@ def of(schema: Json) -> str:
         type_ = ""
     if type_ in NUMERIC:
         return format_ if format_ in NUMERIC[type_] else ""
-    return format_ if type_ in ("", "string") and format_.replace("-", "") in _CHECKS else ""
+    is_known = format_.replace("-", "") in _CHECKS
+    return format_ if type_ in ("", "string") and is_known else ""
 
 
 def matches(format_: str, text: str) -> bool:
@@ -58,43 +62,47 @@ def matches(format_: str, text: str) -> bool:
     return check is None or check(text)
 
 
-def _fullmatch(pattern: str, flags: int = 0) -> Callable[[str], bool]:
+def _pattern_check(pattern: str, flags: int = 0) -> Callable[[str], bool]:
     compiled = re.compile(pattern, flags)
     return lambda text: compiled.fullmatch(text) is not None
 
 
-def _uuid(version: str = "", variant: str = "") -> Callable[[str], bool]:
-    third, fourth = (f"{first}[0-9a-f]{{{4 - bool(first)}}}" for first in (version, variant))
-    return _fullmatch(
+def _uuid_check(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> Callable[[str], bool]:
+    """Return a UUID check, given patterns for the first digits of the third and fourth groups."""
+    third = version + "[0-9a-f]{3}"
+    fourth = variant + "[0-9a-f]{3}"
+    return _pattern_check(
         f"[0-9a-f]{{8}}-?[0-9a-f]{{4}}-?{third}-?{fourth}-?[0-9a-f]{{12}}", re.IGNORECASE
     )
 
 
-def _ipv4(text: str) -> bool:
+def _is_ipv4(text: str) -> bool:
     """Return whether a string is a dotted IPv4 address; leading zeros are allowed."""
     parts = text.split(".")
     if ":" in text:
-        return len(parts) == 4 and _ipv6(text)
+        return len(parts) == 4 and _is_ipv6(text)
     return len(parts) == 4 and all(
         part.isascii() and part.isdigit() and int(part) <= 255 for part in parts
     )
 
 
-def _ipv6(text: str) -> bool:
+def _is_ipv6(text: str) -> bool:
     try:
         return "%" not in text and ipaddress.ip_address(text).version == 6
     except ValueError:
         return False
 
 
-def _cidr(text: str) -> bool:
+def _is_cidr(text: str) -> bool:
     address, slash, bits = text.partition("/")
     if not slash or not bits.isascii() or not bits.isdigit():
         return False
-    return int(bits) <= 128 if _ipv6(address) else _ipv4(address) and int(bits) <= 32
+    if _is_ipv6(address):
+        return int(bits) <= 128
+    return _is_ipv4(address) and int(bits) <= 32
 
 
-def _hostname(text: str) -> bool:
+def _is_hostname(text: str) -> bool:
     return (
         regexps.compile(_HOSTNAME).search(text) is not None
         and len(text.encode()) <= HOSTNAME_BYTES_MAX
@@ -102,15 +110,15 @@ def _hostname(text: str) -> bool:
     )
 
 
-def _email(text: str) -> bool:
+def _is_email(text: str) -> bool:
     from email.utils import parseaddr
 
-    address = parseaddr(text)[1]
-    local, at, domain = address.rpartition("@")
-    return bool(local and at and domain) and not re.search(r"\s", address)
+    _, address = parseaddr(text)
+    local, at_sign, domain = address.rpartition("@")
+    return bool(local and at_sign and domain) and not re.search(r"\s", address)
 
 
-def _uri(text: str) -> bool:
+def _is_uri(text: str) -> bool:
     """Return whether a string is a URI with a scheme, or an absolute path."""
     from pybernetes.cel.libraries import urls  # lazy: imports all of CEL, and is rarely needed
 
@@ -121,29 +129,27 @@ def _uri(text: str) -> bool:
     return True
 
 
-def _date(text: str) -> bool:
+def _is_date(text: str) -> bool:
+    if not re.fullmatch(r"[0-9]{4}-[0-9]{2}-[0-9]{2}", text):
+        return False
+    if text.startswith("0000"):  # Python's dates have no year 0
+        return True
     try:
-        return re.fullmatch(r"[0-9]{4}-[0-9]{2}-[0-9]{2}", text) is not None and bool(
-            date.fromisoformat(text) if not text.startswith("0000") else True
-        )
+        date.fromisoformat(text)
     except ValueError:
         return False
+    return True
 
 
-def _datetime(text: str) -> bool:
-    day, t, rest = text.lower().partition("t")
-    match = re.fullmatch(_TIME, rest.partition("t")[0])
-    return (
-        bool(t)
-        and _date(day)
-        and match is not None
-        and match[1] <= "23"
-        and match[2] <= "59"
-        and match[3] <= "59"
-    )
+def _is_datetime(text: str) -> bool:
+    day, separator, rest = text.lower().partition("t")
+    time = re.fullmatch(_TIME, rest.partition("t")[0])
+    if not separator or not _is_date(day) or time is None:
+        return False
+    return time["hour"] <= "23" and time["minute"] <= "59" and time["second"] <= "59"
 
 
-def _duration(text: str) -> bool:
+def _is_duration(text: str) -> bool:
     """Return whether a string is a Go duration or contains a Scala duration."""
     try:
         durations.parse(text)
@@ -153,15 +159,16 @@ def _duration(text: str) -> bool:
     return True
 
 
-def _card(text: str) -> bool:
+def _is_credit_card(text: str) -> bool:
     digits = re.sub("[^0-9]+", "", text)
     if not re.fullmatch(_CARD, digits):
         return False
+    # The Luhn checksum: double every second digit from the right, and add up all digits.
     doubled = [int(digit) * (1 + index % 2) for index, digit in enumerate(reversed(digits))]
     return sum(value // 10 + value % 10 for value in doubled) % 10 == 0
 
 
-def _isbn10(text: str) -> bool:
+def _is_isbn10(text: str) -> bool:
     digits = re.sub(r"[\s-]+", "", text)
     if not re.fullmatch("[0-9]{9}[0-9X]", digits):
         return False
@@ -169,45 +176,46 @@ def _isbn10(text: str) -> bool:
     return sum(position * value for position, value in enumerate(values, 1)) % 11 == 0
 
 
-def _isbn13(text: str) -> bool:
+def _is_isbn13(text: str) -> bool:
     digits = re.sub(r"[\s-]+", "", text)
     if not re.fullmatch("[0-9]{13}", digits):
         return False
+    # The digits have the weights 1 and 3 in turn.
     return sum(int(digit) * (1 + index % 2 * 2) for index, digit in enumerate(digits)) % 10 == 0
 
 
-def _named(pattern: str, bytes_max: int) -> Callable[[str], bool]:
-    check = _fullmatch(pattern)
+def _name_check(pattern: str, bytes_max: int) -> Callable[[str], bool]:
+    check = _pattern_check(pattern)
     return lambda text: len(text) <= bytes_max and check(text)
 
 
 _CHECKS: Final[dict[str, Callable[[str], bool]]] = {
-    "bsonobjectid": _fullmatch("[0-9a-fA-F]{24}"),
-    "byte": _fullmatch(
+    "bsonobjectid": _pattern_check("[0-9a-fA-F]{24}"),
+    "byte": _pattern_check(
         "(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{4})"
     ),
-    "cidr": _cidr,
-    "creditcard": _card,
-    "date": _date,
-    "datetime": _datetime,
-    "duration": _duration,
-    "email": _email,
-    "hexcolor": _fullmatch("#?([0-9a-fA-F]{3}|[0-9a-fA-F]{6})"),
-    "hostname": _hostname,
-    "ipv4": _ipv4,
-    "ipv6": _ipv6,
-    "isbn": lambda text: _isbn10(text) or _isbn13(text),
-    "isbn10": _isbn10,
-    "isbn13": _isbn13,
-    "k8slongname": _named(rf"{_LABEL}(\.{_LABEL})*", NAME_BYTES_MAX),
-    "k8sshortname": _named(_LABEL, LABEL_BYTES_MAX),
-    "mac": _fullmatch(_MAC),
+    "cidr": _is_cidr,
+    "creditcard": _is_credit_card,
+    "date": _is_date,
+    "datetime": _is_datetime,
+    "duration": _is_duration,
+    "email": _is_email,
+    "hexcolor": _pattern_check("#?([0-9a-fA-F]{3}|[0-9a-fA-F]{6})"),
+    "hostname": _is_hostname,
+    "ipv4": _is_ipv4,
+    "ipv6": _is_ipv6,
+    "isbn": lambda text: _is_isbn10(text) or _is_isbn13(text),
+    "isbn10": _is_isbn10,
+    "isbn13": _is_isbn13,
+    "k8slongname": _name_check(rf"{_LABEL}(\.{_LABEL})*", NAME_BYTES_MAX),
+    "k8sshortname": _name_check(_LABEL, LABEL_BYTES_MAX),
+    "mac": _pattern_check(_MAC),
     "password": lambda text: True,
-    "rgbcolor": _fullmatch(rf"rgb\(\s*{_BYTE}\s*,\s*{_BYTE}\s*,\s*{_BYTE}\s*\)"),
-    "ssn": _fullmatch("[0-9]{3}[- ][0-9]{2}[- ][0-9]{4}"),
-    "uri": _uri,
-    "uuid": _uuid(),
-    "uuid3": _uuid("3"),
-    "uuid4": _uuid("4", "[89ab]"),
-    "uuid5": _uuid("5", "[89ab]"),
+    "rgbcolor": _pattern_check(rf"rgb\(\s*{_BYTE}\s*,\s*{_BYTE}\s*,\s*{_BYTE}\s*\)"),
+    "ssn": _pattern_check("[0-9]{3}[- ][0-9]{2}[- ][0-9]{4}"),
+    "uri": _is_uri,
+    "uuid": _uuid_check(),
+    "uuid3": _uuid_check("3"),
+    "uuid4": _uuid_check("4", "[89ab]"),
+    "uuid5": _uuid_check("5", "[89ab]"),
 }

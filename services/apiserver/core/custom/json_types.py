@@ -54,7 +54,7 @@ def allows_type(schema: Json, value: Any) -> bool:
 
 
 def is_integral(value: float) -> bool:
-    """Return whether a float is an integer within the exactly representable range."""
+    """Return whether a float is an integer, up to rounding, in the exactly representable range."""
     if not abs(value) <= EXACT_MAX:
         return False
     truncated = float(math.trunc(value))
@@ -63,30 +63,34 @@ def is_integral(value: float) -> bool:
     )
 
 
-def same(left: Any, right: Any) -> bool:
+def is_identical(left: Any, right: Any) -> bool:
     """Compare JSON values strictly: `true`, `1` and `1.0` all differ."""
     if left.__class__ is not right.__class__:
         return False
     if left.__class__ is dict:
-        return left.keys() == right.keys() and all(same(left[key], right[key]) for key in left)
+        return left.keys() == right.keys() and all(
+            is_identical(left[key], right[key]) for key in left
+        )
     if left.__class__ is list:
-        return len(left) == len(right) and all(map(same, left, right))
+        return len(left) == len(right) and all(map(is_identical, left, right))
     return bool(left == right)
 
 
 def has_duplicates(items: list[Any]) -> bool:
     """Return whether a list contains two equal items."""
-    return any(same(item, other) for at, item in enumerate(items) for other in items[:at])
+    return any(
+        is_identical(item, other) for index, item in enumerate(items) for other in items[:index]
+    )
 
 
 def is_in_enum(value: Any, allowed: list[Any]) -> bool:
     """Return whether a value is in an enum; numbers are converted to each entry's type."""
-    for each in allowed:
-        if each is None or value is None:
+    for choice in allowed:
+        if choice is None or value is None:
             continue
-        if value.__class__ in (int, float) and each.__class__ in (int, float):
-            if each.__class__(value) == each:
+        if value.__class__ in (int, float) and choice.__class__ in (int, float):
+            if choice.__class__(value) == choice:
                 return True
-        elif same(value, each):
+        elif is_identical(value, choice):
             return True
     return False

@@ -1,5 +1,8 @@
 """JSONPath for kubectl and printer columns: `.status.conditions[?(@.type=="Ready")].status`.
 
+A path is parsed into steps. Each step is a function from the values that are selected so far to the
+next ones. Evaluation starts with the whole object as the only value.
+
 Source: Kubernetes staging/src/k8s.io/client-go/util/jsonpath.
 """
 
@@ -44,76 +47,79 @@ class JsonPath:
 
     def find(self, tree: Any) -> list[Any]:
         """Return the matching values; missing fields match nothing. Raises JsonPathError."""
-        return _joined(self.steps)([tree])
+        return _chain(self.steps)([tree])
 
 
 @memoized
 def parse(text: str) -> JsonPath:
     """Parse a JSONPath. Raises JsonPathError."""
-    return JsonPath(tuple(_steps(text)))
+    return JsonPath(tuple(_parse_steps(text)))
 
 
-def _steps(text: str) -> Iterator[_Step]:
-    at = 0
-    while at < len(text):
-        char = text[at]
+def _parse_steps(text: str) -> Iterator[_Step]:
+    position = 0
+    while position < len(text):
+        char = text[position]
         if char in " @$":
-            at += 1
-        elif text.startswith("..", at):
+            position += 1
+        elif text.startswith("..", position):
             yield _descendants
-            at += 2
-            if text[at : at + 1].isalnum() or text[at : at + 1] == "_":
-                at, name = _name(text, at)
-                yield _member(name)
+            position += 2
+            if text[position : position + 1].isalnum() or text[position : position + 1] == "_":
+                position, name = _parse_name(text, position)
+                yield _field_step(name)
         elif char == ".":
-            at, name = _name(text, at + 1)
-            yield _all if name == "*" else _member(name)
-        elif text.startswith("[?(", at):
-            match = _match(_FILTER, text, at, "unterminated filter")
-            yield _filter(match[1])
-            at = match.end()
+            position, name = _parse_name(text, position + 1)
+            yield _all_children if name == "*" else _field_step(name)
+        elif text.startswith("[?(", position):
+            match = _expect(_FILTER, text, position, "unterminated filter")
+            yield _parse_filter(match[1])
+            position = match.end()
         elif char == "[":
-            end = text.find("]", at)
+            end = text.find("]", position)
             if end < 0:
                 raise JsonPathError("unterminated array")
-            yield _subscript(text[at + 1 : end])
-            at = end + 1
+            yield _parse_subscript(text[position + 1 : end])
+            position = end + 1
         else:
-            at, value = _constant(text, at)
-            yield _always(value)
+            position, value = _parse_literal(text, position)
+            yield _literal_step(value)
 
 
-def _constant(text: str, at: int) -> tuple[int, Any]:
+def _parse_literal(text: str, position: int) -> tuple[int, Any]:
     """Parse a literal in a filter. Return the position after it, and its value."""
-    if text[at] in "'\"":
-        match = _match(_QUOTED, text, at, "unterminated quoted string")
+    if text[position] in "'\"":
+        match = _expect(_QUOTED, text, position, "unterminated quoted string")
         return match.end(), re.sub(r"\\(.)", r"\1", match[0][1:-1])
-    if found_number := _NUMBER.match(text, at):
+    if number := _NUMBER.match(text, position):
         try:
-            literal = found_number[0]
+            literal = number[0]
             value = float(literal) if "." in literal else int(literal)
         except ValueError:
             raise JsonPathError(f"cannot parse number {literal}") from None
-        return found_number.end(), value
-    end, name = _name(text, at)
+        return number.end(), value
+    end, name = _parse_name(text, position)
     if name not in ("true", "false"):
-        raise JsonPathError(f"unrecognized identifier {name or text[at]}")
+        raise JsonPathError(f"unrecognized identifier {name or text[position]}")
     return end, name == "true"
 
 
-def _match(pattern: re.Pattern[str], text: str, at: int, error_message: str) -> re.Match[str]:
-    match = pattern.match(text, at)
+def _expect(
+    pattern: re.Pattern[str], text: str, position: int, error_message: str
+) -> re.Match[str]:
+    match = pattern.match(text, position)
     if match is None:
         raise JsonPathError(error_message)
     return match
 
 
-def _name(text: str, at: int) -> tuple[int, str]:
-    match = _match(_NAME, text, at, "unrecognized character")
+def _parse_name(text: str, position: int) -> tuple[int, str]:
+    """Parse a field name. Return the position after it, and the name without escapes."""
+    match = _expect(_NAME, text, position, "unrecognized character")
     return match.end(), match[0].replace("\\", "")
 
 
-def _joined(steps: tuple[_Step, ...]) -> _Step:
+def _chain(steps: tuple[_Step, ...]) -> _Step:
     def join(values: list[Any]) -> list[Any]:
         for step in steps:
             values = step(values)
@@ -122,12 +128,14 @@ def _joined(steps: tuple[_Step, ...]) -> _Step:
     return join
 
 
-def _always(value: Any) -> _Step:
-    return lambda found: [value]
+def _literal_step(value: Any) -> _Step:
+    return lambda values: [value]
 
 
-def _member(name: str) -> _Step:
-    return lambda found: [each[name] for each in found if each.__class__ is dict and name in each]
+def _field_step(name: str) -> _Step:
+    return lambda values: [
+        value[name] for value in values if value.__class__ is dict and name in value
+    ]
 
 
 def _children(value: Any) -> list[Any]:
@@ -136,41 +144,42 @@ def _children(value: Any) -> list[Any]:
     return list(value) if value.__class__ in (list, str) else []
 
 
-def _all(values: list[Any]) -> list[Any]:
-    return [part for each in values for part in _children(each)]
+def _all_children(values: list[Any]) -> list[Any]:
+    return [part for value in values for part in _children(value)]
 
 
 def _descendants(values: list[Any]) -> list[Any]:
     """Recursive descent (`..`): return every value that has children, at any depth."""
     result: list[Any] = []
-    pending = [each for each in reversed(values) if each.__class__ is not str]
+    pending = [value for value in reversed(values) if value.__class__ is not str]
     while pending:
-        each = pending.pop()
-        if parts := _children(each):
-            result.append(each)
+        value = pending.pop()
+        if parts := _children(value):
+            result.append(value)
             pending.extend(part for part in reversed(parts) if part.__class__ is not str)
     return result
 
 
-def _subscript(text: str) -> _Step:
+def _parse_subscript(text: str) -> _Step:
     """Parse a bracket expression: field names, indexes or slices."""
     if "," in text:
-        steps = [_subscript(part.strip()) for part in text.split(",")]
-        return lambda found: [each for step in steps for each in step(found)]
+        steps = [_parse_subscript(part.strip()) for part in text.split(",")]
+        return lambda values: [value for step in steps for value in step(values)]
     if member := _MEMBER.fullmatch(text):
-        return _joined(tuple(_steps(f".{member[1]}")))
+        return _chain(tuple(_parse_steps(f".{member[1]}")))
     matched = _SLICE.fullmatch(":" if text == "*" else text)
     if matched is None or not text:
         raise JsonPathError(f"invalid array index {text}")
-    first, end, stride = matched.groups()
-    start = int(first) if first else 0
-    is_index = end is None
-    stop = start + 1 if is_index else int(end) if end else None
+    start_text, stop_text, stride = matched.groups()
+    start = int(start_text) if start_text else 0
+    stop = int(stop_text) if stop_text else None
+    if stop_text is None:  # no colon: a single index
+        stop = start + 1
     step = int(stride) if stride else 1
     if step <= 0:
         raise JsonPathError("step must be > 0")
-    return lambda found: [
-        item for each in found if each is not None for item in _slice(each, start, stop, step)
+    return lambda values: [
+        item for value in values if value is not None for item in _slice(value, start, stop, step)
     ]
 
 
@@ -180,7 +189,7 @@ def _slice(value: Any, start: int, stop: int | None, step: int) -> list[Any]:
     size = len(value)
     first = start + size if start < 0 else start
     last = size if stop is None else stop
-    if last < 0 or (last == 0 and start == -1):
+    if last < 0 or (last == 0 and start == -1):  # the index -1 arrives as the slice -1:0
         last += size
     if first == last:
         return []
@@ -189,24 +198,28 @@ def _slice(value: Any, start: int, stop: int | None, step: int) -> list[Any]:
     return value[first:last:step]
 
 
-def _filter(text: str) -> _Step:
+def _parse_filter(text: str) -> _Step:
+    """Parse the inside of `[?(...)]`: a comparison, or a path that must exist."""
     compared = _COMPARED.fullmatch(text)
     if compared is None:
         path = parse(text)
-        return lambda found: [item for item in _items(found) if _exists(path, item)]
-    left = parse(compared[1])
-    right = parse(compared[3])
-    compare = _COMPARISONS.get(compared[2])
+        return lambda values: [item for item in _list_items(values) if _exists(path, item)]
+    left_text, operator, right_text = compared.groups()
+    left = parse(left_text)
+    right = parse(right_text)
+    compare = _COMPARISONS.get(operator)
     if compare is None:
-        raise JsonPathError(f"unrecognized filter operator {compared[2]}")
-    return lambda found: [item for item in _items(found) if _compare(compare, left, right, item)]
+        raise JsonPathError(f"unrecognized filter operator {operator}")
+    return lambda values: [
+        item for item in _list_items(values) if _compare(compare, left, right, item)
+    ]
 
 
-def _items(values: list[Any]) -> Iterator[Any]:
-    for each in values:
-        if each.__class__ is not list:
+def _list_items(values: list[Any]) -> Iterator[Any]:
+    for value in values:
+        if value.__class__ is not list:
             raise JsonPathError("is not array or slice and cannot be filtered")
-        yield from each
+        yield from value
 
 
 def _exists(path: JsonPath, item: Any) -> bool:
@@ -216,7 +229,7 @@ def _exists(path: JsonPath, item: Any) -> bool:
         return False
 
 
-def _value(path: JsonPath, item: Any) -> list[Any]:
+def _find_at_most_one(path: JsonPath, item: Any) -> list[Any]:
     values = path.find(item)
     if len(values) > 1:
         raise JsonPathError("can only compare one element at a time")
@@ -226,11 +239,11 @@ def _value(path: JsonPath, item: Any) -> list[Any]:
 def _compare(
     compare: Callable[[Any, Any], bool], left: JsonPath, right: JsonPath, item: Any
 ) -> bool:
-    one = _value(left, item)
-    other = _value(right, item)
-    if not one or not other:
+    left_values = _find_at_most_one(left, item)
+    right_values = _find_at_most_one(right, item)
+    if not left_values or not right_values:
         return False
     try:
-        return compare(one[0], other[0])
+        return compare(left_values[0], right_values[0])
     except TypeError:
         raise JsonPathError("incompatible types for comparison") from None

@@ -1,4 +1,8 @@
-"""One version of a CRD as a kind that the generic request handlers can serve."""
+"""One version of a CRD as a kind that the generic request handlers can serve.
+
+The functions below convert objects between that version and the storage version. They raise
+`Unconverted` if a conversion webhook must be called first; the caller then calls it and retries.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -40,15 +44,15 @@ def served_by(definition: Definition) -> Iterator[CustomResource]:
     """Yield the served versions of a CRD, under its accepted names."""
     for version in definition.versions:
         if version.is_served:
-            yield _of_version(definition, version)
+            yield _custom_resource(definition, version)
 
 
 def stored_by(definition: Definition) -> CustomResource:
     """Return the storage version, whether it is served or not."""
-    return _of_version(definition, definition.stored)
+    return _custom_resource(definition, definition.stored)
 
 
-def _of_version(definition: Definition, version: Version) -> CustomResource:
+def _custom_resource(definition: Definition, version: Version) -> CustomResource:
     names = definition.accepted
 
     def resource_in(version: Version) -> Resource:
@@ -105,6 +109,7 @@ def from_storage(obj: Json, served: CustomResource) -> Json:
     Raises Unconverted.
     """
     objects = served.definition.objects
+    # An object that was written before the CRD last changed may not conform to its schema.
     if int(trees.text(obj, "metadata.resourceVersion") or 0) <= served.definition.changed_at:
         objects.restore(obj)
     return objects.converted(obj, served.resource.api_version)
@@ -117,7 +122,9 @@ def in_version(obj: Json, version: str, served: CustomResource) -> tuple[Type, J
     """
     group, _, name = version.rpartition("/")
     definition = served.definition
-    if group != definition.group or all(each.name != name for each in definition.versions):
+    if group != definition.group or all(
+        candidate.name != name for candidate in definition.versions
+    ):
         return None
     resource = replace(served.resource, version=name)
     type_ = CustomType(resource, lambda: definition.objects.handling(name))

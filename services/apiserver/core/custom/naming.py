@@ -6,7 +6,7 @@ naming_controller.go and pkg/controller/establish.
 
 import base64
 from collections import Counter, defaultdict
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container
 from datetime import datetime
 from typing import Final
 
@@ -14,13 +14,12 @@ from pybernetes.machinery import conditions
 from pybernetes.machinery.resource import Json
 
 from .. import trees
+from ..rules import checks
 from ..rules.certificate_rules import chain_fault
 from . import approval
 from .definition import Definition, Names
 
 BUNDLE: Final = "spec.conversion.webhook.clientConfig.caBundle"
-_OF_RESOURCES: Final = (("plural", "Plural"), ("singular", "Singular"))
-_OF_KINDS: Final = (("kind", "Kind"), ("listKind", "ListKind"))
 
 
 class NamesInUse:
@@ -30,6 +29,7 @@ class NamesInUse:
         self._resources: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self._kinds: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self._refused: defaultdict[str, dict[str, None]] = defaultdict(dict)
+        """For each group, the CRDs with name conflicts, as an ordered set."""
 
     def change(self, group: str, names: Names, by: int) -> None:
         """Add (`by` = 1) or remove (`by` = -1) a CRD's names."""
@@ -77,35 +77,35 @@ def is_settled(definition: Definition) -> bool:
     return (condition.get("reason"), condition.get("message")) == (reason, message)
 
 
-def compute_status(tree: Json, used: tuple[Container[str], Container[str]], now: datetime) -> Json:
-    """Compute a CRD's status, given the names in use."""
-    requested = trees.members(tree, "spec.names")
-    status = dict(trees.members(tree, "status"))
+def compute_status(crd: Json, used: tuple[Container[str], Container[str]], now: datetime) -> Json:
+    """Compute a CRD's status. `used` is what `NamesInUse.of` returns for its group."""
+    requested = trees.members(crd, "spec.names")
+    status = dict(trees.members(crd, "status"))
     current = trees.members(status, "acceptedNames")
-    accepted, conflict = _accepted(requested, current, *used)
+    accepted, conflict = _accept_names(requested, current, *used)
     status["acceptedNames"] = accepted
     updated: list[Json] = trees.items(status, "conditions")
     reason, message = conflict or ("NoConflicts", "no conflicts found")
-    names = "False" if conflict else "True"
+    names_accepted = "False" if conflict else "True"
     updated = conditions.put(
-        updated, "NamesAccepted", names, now=now, reason=reason, message=message
+        updated, "NamesAccepted", names_accepted, now=now, reason=reason, message=message
     )
     if not conditions.is_true(updated, "Established"):
-        state = names
+        state = names_accepted
         reason = "InitialNamesAccepted"
         message = "the initial names have been accepted"
         if conflict:
             reason = "NotAccepted"
             message = "not all names are accepted"
-        elif bundle_fault(tree):
+        elif bundle_fault(crd):
             state = "False"
             reason = "InvalidCABundle"
             message = "The conversion webhook CABundle is invalid"
         updated = conditions.put(
             updated, "Established", state, now=now, reason=reason, message=message
         )
-    if approval.is_protected(trees.text(tree, "spec.group")):
-        state, reason, message = approval.approval_condition(trees.annotations_of(tree))
+    if approval.is_protected(trees.text(crd, "spec.group")):
+        state, reason, message = approval.approval_condition(trees.annotations_of(crd))
         updated = conditions.put(
             updated, approval.CONDITION, state, now=now, reason=reason, message=message
         )
@@ -113,43 +113,43 @@ def compute_status(tree: Json, used: tuple[Container[str], Container[str]], now:
     return status
 
 
-def bundle_fault(tree: Json) -> str:
-    """Return what is wrong with the CA bundle of a CRD's conversion webhook, if it has one."""
-    return chain_fault(base64.b64decode(trees.text(tree, BUNDLE)))
+def bundle_fault(crd: Json) -> str:
+    """Return the error in the CA bundle of a CRD's conversion webhook, or "" if there is none."""
+    return chain_fault(base64.b64decode(trees.text(crd, BUNDLE)))
 
 
-def _accepted(
+def _accept_names(
     requested: Json, current: Json, resources: Container[str], kinds: Container[str]
 ) -> tuple[Json, tuple[str, str] | None]:
-    """Return the new acceptedNames, and the reason and message of the last conflict."""
-    result = dict(current)
-    conflict: tuple[str, str] | None = None
-    for used, keys in ((resources, _OF_RESOURCES), (kinds, _OF_KINDS)):
-        for key, label in keys:
-            name = requested.get(key) or ""
-            if name != current.get(key) and name in used:
-                conflict = (f"{label}Conflict", _in_use(name))
-            else:
-                result[key] = name
-        if used is resources:
-            short_names = trees.items(requested, "shortNames")
-            conflicts = list(_conflicts(short_names, trees.items(current, "shortNames"), resources))
-            if conflicts:
-                text = conflicts[0] if len(conflicts) == 1 else f"[{', '.join(conflicts)}]"
-                conflict = ("ShortNamesConflict", text)
-            else:
-                result["shortNames"] = short_names
-    result["categories"] = trees.items(requested, "categories")
-    return {key: value for key, value in result.items() if value}, conflict
+    """Return the new acceptedNames, and the reason and message of the last conflict, if any.
+
+    Where a requested name is in use by another CRD, the current name stays.
+    """
+    accepted = dict(current)
+    conflicts: list[tuple[str, str]] = []
+
+    def accept(key: str, used: Container[str], conflict_reason: str) -> None:
+        name = requested.get(key) or ""
+        if name != current.get(key) and name in used:
+            conflicts.append((conflict_reason, _in_use_message(name)))
+        else:
+            accepted[key] = name
+
+    accept("plural", resources, "PluralConflict")
+    accept("singular", resources, "SingularConflict")
+    short_names = trees.items(requested, "shortNames")
+    added = [name for name in short_names if name not in trees.items(current, "shortNames")]
+    messages = [_in_use_message(name) for name in added if name in resources]
+    if messages:
+        conflicts.append(("ShortNamesConflict", checks.aggregate(messages)))
+    else:
+        accepted["shortNames"] = short_names
+    accept("kind", kinds, "KindConflict")
+    accept("listKind", kinds, "ListKindConflict")
+    accepted["categories"] = trees.items(requested, "categories")
+    last_conflict = conflicts[-1] if conflicts else None
+    return {key: value for key, value in accepted.items() if value}, last_conflict
 
 
-def _conflicts(
-    requested: Sequence[str], current: Sequence[str], used: Container[str]
-) -> Iterator[str]:
-    for name in requested:
-        if name not in current and name in used:
-            yield _in_use(name)
-
-
-def _in_use(name: str) -> str:
+def _in_use_message(name: str) -> str:
     return f'"{name}" is already in use'

@@ -4,7 +4,7 @@ Source: kube-openapi pkg/validation/validate/{validator,values}.go.
 """
 
 import struct
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pybernetes.machinery.resource import Json
 
@@ -12,66 +12,81 @@ from . import formats
 from .json_types import is_integral, types_of
 
 _BITS: Final = {"int32": 31, "int64": 63, "": 63}
+"""The bits of each integer format, without the sign."""
 
 
-def faults(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
-    """Return a number's errors, each with whether it is about the value itself.
+class NumberError(NamedTuple):
+    """A violated numeric constraint."""
 
-    The other errors are about the schema, such as a fractional limit on an integer.
+    detail: str
+    is_at_root: bool = False
+    """Whether it is reported for the whole object instead of the field.
+
+    This is so if the value or a constraint does not fit the type, such as a fractional limit on
+    an integer.
     """
-    violations: list[tuple[str, bool]] = []
-    if error := _out_of_range(schema, value, "Checked", path):
-        violations.append((error, False))
-    violations += _multiple(schema, value, path)
-    violations += _limit(schema, value, path, "minimum")
-    violations += _limit(schema, value, path, "maximum")
-    return violations
 
 
-def _limit(schema: Json, value: Any, path: str, key: str) -> list[tuple[str, bool]]:
+def faults(schema: Json, value: Any, path: str) -> list[NumberError]:
+    """Return the errors of the number at `path`; none if it is valid."""
+    errors: list[NumberError] = []
+    if type_error := _type_error(schema, value, "Checked", path):
+        errors.append(NumberError(type_error, is_at_root=True))
+    errors += _multiple_of_errors(schema, value, path)
+    errors += _limit_errors(schema, value, path, "minimum")
+    errors += _limit_errors(schema, value, path, "maximum")
+    return errors
+
+
+def _limit_errors(schema: Json, value: Any, path: str, key: str) -> list[NumberError]:
     limit = schema.get(key)
     if limit is None:
         return []
-    is_exclusive = schema.get(f"exclusive{key.capitalize()}")
-    error = _out_of_range(schema, limit, f"{key.capitalize()} boundary", path)
-    if value.__class__ is int and not error:
+    errors = []
+    if type_error := _type_error(schema, limit, f"{key.capitalize()} boundary", path):
+        errors.append(NumberError(type_error, is_at_root=True))
+    elif value.__class__ is int:
         limit = int(limit)
+    is_exclusive = schema.get(f"exclusive{key.capitalize()}")
     is_beyond = value > limit if key == "maximum" else value < limit
-    violations = [(error, False)] if error else []
     if is_beyond or (is_exclusive and value == limit):
         side = "less" if key == "maximum" else "greater"
         rule = f"{side} than" if is_exclusive else f"{side} than or equal to"
-        violations.append((f"{path} in body should be {rule} {format_number(limit)}", True))
-    return violations
+        errors.append(NumberError(f"{path} in body should be {rule} {format_number(limit)}"))
+    return errors
 
 
-def _multiple(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
+def _multiple_of_errors(schema: Json, value: Any, path: str) -> list[NumberError]:
     factor = schema.get("multipleOf")
     if factor is None:
         return []
-    error = _out_of_range(schema, factor, "MultipleOf", path)
-    violations = [(error, False)] if error else []
-    if value.__class__ is int and not error:
+    errors = []
+    if type_error := _type_error(schema, factor, "MultipleOf", path):
+        errors.append(NumberError(type_error, is_at_root=True))
+    elif value.__class__ is int:
         factor = int(factor)
     if factor <= 0:
-        message = f"factor MultipleOf declared for {path} must be positive: {format_number(factor)}"
-        violations.append((message, True))
-    elif factor.__class__ is int and value.__class__ is int:
-        if value % factor:
-            violations.append((f"{path} in body should be a multiple of {factor}", True))
-    elif not is_integral(1 / factor * value if factor < 1 else value / factor):
-        violations.append((f"{path} in body should be a multiple of {format_number(factor)}", True))
-    return violations
+        detail = f"factor MultipleOf declared for {path} must be positive: {format_number(factor)}"
+        return [*errors, NumberError(detail)]
+    if factor.__class__ is int and value.__class__ is int:
+        is_multiple = value % factor == 0
+    else:
+        quotient = 1 / factor * value if factor < 1 else value / factor
+        is_multiple = is_integral(quotient)
+    if not is_multiple:
+        detail = f"{path} in body should be a multiple of {format_number(factor)}"
+        errors.append(NumberError(detail))
+    return errors
 
 
-def _out_of_range(schema: Json, value: Any, label: str, path: str) -> str:
+def _type_error(schema: Json, value: Any, label: str, path: str) -> str:
     """Return the error for a number that does not fit the type and format, or ""."""
     types = types_of(schema)
     format_ = formats.of(schema)
     if len(types) != 1 or types[0] not in ("integer", "number"):
         return ""
     if types[0] == "number":
-        fits = format_ != "float" or _fits_float(value)
+        fits = format_ != "float" or _fits_float32(value)
     else:
         bits = _BITS[format_]
         fits = float(value).is_integer() and -(1 << bits) <= value < (1 << bits)
@@ -81,7 +96,7 @@ def _out_of_range(schema: Json, value: Any, label: str, path: str) -> str:
     return f"{label} value must be of type {types[0]} {format_text} in {path}"
 
 
-def _fits_float(value: Any) -> bool:
+def _fits_float32(value: Any) -> bool:
     try:
         struct.pack("f", value)
     except OverflowError:

@@ -24,7 +24,7 @@ _MODEL: Final = "core.v1.ConfigMap"
 """The kind from which the standard apiVersion, kind and metadata fields are copied."""
 
 
-def published(
+def published_kinds(
     served: ResourceType, read: Callable[[], Json], selectable: tuple[str, ...] = ()
 ) -> tuple[Published, Published]:
     """Return the published kind and list kind; `read` returns a fresh copy of the schema."""
@@ -42,30 +42,30 @@ def published(
             ]
         return kind_schema
 
-    def item() -> Json:
-        return _object(_unfolded(read())) | extensions(resource.kind)
+    def v3_schema() -> Json:
+        return _with_standard_properties(_expand_extensions(read())) | extensions(resource.kind)
 
-    def simple_item() -> Json:
+    def v2_schema() -> Json:
         schema = read()
         if schema.get(PRESERVE):
             return {"type": "object"} | extensions(resource.kind)
-        return _object(_to_v2(schema)) | extensions(resource.kind)
+        return _with_standard_properties(_to_v2(schema)) | extensions(resource.kind)
 
-    def listed() -> Json:
-        return _list(served, kind) | extensions(served.list_kind)
+    def list_schema() -> Json:
+        return _schema_of_list(served, kind) | extensions(served.list_kind)
 
-    fields = {"metadata": _field("metadata")}
-    kind = Published(group, version, resource.kind, fields, item, simple_item)
+    fields = {"metadata": _standard_field("metadata")}
+    kind = Published(group, version, resource.kind, fields, v3_schema, v2_schema)
     list_fields = {"metadata": scheme.load().types[f"{_MODEL}List"].fields["metadata"]}
-    list_kind = Published(group, version, served.list_kind, list_fields, listed, listed)
+    list_kind = Published(group, version, served.list_kind, list_fields, list_schema, list_schema)
     return kind, list_kind
 
 
-def _field(name: str) -> Field:
+def _standard_field(name: str) -> Field:
     return scheme.load().types[_MODEL].fields[name]
 
 
-def _identity(model: str = _MODEL) -> Json:
+def _standard_properties(model: str = _MODEL) -> Json:
     """Return the properties that every object has."""
     type_ = scheme.load().types[model]
     comments = type_.field_comments
@@ -78,11 +78,11 @@ def _identity(model: str = _MODEL) -> Json:
     }
 
 
-def _object(schema: Json) -> Json:
-    return {**schema, "properties": {**(schema.get("properties") or {}), **_identity()}}
+def _with_standard_properties(schema: Json) -> Json:
+    return {**schema, "properties": {**(schema.get("properties") or {}), **_standard_properties()}}
 
 
-def _list(served: ResourceType, item: Published) -> Json:
+def _schema_of_list(served: ResourceType, item: Published) -> Json:
     items = {
         "type": "array",
         "description": f"The {served.resource.plural}.",
@@ -92,7 +92,7 @@ def _list(served: ResourceType, item: Published) -> Json:
         "type": "object",
         "description": f"A list of {served.resource.kind} objects.",
         "required": ["items"],
-        "properties": {**_identity(f"{_MODEL}List"), "items": items},
+        "properties": {**_standard_properties(f"{_MODEL}List"), "items": items},
     }
 
 
@@ -105,9 +105,9 @@ def _map_subschemas(schema: Json, change: Callable[[Json], Json]) -> None:
         schema["properties"] = {name: change(child) for name, child in schema["properties"].items()}
 
 
-def _unfolded(schema: Json) -> Json:
+def _expand_extensions(schema: Json) -> Json:
     """Expand the x-kubernetes extensions into standard OpenAPI constructs."""
-    _map_subschemas(schema, _unfolded)
+    _map_subschemas(schema, _expand_extensions)
     if schema.get("x-kubernetes-int-or-string"):
         all_of: list[Any] = schema.get("allOf") or []
         is_declared = all_of and all_of[0].get("anyOf") == _INT_OR_STRING
@@ -115,25 +115,27 @@ def _unfolded(schema: Json) -> Json:
             schema["anyOf"] = _INT_OR_STRING
         elif schema["anyOf"] != _INT_OR_STRING and not is_declared:
             schema["allOf"] = [{"anyOf": _INT_OR_STRING}, *all_of]
-    return _embedded(schema)
+    return _expand_embedded(schema)
 
 
-def _embedded(schema: Json) -> Json:
+def _expand_embedded(schema: Json) -> Json:
+    """Declare apiVersion, kind and metadata, if the schema is an embedded resource."""
     if not schema.get(EMBEDDED):
         return schema
     required = [*(schema.get("required") or ())]
     required += [name for name in ("kind", "apiVersion") if name not in required]
-    return {**_object(schema), "required": required}
+    return {**_with_standard_properties(schema), "required": required}
 
 
 def _to_v2(schema: Json) -> Json:
+    """Remove from a schema, in place, what OpenAPI v2 cannot express, and return the result."""
     for key in ("default", *_ALTERNATIVES):
         schema.pop(key, None)
     preserves_unknown = schema.get(PRESERVE)
     is_nullable = schema.pop("nullable", False)
     properties = schema.get("properties") or {}
     if nullable := {name for name, child in properties.items() if child.get("nullable")}:
-        schema["required"] = [n for n in schema.get("required") or () if n not in nullable]
+        schema["required"] = [name for name in schema.get("required") or () if name not in nullable]
     if preserves_unknown or is_nullable:
         schema.pop("items", None)
         schema.pop("properties", None)
@@ -143,4 +145,4 @@ def _to_v2(schema: Json) -> Json:
     if not schema.get("required"):
         schema.pop("required", None)
     _map_subschemas(schema, _to_v2)
-    return schema if preserves_unknown else _embedded(schema)
+    return schema if preserves_unknown else _expand_embedded(schema)

@@ -1,5 +1,9 @@
 """Server-side apply for custom resources: how their fields are divided among field managers.
 
+`shape` derives a `Shape` from a CRD schema. It says which values are atomic, with one owner, and
+which are granular, with an owner for each field or item. `faults` checks that an apply
+configuration has the types that merging needs.
+
 Source: kube-openapi pkg/schemaconv/openapi.go.
 """
 
@@ -57,7 +61,7 @@ def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True
     type_ = schema.get("type") or ""
     items = schema.get("items")
     if type_ == "array" and isinstance(items, dict):
-        return _list(schema, items, preserves_unknown=preserves_unknown)
+        return _list_shape(schema, items, preserves_unknown=preserves_unknown)
     is_atomic = schema.get("x-kubernetes-map-type") == "atomic"
     if type_ not in ("", "object") or is_atomic or schema.get("x-kubernetes-int-or-string"):
         return ATOMIC
@@ -75,25 +79,28 @@ def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True
     additional = schema.get("additionalProperties")
     if isinstance(additional, dict):
         others = shape(additional, preserves_unknown=preserves_unknown, is_root=False)
+    elif additional or preserves_unknown or not properties:
+        others = _ANYTHING
     else:
-        others = _ANYTHING if additional or preserves_unknown or not properties else ATOMIC
+        others = ATOMIC
     return _Object(named=property_shapes, others=others, is_open=not type_)
 
 
-def _list(schema: Json, items: Json, *, preserves_unknown: bool) -> Shape:
+def _list_shape(schema: Json, items: Json, *, preserves_unknown: bool) -> Shape:
     match schema.get("x-kubernetes-list-type"):
         case "set":
             return Shape(items=ATOMIC, step=by_value)
         case "map":
             return Shape(
                 items=shape(items, preserves_unknown=preserves_unknown, is_root=False),
-                step=by_keys(_keys(schema)),
+                step=by_keys(_list_map_keys(schema)),
             )
         case _:
             return ATOMIC
 
 
-def _keys(schema: Json) -> list[tuple[str, Any]]:
+def _list_map_keys(schema: Json) -> list[tuple[str, Any]]:
+    """Return the keys of a map list, each with its default or ABSENT."""
     properties = schema["items"].get("properties") or {}
     return [
         (key, properties.get(key, {}).get("default", ABSENT))
@@ -102,15 +109,16 @@ def _keys(schema: Json) -> list[tuple[str, Any]]:
 
 
 _Faults = Iterator[tuple[str, str]]
+"""Errors, each as its path and message."""
 
 
 def faults(schema: Json, config: Json) -> list[str]:
     """Return the errors that prevent merging an apply configuration, each with its path."""
-    messages = _value(schema, config, "", preserves_unknown=False, is_root=True)
+    messages = _check_value(schema, config, "", preserves_unknown=False, is_root=True)
     return [f"{path}: {message}" if path else message for path, message in messages]
 
 
-def _value(
+def _check_value(
     schema: Json, value: Any, path: str, *, preserves_unknown: bool, is_root: bool = False
 ) -> _Faults:
     preserves_unknown = preserves_unknown or bool(schema.get(PRESERVE))
@@ -122,19 +130,19 @@ def _value(
         if value.__class__ is not dict:
             yield path, f"expected map, got {golang.pointer(value)}"
             return
-        yield from _members(
+        yield from _check_fields(
             schema, value, path, preserves_unknown=preserves_unknown, is_root=is_root
         )
     elif type_ == "array":
         if value.__class__ is not list:
             yield path, f"expected list, got {golang.pointer(value)}"
             return
-        yield from _items(schema, value, path, preserves_unknown=preserves_unknown)
+        yield from _check_items(schema, value, path, preserves_unknown=preserves_unknown)
     elif type_:
-        yield from _scalar(schema, type_, value, path)
+        yield from _check_scalar(schema, type_, value, path)
 
 
-def _members(
+def _check_fields(
     schema: Json, value: Json, path: str, *, preserves_unknown: bool, is_root: bool
 ) -> _Faults:
     properties = schema.get("properties") or {}
@@ -146,22 +154,27 @@ def _members(
             continue
         if has_identity and name == "metadata":
             for fault in typed.faults(metadata_type(), part):
-                subpath, _, message = fault.partition(": ") if fault[0] in ".[" else ("", "", fault)
-                yield child_path + subpath, message
+                if fault[0] in ".[":  # it starts with a path within the metadata
+                    subpath, _, message = fault.partition(": ")
+                    yield child_path + subpath, message
+                else:
+                    yield child_path, fault
         elif name in properties:
-            yield from _value(
+            yield from _check_value(
                 properties[name], part, child_path, preserves_unknown=preserves_unknown
             )
         elif isinstance(additional, dict):
-            yield from _value(additional, part, child_path, preserves_unknown=preserves_unknown)
-        elif not (additional or preserves_unknown or not properties):
+            yield from _check_value(
+                additional, part, child_path, preserves_unknown=preserves_unknown
+            )
+        elif properties and not additional and not preserves_unknown:
             yield child_path, "field not declared in schema"
             return
 
 
-def _items(schema: Json, value: list[Any], path: str, *, preserves_unknown: bool) -> _Faults:
+def _check_items(schema: Json, value: list[Any], path: str, *, preserves_unknown: bool) -> _Faults:
     items = schema.get("items") or {}
-    to_step = shape(schema, is_root=False).step
+    to_step = shape(schema, is_root=False).step  # identifies an item; None in an atomic list
     seen: set[str] = set()
     for index, item in enumerate(value):
         child_path = f"{path}[{index}]"
@@ -175,10 +188,10 @@ def _items(schema: Json, value: list[Any], path: str, *, preserves_unknown: bool
             if step in seen:
                 yield path, f"duplicate entries for key {path_text((step,))}"
             seen.add(step)
-        yield from _value(items, item, child_path, preserves_unknown=preserves_unknown)
+        yield from _check_value(items, item, child_path, preserves_unknown=preserves_unknown)
 
 
-def _scalar(schema: Json, type_: str, value: Any, path: str) -> _Faults:
+def _check_scalar(schema: Json, type_: str, value: Any, path: str) -> _Faults:
     if type_ == "boolean":
         if value.__class__ is not bool:
             yield path, f"expected boolean, got {golang.pointer(value)}"

@@ -1,11 +1,16 @@
 """Validates the CEL rules of a CRD schema when the CRD is written.
 
+The rules must compile, and the schema's defaults must satisfy them. Their estimated cost is limited
+too. A rule's cost is that of one evaluation, multiplied by its cardinality: the largest number of
+values in one object that it can apply to.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation,
 validation.go and cel_validation.go.
 """
 
 import json
 from dataclasses import field, replace
+from operator import itemgetter
 from typing import Any, Final
 
 import orjson
@@ -40,7 +45,7 @@ class _Location:
     """The location of a subschema."""
 
     field: str
-    times: int | None = 1
+    cardinality: int | None = 1
     """The maximum number of such values in one object; None if unbounded."""
     uncorrelatable: str = ""
     """The enclosing list whose items cannot be correlated between old and new, if any."""
@@ -48,15 +53,16 @@ class _Location:
 
 @dataclass(slots=True)
 class _Costs:
+    """The total cost of a schema's rules, and the (cost, field) of the most expensive ones."""
+
     total: int = 0
     most_expensive: list[tuple[int, str]] = field(default_factory=list)
 
     def add(self, cost: int, location: str) -> None:
         self.total = bounded(self.total + cost)
         if cost >= SCHEMA_COST_MAX // 100:
-            self.most_expensive = sorted(
-                [*self.most_expensive, (cost, location)], key=lambda each: -each[0]
-            )
+            self.most_expensive.append((cost, location))
+            self.most_expensive.sort(key=itemgetter(0), reverse=True)
             del self.most_expensive[_MOST_EXPENSIVE_MAX:]
 
 
@@ -68,30 +74,30 @@ def check(field: str, schema: Json) -> Causes:
 @memoized
 def _check_cached(field: str, raw: bytes) -> tuple[Cause, ...]:
     """Validate with a cache: a CRD is written several times in a row while it is established."""
-    return tuple(_schema(field, orjson.loads(raw)))
+    return tuple(_validate_schema(field, orjson.loads(raw)))
 
 
-def _schema(field: str, schema: Json) -> Causes:
-    errors = [*_compiled(field, schema)]
-    yield from errors or _defaults(field, schema)
+def _validate_schema(field: str, schema: Json) -> Causes:
+    errors = [*_validate_rules(field, schema)]
+    yield from errors or _validate_defaults(field, schema)
 
 
-def _defaults(field: str, schema: Json) -> Causes:
+def _validate_defaults(field: str, schema: Json) -> Causes:
     """Check that defaults satisfy the rules, on both create and update."""
     default = schema.get("default")
     if default is not None and has_rules(schema):
         rules = Rules(schema, is_object=is_resource(schema))
-        at = f"{field}.default"
+        default_field = f"{field}.default"
         for cause in (*rules.validate(default, default), *rules.validate(default)):
             path = "" if cause.field == ROOT_FIELD else cause.field
             separator = "." if path and path[0] != "[" else ""
-            yield replace(cause, field=f"{at}{separator}{path}")
+            yield replace(cause, field=f"{default_field}{separator}{path}")
     for segment, inner in subschemas(schema):
         if segment != "additionalProperties":
-            yield from _defaults(f"{field}.{segment}", inner)
+            yield from _validate_defaults(f"{field}.{segment}", inner)
 
 
-def _compiled(field: str, schema: Json) -> Causes:
+def _validate_rules(field: str, schema: Json) -> Causes:
     costs = _Costs()
     yield from _check_node(schema, _Location(field), declare(schema, is_resource=True), costs)
     if costs.total > SCHEMA_COST_MAX:
@@ -102,7 +108,7 @@ def _compiled(field: str, schema: Json) -> Causes:
                 "OpenAPIv3 schema",
             )
         label = f"{RULES} estimated rule cost total for entire OpenAPIv3 schema"
-        yield checks.forbidden(field, _over_budget(label, costs.total, SCHEMA_COST_MAX))
+        yield checks.forbidden(field, _over_budget_message(label, costs.total, SCHEMA_COST_MAX))
 
 
 def _check_node(
@@ -110,8 +116,11 @@ def _check_node(
 ) -> Causes:
     for segment, inner in subschemas(schema):
         if has_rules(inner):
-            times = _cardinality(schema, location.times)
-            child_location = replace(location, field=f"{location.field}.{segment}", times=times)
+            child_location = replace(
+                location,
+                field=f"{location.field}.{segment}",
+                cardinality=_child_cardinality(schema, location.cardinality),
+            )
             if segment == "items" and schema.get("x-kubernetes-list-type") != "map":
                 child_location = replace(child_location, uncorrelatable=location.field)
             yield from _check_node(
@@ -127,47 +136,51 @@ def _check_node(
         )
         yield Cause(field, "InternalError", f"Internal error: {detail}")
         return
-    cardinality = declared.times_max if location.times is None else location.times
+    cardinality = declared.times_max if location.cardinality is None else location.cardinality
     for index, rule in enumerate(compile_rules(schema, declared)):
         spec = schema[RULES][index]
-        at = f"{field}[{index}]"
+        rule_field = f"{field}[{index}]"
         if spec.get("fieldPath") and not rule.path:
-            yield checks.invalid(f"{at}.fieldPath", spec["fieldPath"], "must be a valid path")
-        yield from _check_cost(at, rule, declared, cardinality, costs)
+            yield checks.invalid(
+                f"{rule_field}.fieldPath", spec["fieldPath"], "must be a valid path"
+            )
+        yield from _check_cost(rule_field, rule, declared, cardinality, costs)
         if rule.test.error:
-            yield _invalid(f"{at}.rule", spec, rule.test.error)
+            yield _invalid_rule(f"{rule_field}.rule", spec, rule.test.error)
         if rule.message.error:
-            yield _invalid(f"{at}.messageExpression", spec, rule.message.error)
-        yield from _check_old_self(at, spec, rule, location)
+            yield _invalid_rule(f"{rule_field}.messageExpression", spec, rule.message.error)
+        yield from _check_old_self(rule_field, spec, rule, location)
 
 
-def _check_cost(at: str, rule: Rule, declared: Declared, times: int, costs: _Costs) -> Causes:
-    cost = bounded(rule.test.cost(declared.type) * times)
+def _check_cost(
+    rule_field: str, rule: Rule, declared: Declared, cardinality: int, costs: _Costs
+) -> Causes:
+    cost = bounded(rule.test.cost(declared.type) * cardinality)
     if cost > RULE_COST_MAX:
-        detail = _over_budget("estimated rule cost", cost, RULE_COST_MAX)
-        yield checks.forbidden(f"{at}.rule", detail)
-    costs.add(cost, f"{at}.rule")
+        detail = _over_budget_message("estimated rule cost", cost, RULE_COST_MAX)
+        yield checks.forbidden(f"{rule_field}.rule", detail)
+    costs.add(cost, f"{rule_field}.rule")
     cost = rule.message.cost(declared.type)
     if cost > RULE_COST_MAX:
-        detail = _over_budget("estimated messageExpression cost", cost, RULE_COST_MAX)
-        yield checks.forbidden(f"{at}.messageExpression", detail)
-    costs.add(cost, f"{at}.messageExpression")
+        detail = _over_budget_message("estimated messageExpression cost", cost, RULE_COST_MAX)
+        yield checks.forbidden(f"{rule_field}.messageExpression", detail)
+    costs.add(cost, f"{rule_field}.messageExpression")
 
 
-def _check_old_self(at: str, spec: Json, rule: Rule, location: _Location) -> Causes:
+def _check_old_self(rule_field: str, spec: Json, rule: Rule, location: _Location) -> Causes:
     """Allow oldSelf only where values are correlatable, and optionalOldSelf only with oldSelf."""
     if rule.uses_old and location.uncorrelatable:
         detail = (
             "oldSelf cannot be used on the uncorrelatable portion of the schema within "
             f"{location.uncorrelatable}"
         )
-        yield checks.invalid(f"{at}.rule", spec["rule"], detail)
+        yield checks.invalid(f"{rule_field}.rule", spec["rule"], detail)
     elif not rule.uses_old and spec.get("optionalOldSelf") is not None:
         detail = "may not be set if oldSelf is not used in rule"
-        yield checks.invalid(f"{at}.optionalOldSelf", spec["optionalOldSelf"], detail)
+        yield checks.invalid(f"{rule_field}.optionalOldSelf", spec["optionalOldSelf"], detail)
 
 
-def _cardinality(schema: Json, times: int | None) -> int | None:
+def _child_cardinality(schema: Json, cardinality: int | None) -> int | None:
     """Return the maximum cardinality of a schema's children, given its own."""
     match schema.get("type"):
         case "object" if schema.get("additionalProperties") is not None:
@@ -176,10 +189,12 @@ def _cardinality(schema: Json, times: int | None) -> int | None:
             limit = schema.get("maxItems")
         case _:
             limit = 1
-    return None if limit is None or times is None else bounded(times * max(int(limit), 0))
+    return (
+        None if limit is None or cardinality is None else bounded(cardinality * max(int(limit), 0))
+    )
 
 
-def _over_budget(label: str, cost: int, limit: int) -> str:
+def _over_budget_message(label: str, cost: int, limit: int) -> str:
     factor = cost / limit
     text = "more than 100x" if factor > 100 else f"{factor:.1f}x"
     if factor < 1.5:
@@ -187,7 +202,7 @@ def _over_budget(label: str, cost: int, limit: int) -> str:
     return f"{label} exceeds budget by factor of {text} ({_ADVICE})"
 
 
-def _invalid(at: str, spec: Json, detail: str) -> Cause:
+def _invalid_rule(path: str, spec: Json, detail: str) -> Cause:
     """Return an Invalid error that shows the rule as Go serializes it to JSON."""
     go_rule: dict[str, Any] = {
         "Rule": spec.get("rule") or "",
@@ -200,4 +215,4 @@ def _invalid(at: str, spec: Json, detail: str) -> Cause:
     text = json.dumps(go_rule, ensure_ascii=False, separators=(",", ":"))
     for character in "<>&\u2028\u2029":
         text = text.replace(character, f"\\u{ord(character):04x}")
-    return Cause(at, "FieldValueInvalid", f"Invalid value: {text}: {detail}")
+    return Cause(path, "FieldValueInvalid", f"Invalid value: {text}: {detail}")

@@ -40,7 +40,9 @@ class Rule:
     """A compiled validation rule."""
 
     test: Compiled
+    """The expression that must be true."""
     message: Compiled
+    """The messageExpression; without a program if the rule has none."""
     name: str
     """The rule's message, or else its expression."""
     detail: str
@@ -49,6 +51,7 @@ class Rule:
     """The resolved fieldPath, relative to the value; empty for the value itself."""
     reason: str | None
     uses_old: bool
+    """Whether the rule reads `oldSelf`, which makes it a transition rule."""
     may_lack_old: bool
     """Whether `oldSelf` is optional (optionalOldSelf)."""
 
@@ -62,21 +65,21 @@ def compile_rules(schema: Json, declared: Declared) -> Iterator[Rule]:
         text = rule.get("rule") or ""
         static_message = (rule.get("message") or "").strip()
         message = rule.get("messageExpression") or ""
-        test = _compiled_rule(environment, text)
+        test = _compile_rule(environment, text)
         has_message = message and test.program is not None
         yield Rule(
-            test,
-            _compiled_message(environment, message) if has_message else Compiled(),
-            static_message or text.strip(),
-            static_message or f"failed rule: {text.strip()}",
-            field_paths.resolve(rule.get("fieldPath") or "", schema) or "",
-            rule.get("reason"),
-            test.program is not None and _OLD in test.program.names,
-            may_lack_old,
+            test=test,
+            message=_compile_message(environment, message) if has_message else Compiled(),
+            name=static_message or text.strip(),
+            detail=static_message or f"failed rule: {text.strip()}",
+            path=field_paths.resolve(rule.get("fieldPath") or "", schema) or "",
+            reason=rule.get("reason"),
+            uses_old=test.program is not None and _OLD in test.program.names,
+            may_lack_old=may_lack_old,
         )
 
 
-def _compiled_rule(environment: Environment, text: str) -> Compiled:
+def _compile_rule(environment: Environment, text: str) -> Compiled:
     if not text.strip():
         return Compiled()
     try:
@@ -90,7 +93,7 @@ def _compiled_rule(environment: Environment, text: str) -> Compiled:
     return Compiled(text, program)
 
 
-def _compiled_message(environment: Environment, text: str) -> Compiled:
+def _compile_message(environment: Environment, text: str) -> Compiled:
     try:
         program = environment.compile(text)
     except PatternError as error:

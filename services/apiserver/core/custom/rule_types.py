@@ -1,5 +1,9 @@
 """Derives CEL types and size limits from a CRD's structural schema.
 
+Estimating the cost of a rule needs the largest size of every string, list and map. Where the schema
+sets no limit, that is how many of the smallest possible items fit into one request. So each
+declaration also carries the minimum size of its JSON.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/common/schemas.go.
 """
 
@@ -27,19 +31,27 @@ from pybernetes.primitives.dataclass import dataclass
 REQUEST_BYTES_MAX: Final = 3 * 1024 * 1024
 """The request size limit, which bounds the length of any string or list."""
 
-_TEXT_MAX: Final = REQUEST_BYTES_MAX - 2
+_DELIMITER_BYTES: Final = 2  # the quotes, brackets or braces around a value
+_FIELD_OVERHEAD_BYTES: Final = 4  # a name's quotes, a colon and a comma
+_MAP_ENTRY_OVERHEAD_BYTES: Final = 6  # the same, with an allowance for the key
+_CONTENT_BYTES_MAX: Final = REQUEST_BYTES_MAX - _DELIMITER_BYTES
 _CHARACTER_BYTES_MAX: Final = 4
 _SCALARS: Final = {"boolean": (BOOL, 4), "number": (DOUBLE, 1), "integer": (INT, 1)}
-_TIMES: Final = {
+"""For each type, its CEL type and its minimum JSON size."""
+_TIME_FORMATS: Final = {
     "duration": (DURATION, 32, 3),
     "date": (TIMESTAMP, 12, 12),
     "date-time": (TIMESTAMP, 32, 21),
 }
-_TEXT: Final[Json] = {"type": "string"}
+"""For each string format, its CEL type and its maximum and minimum JSON size."""
+_STRING_SCHEMA: Final[Json] = {"type": "string"}
 _IDENTITY: Final[Json] = {
-    "apiVersion": _TEXT,
-    "kind": _TEXT,
-    "metadata": {"type": "object", "properties": {"name": _TEXT, "generateName": _TEXT}},
+    "apiVersion": _STRING_SCHEMA,
+    "kind": _STRING_SCHEMA,
+    "metadata": {
+        "type": "object",
+        "properties": {"name": _STRING_SCHEMA, "generateName": _STRING_SCHEMA},
+    },
 }
 
 
@@ -63,16 +75,16 @@ def declare(schema: Json, name: str = "selfType", *, is_resource: bool = False) 
     `name` is the type name that error messages use for objects.
     """
     if schema.get("x-kubernetes-int-or-string"):
-        return Declared(DYN.sized(_length(schema, _TEXT_MAX)), 1)
+        return Declared(DYN.sized(_string_bytes_max(schema, _CONTENT_BYTES_MAX)), bytes_min=1)
     match schema.get("type"):
         case "array":
-            return _list(schema, name)
+            return _declare_list(schema, name)
         case "object" if isinstance(schema.get("additionalProperties"), dict) and not is_resource:
-            return _map(schema, name)
+            return _declare_map(schema, name)
         case "object":
-            return _object(schema, name, is_resource=is_resource)
+            return _declare_object(schema, name, is_resource=is_resource)
         case "string":
-            return _string(schema)
+            return _declare_string(schema)
         case str() as scalar if scalar in _SCALARS:
             type_, bytes_min = _SCALARS[scalar]
             return Declared(type_.sized(0), bytes_min)
@@ -85,22 +97,24 @@ def properties_of(schema: Json, *, is_resource: bool) -> Json:
     if not is_resource:
         return properties
     metadata = (properties.get("metadata") or {}).get("properties") or {}
-    declares_identity = {
-        "name",
-        "generateName",
-    } <= metadata.keys() and properties.keys() >= _IDENTITY.keys()
+    declares_names = "name" in metadata and "generateName" in metadata
+    declares_identity = declares_names and properties.keys() >= _IDENTITY.keys()
     return properties if declares_identity else {**properties, **_IDENTITY}
 
 
 def with_name_limits(schema: Json) -> Json:
-    """Return a resource's schema with the longest valid name, unless it declares its identity."""
+    """Return a resource's schema with a maxLength on metadata.name and generateName.
+
+    A schema that itself declares both of them, and apiVersion and kind, is returned unchanged.
+    """
     own = schema.get("properties") or {}
-    if (properties := properties_of(schema, is_resource=True)) is own:
+    properties = properties_of(schema, is_resource=True)
+    if properties is own:
         return schema
     metadata = {**properties["metadata"], **own.get("metadata", {})}
     fields = {**properties["metadata"]["properties"], **(metadata.get("properties") or {})}
-    for key, most in (("name", 253), ("generateName", 252)):
-        fields[key] = {**fields[key], "maxLength": min(most, fields[key].get("maxLength", most))}
+    for key, limit in (("name", 253), ("generateName", 252)):
+        fields[key] = {**fields[key], "maxLength": min(limit, fields[key].get("maxLength", limit))}
     bounded = {**metadata, "properties": fields}
     return {**schema, "properties": {**properties, **own, "metadata": bounded}}
 
@@ -114,12 +128,12 @@ def _declare_child(schema: Json, name: str) -> Declared | None:
     return declare(schema, name, is_resource=is_resource(schema))
 
 
-def _list(schema: Json, name: str) -> Declared | None:
+def _declare_list(schema: Json, name: str) -> Declared | None:
     items = schema.get("items")
     item_type = _declare_child(items, f"{name}.@idx") if isinstance(items, dict) else None
     if item_type is None:
         return None
-    size_max = _limit(schema, "maxItems", _TEXT_MAX // (item_type.bytes_min + 1))
+    size_max = _limit(schema, "maxItems", _CONTENT_BYTES_MAX // (item_type.bytes_min + 1))
     match schema.get("x-kubernetes-list-type"):
         case "set":
             keys: tuple[str, ...] | None = ()
@@ -127,18 +141,20 @@ def _list(schema: Json, name: str) -> Declared | None:
             keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
         case _:
             keys = None
-    return Declared(list_of(item_type.type, size_max, keys), 2)
+    return Declared(list_of(item_type.type, size_max, keys), _DELIMITER_BYTES)
 
 
-def _map(schema: Json, name: str) -> Declared | None:
+def _declare_map(schema: Json, name: str) -> Declared | None:
     value_type = _declare_child(schema["additionalProperties"], f"{name}.@elem")
     if value_type is None:
         return None
-    size_max = _limit(schema, "maxProperties", _TEXT_MAX // (value_type.bytes_min + 6))
-    return Declared(map_of(STRING, value_type.type, size_max), 2)
+    entry_bytes_min = value_type.bytes_min + _MAP_ENTRY_OVERHEAD_BYTES
+    size_max = _limit(schema, "maxProperties", _CONTENT_BYTES_MAX // entry_bytes_min)
+    return Declared(map_of(STRING, value_type.type, size_max), _DELIMITER_BYTES)
 
 
-def _object(schema: Json, name: str, *, is_resource: bool) -> Declared:
+def _declare_object(schema: Json, name: str, *, is_resource: bool) -> Declared:
+    """Declare an object. Its fields are looked up when a rule uses them, by their escaped names."""
     properties = properties_of(schema, is_resource=is_resource)
     cache: dict[str, Field | None] = {}
 
@@ -149,42 +165,40 @@ def _object(schema: Json, name: str, *, is_resource: bool) -> Declared:
 
     def find(escaped: str) -> Field | None:
         key = escaped if escaped in RESERVED else unescape(escaped)
-        property_type = (
-            _declare_child(properties[key], f"{name}.{escaped}") if key in properties else None
-        )
-        return (
-            Field(key, property_type.type)
-            if key is not None and property_type is not None
-            else None
-        )
+        if key is None or key not in properties:
+            return None
+        declared = _declare_child(properties[key], f"{name}.{escaped}")
+        return None if declared is None else Field(key, declared.type)
 
-    bytes_min = 2
+    bytes_min = _DELIMITER_BYTES
     for key in schema.get("required") or ():
         if key in properties and properties[key].get("default") is None:
             property_type = _declare_child(properties[key], name)
-            bytes_min += (
-                len(key.encode()) + property_type.bytes_min + 4 if property_type is not None else 0
-            )
+            if property_type is not None:
+                bytes_min += len(key.encode()) + property_type.bytes_min + _FIELD_OVERHEAD_BYTES
     return Declared(object_of(name, field).sized(0), bytes_min)
 
 
-def _string(schema: Json) -> Declared:
+def _declare_string(schema: Json) -> Declared:
     format_ = schema.get("format")
-    if format_ in _TIMES:
-        type_, size, bytes_min = _TIMES[format_]
+    if format_ in _TIME_FORMATS:
+        type_, size, bytes_min = _TIME_FORMATS[format_]
         return Declared(type_.sized(size), bytes_min)
     if format_ == "byte":
-        return Declared(BYTES.sized(_limit(schema, "maxLength", _TEXT_MAX)), 2)
-    return Declared(STRING.sized(_length(schema, _longest(schema.get("enum")))), 2)
+        return Declared(
+            BYTES.sized(_limit(schema, "maxLength", _CONTENT_BYTES_MAX)), _DELIMITER_BYTES
+        )
+    bytes_max = _string_bytes_max(schema, _enum_bytes_max(schema.get("enum")))
+    return Declared(STRING.sized(bytes_max), _DELIMITER_BYTES)
 
 
-def _longest(allowed: list[Any] | None) -> int:
+def _enum_bytes_max(allowed: list[Any] | None) -> int:
     if not allowed:
-        return _TEXT_MAX
-    return max((len(each.encode()) for each in allowed if isinstance(each, str)), default=0)
+        return _CONTENT_BYTES_MAX
+    return max((len(choice.encode()) for choice in allowed if isinstance(choice, str)), default=0)
 
 
-def _length(schema: Json, default: int) -> int:
+def _string_bytes_max(schema: Json, default: int) -> int:
     if schema.get("maxLength") is None:
         return default
     return _limit(schema, "maxLength", 0) * _CHARACTER_BYTES_MAX

@@ -19,7 +19,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..rules import checks
 from ..rules.checks import Causes
-from .correlation import by_keys, is_unchanged
+from .correlation import is_unchanged, item_finder
 from .rule_lookup import RULES
 from .rule_programs import Rule, compile_rules
 from .rule_types import declare, is_resource
@@ -49,6 +49,7 @@ _BLOCKING: Final = {
     "FieldValueTooMany",
     "FieldValueTypeInvalid",
 }
+"""The reasons of schema errors after which the rules are not evaluated."""
 _BLOCKED: Final = checks.invalid(
     ROOT_FIELD,
     None,
@@ -87,8 +88,8 @@ class _Node:
 
     schema: Json
     rules: tuple[Rule, ...]
-    named: Mapping[str, "_Node"]
-    others: "_Node | None"
+    properties: Mapping[str, "_Node"]
+    additional: "_Node | None"
     items: "_Node | None"
 
     @property
@@ -101,8 +102,11 @@ class Rules:
     """The rules of one schema, compiled."""
 
     def __init__(self, schema: Json, *, is_object: bool = True) -> None:
-        """`is_object`: values are resources, with kind and metadata regardless of the schema."""
-        self._root = _node(schema, is_root=is_object)
+        """Compile the rules of a schema.
+
+        `is_object` says that its values are resources, which always have a kind and metadata.
+        """
+        self._root = _compile_node(schema, is_root=is_object)
 
     def validate(
         self,
@@ -114,9 +118,9 @@ class Rules:
     ) -> Causes:
         """Yield an error for each rule that an object violates.
 
-        `known` are its schema errors; structural ones skip the rules, which may rely on the
-        structure. `ratcheted` collects the ratcheted violations on unchanged values, to be returned
-        as warnings.
+        `known` are the object's schema errors. If any is structural, the rules are skipped, since
+        they may rely on the structure. Violations on unchanged values are appended to `ratcheted`
+        instead, for the caller to return as warnings.
         """
         if any(cause.reason in _BLOCKING for cause in known):
             yield _BLOCKED
@@ -125,28 +129,29 @@ class Rules:
                 self._root.schema, new, old, [] if ratcheted is None else ratcheted
             )
             try:
-                yield from evaluation.value(self._root, new, old, None)
+                yield from evaluation.validate_value(self._root, new, old, None)
             except _Stop as stop:
                 yield stop.cause
 
 
-def _node(schema: Json, *, is_root: bool = False) -> _Node | None:
+def _compile_node(schema: Json, *, is_root: bool = False) -> _Node | None:
+    """Compile the rules of a schema and its subschemas; None if there are none."""
     property_nodes = {
         name: child_node
         for name, child in (schema.get("properties") or {}).items()
-        if (child_node := _node(child)) is not None
+        if (child_node := _compile_node(child)) is not None
     }
     additional = schema.get("additionalProperties")
     items = schema.get("items")
-    others = _node(additional) if isinstance(additional, dict) else None
-    each = _node(items) if isinstance(items, dict) else None
-    if not (schema.get(RULES) or property_nodes or others or each):
+    additional_node = _compile_node(additional) if isinstance(additional, dict) else None
+    item_node = _compile_node(items) if isinstance(items, dict) else None
+    if not (schema.get(RULES) or property_nodes or additional_node or item_node):
         return None
     rules: tuple[Rule, ...] = ()
     if schema.get(RULES):
         declared = declare(schema, is_resource=is_root or is_resource(schema))
         rules = tuple(compile_rules(schema, declared)) if declared is not None else ()
-    return _Node(schema, rules, property_nodes, others, each)
+    return _Node(schema, rules, property_nodes, additional_node, item_node)
 
 
 class _RuleEvaluation:
@@ -161,7 +166,7 @@ class _RuleEvaluation:
         self._remaining = OBJECT_COST_MAX
         self._ratcheted = ratcheted
 
-    def value(self, node: _Node, new: Any, old: Any, location: _Location | None) -> Causes:
+    def validate_value(self, node: _Node, new: Any, old: Any, location: _Location | None) -> Causes:
         """Yield the rule violations of a value, then those of its children."""
         if new is None:
             return
@@ -169,20 +174,20 @@ class _RuleEvaluation:
             yield from self._evaluate_rules(node, new, old, location)
         if new.__class__ is dict:
             before = old if old.__class__ is dict else {}
-            for name, child in node.named.items():
+            for name, child in node.properties.items():
                 if name in new:
                     segment = name if location is None else f".{name}"
                     inner = _Location(location, name, segment)
-                    yield from self.value(child, new[name], before.get(name), inner)
-            if node.others is not None:
+                    yield from self.validate_value(child, new[name], before.get(name), inner)
+            if node.additional is not None:
                 for name, part in new.items():
                     inner = _Location(location, name, f"[{name}]")
-                    yield from self.value(node.others, part, before.get(name), inner)
+                    yield from self.validate_value(node.additional, part, before.get(name), inner)
         elif new.__class__ is list and node.items is not None:
-            find = by_keys(node.schema, old) if old.__class__ is list else None
+            find = item_finder(node.schema, old) if old.__class__ is list else None
             for index, item in enumerate(new):
                 old_item = find(item) if find is not None else None
-                yield from self.value(
+                yield from self.validate_value(
                     node.items, item, old_item, _Location(location, index, f"[{index}]")
                 )
 
@@ -190,14 +195,14 @@ class _RuleEvaluation:
         self, node: _Node, new: Any, old: Any, location: _Location | None
     ) -> Causes:
         if self._remaining <= 0:
-            raise _stopped(node, location, _OUT_OF_BUDGET)
+            raise _stop_error(node, location, _OUT_OF_BUDGET)
         for rule in node.rules:
             if rule.test.error:
                 detail = f"rule compile error: {rule.test.error}"
                 yield checks.invalid(_path(location), node.type, detail)
                 continue
-            is_new = old is None and not rule.may_lack_old
-            if rule.test.program is None or (rule.uses_old and is_new):
+            lacks_old = old is None and not rule.may_lack_old
+            if rule.test.program is None or (rule.uses_old and lacks_old):
                 continue
             values = {"self": new, "oldSelf": old}
             if rule.may_lack_old:
@@ -208,34 +213,34 @@ class _RuleEvaluation:
                 )
             except (EvaluationError, CostExceeded) as error:
                 self._spend(error.cost, node, location)
-                yield _failed(node, rule, location, error)
+                yield _evaluation_error(node, rule, location, error)
                 continue
             self._spend(cost, node, location)
             if result is not True:
-                yield from self._violation(node, rule, values, location)
+                yield from self._report_violation(node, rule, values, location)
 
     def _spend(
         self, cost: int, node: _Node, location: _Location | None, message: str = _OUT_OF_BUDGET
     ) -> None:
         if cost > self._remaining:
-            raise _stopped(node, location, message)
+            raise _stop_error(node, location, message)
         self._remaining -= cost
 
-    def _violation(
+    def _report_violation(
         self, node: _Node, rule: Rule, values: Mapping[str, Any], location: _Location | None
     ) -> Causes:
-        detail = self._message(node, rule, values, location) or rule.detail
-        at = location.path() if location is not None else ""
-        at = ".".join(part for part in (at, rule.path) if part)
-        cause = _cause(rule.reason, at or ROOT_FIELD, values["self"], detail)
+        detail = self._evaluate_message(node, rule, values, location) or rule.detail
+        field = location.path() if location is not None else ""
+        field = ".".join(part for part in (field, rule.path) if part)
+        cause = _cause(rule.reason, field or ROOT_FIELD, values["self"], detail)
         steps = location.steps() if location is not None else []
-        is_new = rule.uses_old or self._old is None
-        if is_new or not is_unchanged(self._schema, self._new, self._old, steps):
-            yield cause
-        else:
+        can_ratchet = not rule.uses_old and self._old is not None
+        if can_ratchet and is_unchanged(self._schema, self._new, self._old, steps):
             self._ratcheted.append(cause)
+        else:
+            yield cause
 
-    def _message(
+    def _evaluate_message(
         self, node: _Node, rule: Rule, values: Mapping[str, Any], location: _Location | None
     ) -> str:
         """Evaluate the messageExpression; return "" if it is missing, fails or is unusable."""
@@ -250,7 +255,7 @@ class _RuleEvaluation:
         except CostExceeded as error:
             self._spend(error.cost, node, location, _MESSAGE_OUT_OF_BUDGET)
             source = json.dumps(rule.message.source, ensure_ascii=False)
-            raise _stopped(node, location, f"{_MESSAGE_COST_EXCEEDED}{source}") from error
+            raise _stop_error(node, location, f"{_MESSAGE_COST_EXCEEDED}{source}") from error
         self._spend(cost, node, location, _MESSAGE_OUT_OF_BUDGET)
         text = text.strip()
         return "" if "\n" in text or len(text.encode()) > MESSAGE_BYTES_MAX else text
@@ -260,16 +265,17 @@ def _path(location: _Location | None) -> str:
     return ROOT_FIELD if location is None else location.path()
 
 
-def _stopped(node: _Node, location: _Location | None, message: str) -> _Stop:
+def _stop_error(node: _Node, location: _Location | None, message: str) -> _Stop:
     return _Stop(checks.invalid(_path(location), node.type, message))
 
 
-def _failed(
+def _evaluation_error(
     node: _Node, rule: Rule, location: _Location | None, error: EvaluationError | CostExceeded
 ) -> Cause:
+    """Return the error for a rule that failed to evaluate. Raises _Stop if it cost too much."""
     if isinstance(error, CostExceeded):
         message = "no further validation rules will be run due to call cost exceeds limit for rule"
-        raise _stopped(node, location, f"'{error}': {message}: {rule.name}")
+        raise _stop_error(node, location, f"'{error}': {message}: {rule.name}")
     detail = f"{error} evaluating rule: {rule.name}"
     if str(error).startswith("no such overload"):
         message = "call arguments did not match a supported operator, function or macro signature"
@@ -277,17 +283,20 @@ def _failed(
     return checks.invalid(_path(location), node.type, detail)
 
 
-def _cause(reason: str | None, at: str, value: Any, detail: str) -> Cause:
+def _cause(reason: str | None, field: str, value: Any, detail: str) -> Cause:
+    """Return the error for a violated rule. It shows the value only if that is a scalar."""
     is_scalar = value.__class__ not in (dict, list)
     match reason:
         case "FieldValueForbidden":
-            return checks.forbidden(at, detail)
+            return checks.forbidden(field, detail)
         case "FieldValueRequired":
-            return checks.required(at, detail)
+            return checks.required(field, detail)
         case "FieldValueDuplicate":
             return (
-                checks.duplicate(at, value) if is_scalar else Cause(at, reason, "Duplicate value")
+                checks.duplicate(field, value)
+                if is_scalar
+                else Cause(field, reason, "Duplicate value")
             )
     if is_scalar:
-        return checks.invalid(at, value, detail)
-    return Cause(at, "FieldValueInvalid", f"Invalid value: {detail}")
+        return checks.invalid(field, value, detail)
+    return checks.invalid_unshown(field, detail)

@@ -44,9 +44,9 @@ class Paths:
         Raises BadRequest.
         """
         try:
-            desired = _at(obj, self.replicas, int)
-            current = _at(obj, self.status_replicas, int) or 0
-            selector = _at(obj, self.selector, str) if self.selector else ""
+            desired = _value_at(obj, self.replicas, int)
+            current = _value_at(obj, self.status_replicas, int) or 0
+            selector = _value_at(obj, self.selector, str) if self.selector else ""
         except WrongTypeError as error:
             raise BadRequest(str(error)) from None
         return desired, current, selector or ""
@@ -57,7 +57,9 @@ class Paths:
         *parents, last = _steps(self.replicas)
         for name in parents:
             child = tree.get(name)
-            tree[name] = tree = dict(child) if isinstance(child, dict) else {}
+            copy = dict(child) if isinstance(child, dict) else {}
+            tree[name] = copy
+            tree = copy
         tree[last] = replicas
         return result
 
@@ -72,18 +74,19 @@ class Paths:
 
     def faults(self, obj: Json, *, is_status: bool = False) -> Causes:
         """Validate the values at the scale paths."""
-        for path in (() if is_status else (self.replicas,)) + (self.status_replicas,):
-            yield from _replicas(path, obj)
+        if not is_status:
+            yield from _validate_replicas(self.replicas, obj)
+        yield from _validate_replicas(self.status_replicas, obj)
         if self.selector:
             try:
-                _at(obj, self.selector, str)
+                _value_at(obj, self.selector, str)
             except WrongTypeError as error:
                 yield checks.invalid(self.selector, "", str(error))
 
 
-def _replicas(path: str, obj: Json) -> Causes:
+def _validate_replicas(path: str, obj: Json) -> Causes:
     try:
-        value = _at(obj, path, int)
+        value = _value_at(obj, path, int)
     except WrongTypeError as error:
         yield checks.invalid(path, 0, str(error))
         return
@@ -97,7 +100,7 @@ def _steps(path: str) -> list[str]:
     return path.removeprefix(".").split(".")
 
 
-def _at(obj: Json, path: str, expected: type) -> Any:
+def _value_at(obj: Json, path: str, expected: type) -> Any:
     """Return the value at a path, or None if it is missing. Raises WrongTypeError."""
     value: Any = obj
     steps = _steps(path)

@@ -1,6 +1,10 @@
 """The schema of one CRD version, applied to its custom resources.
 
-Each part of it is compiled once, on first use.
+`Structural` ties together pruning and defaulting (`coercion`), validation, CEL rules (`rules`) and
+server-side apply (`ownership`). Validation runs a fast test first (`values`), and collects the
+errors (`faults`) only if that fails. Each part is compiled on first use, and is None if the schema
+does not need it.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg: apiserver/
 customresource_handler.go and registry/customresource/{strategy,status_strategy}.go.
 """
@@ -35,11 +39,11 @@ class Structural:
 
     def normalise(self, tree: Json) -> list[Problem]:
         """Prune and default a request's object. Return the problems, with unknown fields sorted."""
-        problems = _metadata(tree)
+        problems = _normalise_metadata(tree)
         violations: list[Violation] = []
         if self._coerce is not None:
             self._coerce(tree, violations)
-        return [*problems, *_problems(violations)] if violations else problems
+        return [*problems, *_as_problems(violations)] if violations else problems
 
     def restore(self, tree: Json) -> None:
         """Prune and default, in place, an object that was stored under an older schema."""
@@ -48,11 +52,15 @@ class Structural:
 
     def prune(self, tree: Json) -> list[Problem]:
         """Prune a converted object to this version's schema, without defaulting."""
-        problems = _metadata(tree)
+        problems = _normalise_metadata(tree)
         violations: list[Violation] = []
         if self._prune is not None:
             self._prune(tree, violations)
-        return [each for each in (*problems, *_problems(violations)) if each.code != "unknown"]
+        return [
+            problem
+            for problem in (*problems, *_as_problems(violations))
+            if problem.code != "unknown"
+        ]
 
     def faults(self, config: Json) -> list[str]:
         """Return the errors that prevent merging an apply configuration, each with its path."""
@@ -81,44 +89,45 @@ class Structural:
                 request_notes.warn(f"{cause.field}: {cause.message}")
 
     def _schema_errors(self, obj: Json) -> Iterator[Cause]:
-        if self._test is not None and not self._test(obj):
+        if self._is_valid is not None and not self._is_valid(obj):
             yield from faults.faults(self._schema, obj)
-        yield from _run_check(self._embedded, obj)
-        yield from _run_check(self._unique, obj)
+        yield from _run_check(self._embedded_check, obj)
+        yield from _run_check(self._uniqueness_check, obj)
 
     def _update_schema_errors(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
         if not is_status:
-            if self._test is not None and not self._test(new):
+            if self._is_valid is not None and not self._is_valid(new):
                 yield from faults.faults(self._schema, new, old)
-            yield from _run_check(self._embedded, new)
-        elif _STATUS in new and self._status_test and not self._status_test(new[_STATUS]):
+            yield from _run_check(self._embedded_check, new)
+        elif _STATUS in new and self._is_valid_status and not self._is_valid_status(new[_STATUS]):
             schema = self._schema["properties"][_STATUS]
             before = old.get(_STATUS)
             yield from faults.faults(schema, new[_STATUS], before, at=_STATUS)
-        duplicates = _run_check(self._unique, new)
-        if duplicates and not _run_check(self._unique, old):
+        duplicates = _run_check(self._uniqueness_check, new)
+        # Duplicates are tolerated if the stored object already has any.
+        if duplicates and not _run_check(self._uniqueness_check, old):
             yield from duplicates
 
     @cached_property
     def _coerce(self) -> Coerce | None:
-        return coercion.compiled(self._schema, Mode(), is_root=True)
+        return coercion.compile_schema(self._schema, Mode(), is_root=True)
 
     @cached_property
     def _restore(self) -> Coerce | None:
-        return coercion.compiled(self._schema, Mode(is_lenient=True), is_root=True)
+        return coercion.compile_schema(self._schema, Mode(is_lenient=True), is_root=True)
 
     @cached_property
     def _prune(self) -> Coerce | None:
-        return coercion.compiled(self._schema, Mode(fills_defaults=False), is_root=True)
+        return coercion.compile_schema(self._schema, Mode(fills_defaults=False), is_root=True)
 
     @cached_property
-    def _test(self) -> values.Test | None:
-        return values.compiled(self._schema)
+    def _is_valid(self) -> values.Test | None:
+        return values.compile_schema(self._schema)
 
     @cached_property
-    def _status_test(self) -> values.Test | None:
+    def _is_valid_status(self) -> values.Test | None:
         status = (self._schema.get("properties") or {}).get(_STATUS)
-        return None if status is None else values.compiled(status)
+        return None if status is None else values.compile_schema(status)
 
     @cached_property
     def _rules(self) -> "Rules | None":
@@ -129,12 +138,12 @@ class Structural:
         return Rules(self._schema)
 
     @cached_property
-    def _embedded(self) -> list_and_embedded_checks.Check | None:
-        return list_and_embedded_checks.embedded(self._schema)
+    def _embedded_check(self) -> list_and_embedded_checks.Check | None:
+        return list_and_embedded_checks.compile_embedded(self._schema)
 
     @cached_property
-    def _unique(self) -> list_and_embedded_checks.Check | None:
-        return list_and_embedded_checks.unique(self._schema)
+    def _uniqueness_check(self) -> list_and_embedded_checks.Check | None:
+        return list_and_embedded_checks.compile_uniqueness(self._schema)
 
 
 def _run_check(check: list_and_embedded_checks.Check | None, obj: Any) -> list[Cause]:
@@ -144,7 +153,7 @@ def _run_check(check: list_and_embedded_checks.Check | None, obj: Any) -> list[C
     return causes
 
 
-def _metadata(tree: Json) -> list[Problem]:
+def _normalise_metadata(tree: Json) -> list[Problem]:
     """Normalize an object's metadata as ObjectMeta."""
     if "metadata" not in tree:
         return []
@@ -153,23 +162,20 @@ def _metadata(tree: Json) -> list[Problem]:
         tree["metadata"] = {}
         return []
     return [
-        Problem(f"metadata.{each.path}", each.code, _reworded(each))
-        for each in normalise(metadata_type(), metadata)
+        Problem(f"metadata.{problem.path}", problem.code, _metadata_message(problem))
+        for problem in normalise(metadata_type(), metadata)
     ]
 
 
-def _reworded(problem: Problem) -> str:
+def _metadata_message(problem: Problem) -> str:
     is_unknown = problem.code == "unknown"
     return f'unknown field "metadata.{problem.path}"' if is_unknown else problem.message
 
 
-def _problems(violations: list[Violation]) -> list[Problem]:
-    unknown = sorted(each.path for each in violations if not each.fault)
-    return [
-        *(Problem(path, "unknown", f'unknown field "{path}"') for path in unknown),
-        *(
-            Problem(each.path, "format", coercion.format_violation(each))
-            for each in violations
-            if each.fault
-        ),
-    ]
+def _as_problems(violations: list[Violation]) -> list[Problem]:
+    unknown = sorted(violation.path for violation in violations if not violation.fault)
+    problems = [Problem(path, "unknown", f'unknown field "{path}"') for path in unknown]
+    for violation in violations:
+        if violation.fault:
+            problems.append(Problem(violation.path, "format", coercion.format_violation(violation)))
+    return problems

@@ -15,7 +15,7 @@ from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
 from .rule_lookup import has_rules
-from .structural import junctors, structure
+from .structural import junctors, validate_structure
 
 _LIST_TYPE: Final = "x-kubernetes-list-type"
 _MAP_TYPE: Final = "x-kubernetes-map-type"
@@ -72,15 +72,19 @@ class _SchemaContext:
     is_root: bool = False
     is_in_metadata: bool = False
     no_defaults_reason: str = ""
+    """Why defaults are forbidden here; empty if they are allowed."""
 
 
 def schema(field: str, tree: Json, *, has_status: bool, bounds_names: bool = False) -> Causes:
     """Validate the schema of a CRD version.
 
-    `has_status`: the status subresource is enabled, and its schema is extracted from this one.
+    `has_status` says that the status subresource is enabled, whose schema is extracted from this
+    one. With `bounds_names`, the cost of CEL rules is estimated with the longest valid
+    `metadata.name`.
     """
-    is_named = not tree.keys().isdisjoint(("id", "$schema", "$ref"))  # these are checked first
-    if has_status and tree.get("type", "object") != "object" and not is_named:
+    # Only the first offending keyword at the root is reported, and these come before `type`.
+    has_earlier_error = not tree.keys().isdisjoint(("id", "$schema", "$ref"))
+    if has_status and tree.get("type", "object") != "object" and not has_earlier_error:
         detail = (
             'only "object" is allowed as the type at the root of the schema if the status '
             "subresource is enabled"
@@ -99,7 +103,9 @@ def schema(field: str, tree: Json, *, has_status: bool, bounds_names: bool = Fal
 
     errors: list[Cause] = []
     if not _is_unsupported(tree):
-        errors += tuple(structure(field, tree)) or defaults.validate(field, tree)
+        errors += validate_structure(field, tree)
+        if not errors:
+            errors += defaults.validate(field, tree)
     errors += _check_node(field, tree, _SchemaContext(is_root=True))
     yield from errors
     if not errors and has_rules(tree):
@@ -110,14 +116,17 @@ def schema(field: str, tree: Json, *, has_status: bool, bounds_names: bool = Fal
         )
 
 
-def names_dialect(tree: Json) -> bool:
+def has_schema_keyword(tree: Json) -> bool:
     """Return whether any part of a schema has `$schema`."""
     children = (child for _, child, _ in _subschemas(tree, _SchemaContext()))
-    return bool(tree.get("$schema")) or any(map(names_dialect, children))
+    return bool(tree.get("$schema")) or any(map(has_schema_keyword, children))
 
 
 def _is_unsupported(tree: Json) -> bool:
-    """Return whether a schema has a part that `_check_node` refuses and that has no structure."""
+    """Return whether a schema uses a construct on which the structural checks cannot work.
+
+    `_check_node` reports these constructs.
+    """
     if tree.get(_PRESERVE) is False or isinstance(tree.get("items"), list):
         return True
     children = (child for _, child, _ in _subschemas(tree, _SchemaContext()))
@@ -125,7 +134,7 @@ def _is_unsupported(tree: Json) -> bool:
 
 
 def _check_node(field: str, tree: Json, context: _SchemaContext) -> Causes:
-    yield from _standard(field, tree, context)
+    yield from _validate_keywords(field, tree, context)
     if tree.get("uniqueItems"):
         detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
         yield checks.forbidden(f"{field}.uniqueItems", detail)
@@ -137,13 +146,14 @@ def _check_node(field: str, tree: Json, context: _SchemaContext) -> Causes:
         yield from _check_node(f"{field}.{subpath}", child, child_context)
     if tree.get(_PRESERVE) is False:
         yield checks.invalid(f"{field}.{_PRESERVE}", False, "must be true or undefined")
-    yield from _map(field, tree)
-    yield from _list(field, tree)
+    yield from _validate_map_type(field, tree)
+    yield from _validate_list_type(field, tree)
     for subpath, rule in trees.indexed(tree, _RULES, f"{field}."):
-        yield from _rule(subpath, rule)
+        yield from _validate_rule(subpath, rule)
 
 
 def _subschemas(tree: Json, context: _SchemaContext) -> Iterator[tuple[str, Json, _SchemaContext]]:
+    """Yield (relative path, schema, context) for each direct subschema."""
     inner = replace(context, is_root=False)
     if isinstance(tree.get("additionalProperties"), dict):
         child_context = inner
@@ -167,7 +177,7 @@ def _subschemas(tree: Json, context: _SchemaContext) -> Iterator[tuple[str, Json
         yield "items", tree["items"], inner
 
 
-def _standard(field: str, tree: Json, context: _SchemaContext) -> Causes:
+def _validate_keywords(field: str, tree: Json, context: _SchemaContext) -> Causes:
     type_ = tree.get("type") or ""
     yield from checks.one_of(f"{field}.type", type_, _TYPES)
     if "default" in tree and context.no_defaults_reason:
@@ -186,7 +196,8 @@ def _standard(field: str, tree: Json, context: _SchemaContext) -> Causes:
         yield checks.forbidden(f"{field}.{_EMBEDDED}", "must not be used inside of resource meta")
 
 
-def _needs_type(field: str, tree: Json, expected: str, key: str) -> Causes:
+def _require_type(field: str, tree: Json, expected: str, key: str) -> Causes:
+    """Require the type `expected` if the schema has the extension `key`."""
     type_ = tree.get("type") or ""
     if tree.get(key) is not None and type_ != expected:
         subpath = f"{field}.type"
@@ -194,19 +205,19 @@ def _needs_type(field: str, tree: Json, expected: str, key: str) -> Causes:
         yield checks.invalid(subpath, type_, detail) if type_ else checks.required(subpath, detail)
 
 
-def _map(field: str, tree: Json) -> Causes:
-    yield from _needs_type(field, tree, "object", _MAP_TYPE)
+def _validate_map_type(field: str, tree: Json) -> Causes:
+    yield from _require_type(field, tree, "object", _MAP_TYPE)
     if tree.get(_MAP_TYPE) is not None:
         yield from checks.unset_or_one_of(
             f"{field}.{_MAP_TYPE}", tree[_MAP_TYPE], ("atomic", "granular")
         )
 
 
-def _list(field: str, tree: Json) -> Causes:
+def _validate_list_type(field: str, tree: Json) -> Causes:
     kind = tree.get(_LIST_TYPE)
     keys = trees.items(tree, _LIST_KEYS)
     items = tree.get("items")
-    yield from _needs_type(field, tree, "array", _LIST_TYPE)
+    yield from _require_type(field, tree, "array", _LIST_TYPE)
     if kind == "set" and tree.get("type") == "array" and isinstance(items, dict):
         detail = f"must be atomic as item of a list with {_LIST_TYPE}=set"
         if items.get("type") == "array" and items.get(_LIST_TYPE, "atomic") != "atomic":
@@ -218,18 +229,17 @@ def _list(field: str, tree: Json) -> Causes:
     if keys and kind != "map":
         subpath = f"{field}.{_LIST_TYPE}"
         detail = f"must be map if {_LIST_KEYS} is non-empty"
-        yield (
-            checks.required(subpath, detail)
-            if kind is None
-            else checks.invalid(subpath, kind, detail)
-        )
+        if kind is None:
+            yield checks.required(subpath, detail)
+        else:
+            yield checks.invalid(subpath, kind, detail)
     if kind == "map":
-        yield from _map_list(field, keys, items)
+        yield from _validate_map_list(field, keys, items)
     if kind in ("set", "map") and isinstance(items, dict):
-        yield from _not_nullable(field, kind, keys, items)
+        yield from _forbid_nullable(field, kind, keys, items)
 
 
-def _map_list(field: str, keys: list[Any], items: Any) -> Causes:
+def _validate_map_list(field: str, keys: list[Any], items: Any) -> Causes:
     if not keys:
         detail = f"must not be empty if {_LIST_TYPE} is map"
         yield checks.required(f"{field}.{_LIST_KEYS}", detail)
@@ -256,11 +266,14 @@ def _map_list(field: str, keys: list[Any], items: Any) -> Causes:
             )
 
 
-def _not_nullable(field: str, kind: str, keys: list[Any], items: Json) -> Causes:
+def _forbid_nullable(field: str, kind: str, keys: list[Any], items: Json) -> Causes:
+    """Forbid nullable items in a set or map list, and map keys that can be null or missing."""
     if items.get("nullable"):
         detail = f"cannot be nullable when {_LIST_TYPE} is {kind}"
         yield checks.forbidden(f"{field}.items.nullable", detail)
-    for key in keys if kind == "map" else ():
+    if kind != "map":
+        return
+    for key in keys:
         key_schema = trees.members(items, "properties").get(key)
         subpath = f"items.properties[{key}]"
         if key_schema is None:
@@ -273,28 +286,30 @@ def _not_nullable(field: str, kind: str, keys: list[Any], items: Json) -> Causes
             yield checks.forbidden(f"{field}.{subpath}.nullable", f"{reason} cannot be nullable")
 
 
-def _rule(field: str, rule: Json) -> Causes:
-    text, message = (rule.get(key) or "" for key in ("rule", "message"))
+def _validate_rule(field: str, rule: Json) -> Causes:
+    text = rule.get("rule") or ""
+    message = rule.get("message") or ""
     if not text.strip():
         yield checks.required(f"{field}.rule", "rule is not specified")
     elif message and not message.strip():
         yield checks.invalid(f"{field}.message", message, "must be non-empty if specified")
-    elif _has_breaks(message):
+    elif _has_line_breaks(message):
         yield checks.invalid(f"{field}.message", message, "must not contain line breaks")
-    elif _has_breaks(text) and not message:
+    elif _has_line_breaks(text) and not message:
         detail = "message must be specified if rule contains line breaks"
         yield checks.required(f"{field}.message", detail)
-    expression, path = (rule.get(key) or "" for key in ("messageExpression", "fieldPath"))
+    expression = rule.get("messageExpression") or ""
+    path = rule.get("fieldPath") or ""
     if expression and not expression.strip():
         detail = "messageExpression must be non-empty if specified"
         yield checks.required(f"{field}.messageExpression", detail)
     yield from checks.unset_or_one_of(f"{field}.reason", rule.get("reason"), _REASONS)
     if path and not path.strip():
         yield checks.invalid(f"{field}.fieldPath", path, "must be non-empty if specified")
-    if _has_breaks(path, strip=False):
+    if _has_line_breaks(path, strip=False):
         yield checks.invalid(f"{field}.fieldPath", path, "must not contain line breaks")
 
 
-def _has_breaks(text: str, *, strip: bool = True) -> bool:
+def _has_line_breaks(text: str, *, strip: bool = True) -> bool:
     text = text.strip() if strip else text
     return "\n" in text or "\r" in text

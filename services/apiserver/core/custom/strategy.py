@@ -71,7 +71,9 @@ class CustomStrategy(Strategy):
         before = trees.without(old, "metadata")
         after = trees.without(new, "metadata")
         generation = trees.count(old, "metadata.generation")
-        trees.ensure(new, "metadata")["generation"] = generation + (not equal(before, after))
+        if not equal(before, after):
+            generation += 1
+        trees.ensure(new, "metadata")["generation"] = generation
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate against the schema and the scale paths."""
@@ -80,9 +82,7 @@ class CustomStrategy(Strategy):
             yield from self.scale.faults(obj)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Validate the part that this endpoint may change against the schema and the scale
-        paths.
-        """
+        """Validate what this endpoint may change, against the schema and the scale paths."""
         is_status = subresource == "status"
         yield from self._type.handling.validate_update(new, old, is_status=is_status)
         if self.scale is not None:

@@ -1,7 +1,8 @@
 """Checks that a CRD schema is structural, which pruning and defaulting require.
 
-Every field must be declared outside of `anyOf`, `allOf`, `oneOf` and `not`, which may only
-constrain values.
+Every field must be declared outside of the "junctors" `anyOf`, `allOf`, `oneOf` and `not`. Those
+may only constrain values.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema.
 """
 
@@ -19,7 +20,8 @@ from ..rules.checks import Causes
 _PRESERVE: Final = "x-kubernetes-preserve-unknown-fields"
 _EMBEDDED: Final = "x-kubernetes-embedded-resource"
 _INT_OR_STRING: Final = "x-kubernetes-int-or-string"
-_BOTH_TYPES: Final = [{"type": "integer"}, {"type": "string"}]
+_INT_OR_STRING_TYPES: Final = [{"type": "integer"}, {"type": "string"}]
+"""The anyOf that spells out int-or-string: the only types allowed within a junctor."""
 _NAMES: Final = {"name", "generateName"}
 
 
@@ -46,9 +48,12 @@ _FORBIDDEN_IN_JUNCTORS: Final = {
 }
 
 
-def structure(field: str, schema: Json) -> Causes:
+def validate_structure(field: str, schema: Json) -> Causes:
     """Yield the structural schema violations, sorted as in Kubernetes."""
-    causes = [*_invariants(field, schema, _Level.ROOT), *_completeness(field, schema)]
+    causes = [
+        *_validate_invariants(field, schema, _Level.ROOT),
+        *_validate_completeness(field, schema),
+    ]
     yield from sorted(causes, key=lambda cause: f"{cause.field}: {cause.message}")
 
 
@@ -61,32 +66,32 @@ def junctors(schema: Json) -> Iterator[tuple[str, Json]]:
         yield "not", schema["not"]
 
 
-def _invariants(field: str, schema: Json, level: _Level) -> Causes:
+def _validate_invariants(field: str, schema: Json, level: _Level) -> Causes:
     type_ = schema.get("type") or ""
     items = schema.get("items")
     if type_ == "array" and items is None:
         yield checks.required(f"{field}.items", "must be specified")
     if isinstance(items, dict):
-        yield from _invariants(f"{field}.items", items, _Level.ITEM)
+        yield from _validate_invariants(f"{field}.items", items, _Level.ITEM)
     for name, child in trees.members(schema, "properties").items():
-        yield from _invariants(f"{field}.properties[{name}]", child, _Level.FIELD)
+        yield from _validate_invariants(f"{field}.properties[{name}]", child, _Level.FIELD)
     additional = schema.get("additionalProperties")
     if additional is not None and level is _Level.ROOT:
         yield checks.forbidden(f"{field}.additionalProperties", "must not be used at the root")
     if isinstance(additional, dict):
-        yield from _invariants(f"{field}.additionalProperties", additional, _Level.FIELD)
+        yield from _validate_invariants(f"{field}.additionalProperties", additional, _Level.FIELD)
     if schema.get(_INT_OR_STRING):
         for key in (_PRESERVE, _EMBEDDED):
             if schema.get(key):
                 detail = f"must be false if {_INT_OR_STRING} is true"
                 yield checks.invalid(f"{field}.{key}", True, detail)
-    yield from _value_validations(field, schema)
-    yield from _type(field, schema, level)
+    yield from _validate_junctors(field, schema)
+    yield from _validate_type(field, schema, level)
     if level is _Level.ROOT or schema.get(_EMBEDDED):
-        yield from _identity(field, schema, is_root=level is _Level.ROOT)
+        yield from _validate_identity(field, schema, is_root=level is _Level.ROOT)
 
 
-def _type(field: str, schema: Json, level: _Level) -> Causes:
+def _validate_type(field: str, schema: Json, level: _Level) -> Causes:
     type_ = schema.get("type") or ""
     path = f"{field}.type"
     if schema.get(_EMBEDDED):
@@ -105,7 +110,7 @@ def _type(field: str, schema: Json, level: _Level) -> Causes:
         yield checks.invalid(path, type_, "must be object at the root")
 
 
-def _identity(field: str, schema: Json, *, is_root: bool) -> Causes:
+def _validate_identity(field: str, schema: Json, *, is_root: bool) -> Causes:
     """Check apiVersion, kind and metadata. At the root, only name and generateName may be set."""
     properties = trees.members(schema, "properties")
     for name, expected in (("kind", "string"), ("apiVersion", "string"), ("metadata", "object")):
@@ -126,18 +131,22 @@ def _identity(field: str, schema: Json, *, is_root: bool) -> Causes:
             )
 
 
-def _value_validations(field: str, schema: Json) -> Causes:
+def _validate_junctors(field: str, schema: Json) -> Causes:
     """Check that the logical junctors contain only value validations."""
     all_of = trees.items(schema, "allOf")
     for path, nested in junctors(schema):
-        if path.startswith("anyOf") and schema.get("anyOf") == _BOTH_TYPES:
+        if path.startswith("anyOf") and schema.get("anyOf") == _INT_OR_STRING_TYPES:
             continue
-        is_first = path == "allOf[0]" and trees.items(all_of[0], "anyOf") == _BOTH_TYPES
-        yield from _nested(f"{field}.{path}", nested, allows_int_or_string=is_first)
-    yield from _pattern(field, schema)
+        is_int_or_string = (
+            path == "allOf[0]" and trees.items(all_of[0], "anyOf") == _INT_OR_STRING_TYPES
+        )
+        yield from _validate_nested(
+            f"{field}.{path}", nested, allows_int_or_string=is_int_or_string
+        )
+    yield from _validate_pattern(field, schema)
 
 
-def _pattern(field: str, schema: Json) -> Causes:
+def _validate_pattern(field: str, schema: Json) -> Causes:
     pattern = schema.get("pattern")
     try:
         regexps.compile(pattern or "")
@@ -146,16 +155,17 @@ def _pattern(field: str, schema: Json) -> Causes:
         yield checks.invalid(f"{field}.pattern", pattern, detail)
 
 
-def _nested(field: str, schema: Json, *, allows_int_or_string: bool = False) -> Causes:
+def _validate_nested(field: str, schema: Json, *, allows_int_or_string: bool = False) -> Causes:
+    """Validate a schema within a junctor."""
     for path, nested in junctors(schema):
         if not (allows_int_or_string and path.startswith("anyOf")):
-            yield from _nested(f"{field}.{path}", nested)
-    yield from _pattern(field, schema)
+            yield from _validate_nested(f"{field}.{path}", nested)
+    yield from _validate_pattern(field, schema)
     if isinstance(schema.get("items"), dict):
-        yield from _nested(f"{field}.items", schema["items"])
+        yield from _validate_nested(f"{field}.items", schema["items"])
     properties = trees.members(schema, "properties")
     for name, child in properties.items():
-        yield from _nested(f"{field}.properties[{name}]", child)
+        yield from _validate_nested(f"{field}.properties[{name}]", child)
     for key, detail in _FORBIDDEN_IN_JUNCTORS.items():
         if schema.get(key) or (key in ("additionalProperties", "default") and key in schema):
             yield checks.forbidden(f"{field}.{key}", detail)
@@ -164,7 +174,7 @@ def _nested(field: str, schema: Json, *, allows_int_or_string: bool = False) -> 
         yield checks.forbidden(f"{field}.properties[metadata]", detail)
 
 
-def _completeness(field: str, schema: Json) -> Causes:
+def _validate_completeness(field: str, schema: Json) -> Causes:
     for path, nested in junctors(schema):
         yield from _require_declared(field, schema, f"{field}.{path}", nested)
 
@@ -182,7 +192,7 @@ def _require_declared(field: str, schema: Any, path: str, nested: Json) -> Cause
         )
     properties = trees.members(schema, "properties")
     for name, subschema in trees.members(nested, "properties").items():
-        at = f"properties[{name}]"
+        segment = f"properties[{name}]"
         yield from _require_declared(
-            f"{field}.{at}", properties.get(name), f"{path}.{at}", subschema
+            f"{field}.{segment}", properties.get(name), f"{path}.{segment}", subschema
         )

@@ -16,9 +16,10 @@ from . import formats, numbers
 from .json_types import allows_type, has_duplicates, is_in_enum, types_of
 
 Test = Callable[[Any], bool]
+"""Returns whether a value is valid. Where there is nothing to test, None takes its place."""
 
 
-def _of_class(expected: type) -> Test:
+def _class_test(expected: type) -> Test:
     return lambda value: value.__class__ is expected
 
 
@@ -28,70 +29,80 @@ _CLASSES: Final[dict[str, type]] = {
     "array": list,
     "object": dict,
 }
-_PLAIN: Final = {name: _of_class(wanted) for name, wanted in _CLASSES.items()}
+_TYPE_TESTS: Final = {name: _class_test(class_) for name, class_ in _CLASSES.items()}
 """Predicates that check only the type."""
+_EMPTY_RANGE: Final = (math.inf, -math.inf)
 
 
-def compiled(schema: Json) -> Test | None:
+def compile_schema(schema: Json) -> Test | None:
     """Compile a schema to a predicate, or return None if it accepts any value."""
-    compilers = (_junctors, _string, _number, _items, _enum, _members)
+    compilers = (
+        _compile_junctors,
+        _compile_string,
+        _compile_number,
+        _compile_list,
+        _compile_enum,
+        _compile_object,
+    )
     tests = [predicate for make in compilers if (predicate := make(schema)) is not None]
     types = types_of(schema)
     allows_null = allows_type(schema, None) and not schema.get("enum")
-    if len(types) == 1 and types[0] in _PLAIN and not formats.of(schema) and not allows_null:
-        return _typed(types[0], tests)
+    if len(types) == 1 and types[0] in _TYPE_TESTS and not formats.of(schema) and not allows_null:
+        return _with_type_test(types[0], tests)
     if not tests and not types and not formats.of(schema):
         return None
 
-    low, high = _range(schema) if len(tests) == 1 else (math.inf, -math.inf)
+    # A shortcut for integers that have no constraint but a range.
+    low, high = _integer_range(schema) if len(tests) == 1 else _EMPTY_RANGE
 
     def test(value: Any) -> bool:
         if value.__class__ is int and low <= value <= high:
             return True
         if value is None:
             return allows_null
-        return allows_type(schema, value) and all(each(value) for each in tests)
+        return allows_type(schema, value) and all(constraint(value) for constraint in tests)
 
     return test
 
 
-def _lazy(tests: dict[str, Test | None], name: str, schema: Json) -> Test | None:
+def _compile_lazily(tests: dict[str, Test | None], name: str, schema: Json) -> Test | None:
     """Return a stub that compiles a property's predicate on first use and replaces itself."""
     if not (schema.get("properties") or schema.get("items") or schema.get("additionalProperties")):
-        return compiled(schema)
+        return compile_schema(schema)
 
     def test(value: Any) -> bool:
-        predicate = tests[name] = compiled(schema)
+        predicate = tests[name] = compile_schema(schema)
         return predicate is None or predicate(value)
 
     return test
 
 
-def _typed(name: str, tests: list[Test]) -> Test:
+def _with_type_test(name: str, tests: list[Test]) -> Test:
     expected = _CLASSES[name]
     if not tests:
-        return _PLAIN[name]
+        return _TYPE_TESTS[name]
     if len(tests) == 1:
         only = tests[0]
         return lambda value: value.__class__ is expected and only(value)
     return lambda value: value.__class__ is expected and all(test(value) for test in tests)
 
 
-def _junctors(schema: Json) -> Test | None:
+def _compile_junctors(schema: Json) -> Test | None:
     """Compile `anyOf`, `oneOf`, `allOf` and `not`; these are not applied to null."""
-    any_of, one_of, all_of = (
-        [compiled(each) or _always for each in schema.get(key) or ()]
-        for key in ("anyOf", "oneOf", "allOf")
-    )
-    negated = None if schema.get("not") is None else compiled(schema["not"]) or _always
+    any_of = [compile_schema(branch) or _always for branch in schema.get("anyOf") or ()]
+    one_of = [compile_schema(branch) or _always for branch in schema.get("oneOf") or ()]
+    all_of = [compile_schema(branch) or _always for branch in schema.get("allOf") or ()]
+    negated = None
+    if schema.get("not") is not None:
+        negated = compile_schema(schema["not"]) or _always
     if not (any_of or one_of or all_of or negated):
         return None
 
     def test(value: Any) -> bool:
         return (
-            (not any_of or any(each(value) for each in any_of))
-            and (not one_of or sum(each(value) for each in one_of) == 1)
-            and all(each(value) for each in all_of)
+            (not any_of or any(branch(value) for branch in any_of))
+            and (not one_of or sum(branch(value) for branch in one_of) == 1)
+            and all(branch(value) for branch in all_of)
             and (negated is None or not negated(value))
         )
 
@@ -106,7 +117,7 @@ def _never(value: Any) -> bool:
     return False
 
 
-def _string(schema: Json) -> Test | None:
+def _compile_string(schema: Json) -> Test | None:
     max_length = schema.get("maxLength")
     min_length = schema.get("minLength")
     pattern = schema.get("pattern")
@@ -136,40 +147,42 @@ def _string(schema: Json) -> Test | None:
     return test
 
 
-def _number(schema: Json) -> Test | None:
-    limits = [schema.get(key) for key in ("minimum", "maximum", "multipleOf")]
-    types = types_of(schema)
-    if limits == [None] * 3 and types != ("integer",) and formats.of(schema) != "float":
+def _compile_number(schema: Json) -> Test | None:
+    has_limits = any(schema.get(key) is not None for key in ("minimum", "maximum", "multipleOf"))
+    has_bounded_type = types_of(schema) == ("integer",) or formats.of(schema) == "float"
+    if not has_limits and not has_bounded_type:
         return None
     return lambda value: (
         value.__class__ not in (int, float) or not numbers.faults(schema, value, "")
     )
 
 
-def _range(schema: Json) -> tuple[float, float]:
-    """Return the range of integers that satisfy the numeric constraints; empty if not that
-    simple.
-    """
-    low, high, factor = (schema.get(key) for key in ("minimum", "maximum", "multipleOf"))
-    is_open = schema.get("exclusiveMinimum") or schema.get("exclusiveMaximum")
+def _integer_range(schema: Json) -> tuple[float, float]:
+    """Return the inclusive range of valid integers; an empty one if the schema is more complex."""
+    low = schema.get("minimum")
+    high = schema.get("maximum")
+    is_exclusive = schema.get("exclusiveMinimum") or schema.get("exclusiveMaximum")
     is_whole = all(limit is None or float(limit).is_integer() for limit in (low, high))
-    if is_open or factor is not None or not is_whole or types_of(schema) != ("integer",):
-        return math.inf, -math.inf
+    is_plain_range = is_whole and not is_exclusive and schema.get("multipleOf") is None
+    if not is_plain_range or types_of(schema) != ("integer",):
+        return _EMPTY_RANGE
     bits = 31 if formats.of(schema) == "int32" else 63
     minimum = -(1 << bits)
     maximum = (1 << bits) - 1
-    return max(minimum, minimum if low is None else low), min(
-        maximum, maximum if high is None else high
-    )
+    if low is not None:
+        minimum = max(minimum, low)
+    if high is not None:
+        maximum = min(maximum, high)
+    return minimum, maximum
 
 
-def _items(schema: Json) -> Test | None:
+def _compile_list(schema: Json) -> Test | None:
     items = schema.get("items")
     maximum = schema.get("maxItems")
     minimum = schema.get("minItems")
-    of_item = compiled(items) if isinstance(items, dict) else None
+    item_test = compile_schema(items) if isinstance(items, dict) else None
     is_unique = schema.get("uniqueItems")
-    if of_item is None and maximum is None and minimum is None and not is_unique:
+    if item_test is None and maximum is None and minimum is None and not is_unique:
         return None
     low = minimum or 0
     high = math.inf if maximum is None else maximum
@@ -179,26 +192,26 @@ def _items(schema: Json) -> Test | None:
             return True
         if not low <= len(value) <= high:
             return False
-        if of_item is not None:
+        if item_test is not None:
             for item in value:
-                if not of_item(item):
+                if not item_test(item):
                     return False
         return not is_unique or not has_duplicates(value)
 
     return test
 
 
-def _enum(schema: Json) -> Test | None:
+def _compile_enum(schema: Json) -> Test | None:
     allowed = schema.get("enum")
     if not allowed:
         return None
-    texts = frozenset(each for each in allowed if each.__class__ is str)
+    texts = frozenset(choice for choice in allowed if choice.__class__ is str)
     if len(texts) == len(allowed):
         return lambda value: value.__class__ is str and value in texts
     return lambda value: is_in_enum(value, allowed)
 
 
-def _members(schema: Json) -> Test | None:
+def _compile_object(schema: Json) -> Test | None:
     maximum = schema.get("maxProperties")
     minimum = schema.get("minProperties")
     required = tuple(schema.get("required") or ())
@@ -206,19 +219,22 @@ def _members(schema: Json) -> Test | None:
     properties = schema.get("properties") or {}
     tests: dict[str, Test | None] = {}
     for name, child in properties.items():
-        tests[name] = _lazy(tests, name, child)
-    other: Test | None = compiled(additional) if isinstance(additional, dict) else None
+        tests[name] = _compile_lazily(tests, name, child)
+    additional_test: Test | None = (
+        compile_schema(additional) if isinstance(additional, dict) else None
+    )
     if additional is False:
-        other = _never
-    is_open = other is None and not any(tests.values())
+        additional_test = _never
+    is_open = additional_test is None and not any(tests.values())
     if is_open and maximum is None and minimum is None and not required:
         return None
     low = minimum or 0
     high = math.inf if maximum is None else maximum
+    # Properties with nothing but a type are checked by their class, which saves a call.
     classes = {
         name: _CLASSES[kind]
         for name, test in tests.items()
-        for kind, plain_type in _PLAIN.items()
+        for kind, plain_type in _TYPE_TESTS.items()
         if test is plain_type
     }
 
@@ -228,8 +244,8 @@ def _members(schema: Json) -> Test | None:
         for key, item in value.items():
             if item.__class__ is classes.get(key):
                 continue
-            each = tests.get(key, other)
-            if each is not None and not each(item):
+            field_test = tests.get(key, additional_test)
+            if field_test is not None and not field_test(item):
                 return False
         for key in required:
             if key not in value:

@@ -76,17 +76,18 @@ class Versions:
     """The schemas of a CRD's versions, and conversion between them."""
 
     def __init__(self, spec: Json, converter: WebhookConverter | None = None) -> None:
-        """Takes ownership of the CRD's `spec`."""
+        """Read the versions from a CRD's `spec`, which the caller must not change afterwards."""
         self.conversion: Mapping[str, Any] = spec.get("conversion") or {}
         self.crd_name = f"{spec['names'].get('plural')}.{spec.get('group')}"
         self.list_kind: str = spec["names"].get("listKind") or ""
         self._converter = converter
         self._schemas: dict[str, Json] = {
-            each["name"]: trees.at(each, "schema.openAPIV3Schema") or _ANYTHING
-            for each in spec["versions"]
+            version["name"]: trees.at(version, "schema.openAPIV3Schema") or _ANYTHING
+            for version in spec["versions"]
         }
         self._handlings: dict[str, Structural] = {}
         self._responses: OrderedDict[tuple[str, bytes], bytes] = OrderedDict()
+        """The webhook's results, oldest first, by target version and the original object's JSON."""
         self._responses_bytes = 0
 
     @property
@@ -109,10 +110,10 @@ class Versions:
             cached = self._handlings[version] = next(same_schema, None) or Structural(schema)
         return cached
 
-    def is_renamed(self, one: str, other: str) -> bool:
+    def is_renamed(self, version: str, other_version: str) -> bool:
         """Return whether converting between two versions changes only apiVersion."""
-        return one == other or (
-            not self.uses_webhook and self.handling(one) is self.handling(other)
+        return version == other_version or (
+            not self.uses_webhook and self.handling(version) is self.handling(other_version)
         )
 
     def restore(self, obj: Json) -> None:
@@ -131,13 +132,13 @@ class Versions:
             result = {**obj, "apiVersion": target_version}
             if self.is_renamed(_version(obj["apiVersion"]), _version(target_version)):
                 return result
-            result = _copy(orjson.dumps(result))  # it is pruned in place
+            result = _parse_object(orjson.dumps(result))  # a deep copy, since it is pruned in place
         else:
             response = self._responses.get((target_version, orjson.dumps(obj, option=_SORTED)))
             if response is None:
                 assert self._converter is not None  # always set in a running server
                 raise Unconverted(self, obj, target_version, self._converter)
-            result = _copy(response)
+            result = _parse_object(response)
         self.handling(_version(target_version)).prune(result)
         return result
 
@@ -147,8 +148,10 @@ class Versions:
         original = orjson.dumps(obj, option=_SORTED)
         if (previous := responses.pop((target_version, original), None)) is not None:
             self._responses_bytes -= len(original) + len(previous)
-        responses[target_version, original] = encoded = orjson.dumps(response)
+        encoded = orjson.dumps(response)
+        responses[target_version, original] = encoded
         self._responses_bytes += len(original) + len(encoded)
+        # Evict the oldest entries. The newest stays however large it is: a retry needs it.
         while len(responses) > RESPONSES_MAX or (
             len(responses) > 1 and self._responses_bytes > RESPONSES_BYTES_MAX
         ):
@@ -156,7 +159,7 @@ class Versions:
             self._responses_bytes -= len(original) + len(encoded)
 
 
-def _copy(raw: bytes) -> Json:
+def _parse_object(raw: bytes) -> Json:
     result: Json = orjson.loads(raw)
     return result
 

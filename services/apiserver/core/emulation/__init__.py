@@ -1,1 +1,6 @@
-"""Emulates the API of an older release, or other feature gates; see `machinery/releases.toml`."""
+"""Emulates the API of an older Kubernetes release, or one with other feature gates.
+
+The rest of the server implements the latest release. The release table,
+`pybernetes/machinery/releases.toml`, lists what each release and each gate added. This package
+takes that away again.
+"""

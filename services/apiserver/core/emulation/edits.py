@@ -1,6 +1,9 @@
-"""The `edits` of the release table: how a write loses a feature that is more than one field.
+"""Edits that remove a disabled feature from a written object, where one field is not enough.
 
-An edit returns the members that change in a part, with None for those that are removed.
+`pybernetes/machinery/releases.toml` names them under `edits`, and `writes` applies them. An edit
+receives one part of the object, such as a PodSpec. It returns the fields to change there, with None
+for those to remove, or nothing if the part does not use the feature.
+
 Source: Kubernetes pkg/api/pod/util.go and pkg/api/persistentvolumeclaim/util.go.
 """
 
@@ -10,68 +13,79 @@ from typing import Final
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resources.security import CONTAINER_LISTS
+from ..resources.container_lists import CONTAINER_LISTS
 
 Edit = Callable[[Json], Json]
 
 
-def dropping(field: str) -> Edit:
+def drop_field(field: str) -> Edit:
     """Return the edit that removes a field."""
     return lambda part: {field: None} if field in part else {}
 
 
-def _pod_generation(pod: Json) -> Json:
+def _drop_pod_generation(pod: Json) -> Json:
     metadata = trees.members(pod, "metadata")
     return {"metadata": trees.without(metadata, "generation")} if "generation" in metadata else {}
 
 
-def _proc_mount(context: Json) -> Json:
+def _reset_proc_mount(context: Json) -> Json:
     return {} if context.get("procMount", "Default") == "Default" else {"procMount": "Default"}
 
 
-def _lone_stop_signal(container: Json) -> Json:
+def _drop_lone_stop_signal(container: Json) -> Json:
+    """Remove a container's lifecycle if it has nothing but a stopSignal."""
     is_alone = trees.members(container, "lifecycle").keys() == {"stopSignal"}
     return {"lifecycle": None} if is_alone else {}
 
 
-def _foreign_data_source(spec: Json) -> Json:
+def _drop_foreign_data_source(spec: Json) -> Json:
+    """Remove a PVC's dataSourceRef if it names a namespace."""
     return {"dataSourceRef": None} if trees.text(spec, "dataSourceRef.namespace") else {}
 
 
-def _restart_policy(spec: Json) -> Json:
-    """Only sidecars keep their restartPolicy."""
-    lists = {
-        key: [
-            each if each.get("restartPolicy") == allowed else trees.without(each, "restartPolicy")
-            for each in trees.items(spec, key)
-        ]
-        for key, allowed in (("initContainers", "Always"), ("containers", None))
-    }
-    return {key: items for key, items in lists.items() if items != trees.items(spec, key)}
+def _drop_restart_policies(spec: Json) -> Json:
+    """Remove the restartPolicy of every container that is not a sidecar."""
+    changes = {}
+    for list_name, allowed in (("initContainers", "Always"), ("containers", None)):
+        containers = trees.items(spec, list_name)
+        edited = []
+        for container in containers:
+            is_allowed = container.get("restartPolicy") == allowed
+            edited.append(container if is_allowed else trees.without(container, "restartPolicy"))
+        if edited != containers:
+            changes[list_name] = edited
+    return changes
 
 
-def _image_volumes(spec: Json) -> Json:
-    """Image volumes are removed with their mounts."""
+def _drop_image_volumes(spec: Json) -> Json:
+    """Remove image volumes, and their mounts."""
     volumes = trees.items(spec, "volumes")
     images = {volume.get("name") for volume in volumes if "image" in volume}
     if not images:
         return {}
 
-    def unmounted(container: Json) -> Json:
+    def without_image_mounts(container: Json) -> Json:
         mounts = trees.items(container, "volumeMounts")
-        kept = [mount for mount in mounts if mount.get("name") not in images]
-        return trees.without(container, "volumeMounts") | ({"volumeMounts": kept} if kept else {})
+        other_mounts = [mount for mount in mounts if mount.get("name") not in images]
+        edited = trees.without(container, "volumeMounts")
+        if other_mounts:
+            edited["volumeMounts"] = other_mounts
+        return edited
 
-    lists = {key: [*map(unmounted, spec[key])] for key in CONTAINER_LISTS if spec.get(key)}
-    return {**lists, "volumes": [volume for volume in volumes if "image" not in volume] or None}
+    changes: Json = {}
+    for list_name in CONTAINER_LISTS:
+        if spec.get(list_name):
+            changes[list_name] = [without_image_mounts(container) for container in spec[list_name]]
+    changes["volumes"] = [volume for volume in volumes if "image" not in volume] or None
+    return changes
 
 
 EDITS: Final[Mapping[str, tuple[str, Edit]]] = {
-    "foreign_data_source": ("core.v1.PersistentVolumeClaimSpec", _foreign_data_source),
-    "image_volumes": ("core.v1.PodSpec", _image_volumes),
-    "lone_stop_signal": ("core.v1.Container", _lone_stop_signal),
-    "pod_generation": ("core.v1.Pod", _pod_generation),
-    "proc_mount": ("core.v1.SecurityContext", _proc_mount),
-    "restart_policy": ("core.v1.PodSpec", _restart_policy),
+    "foreign_data_source": ("core.v1.PersistentVolumeClaimSpec", _drop_foreign_data_source),
+    "image_volumes": ("core.v1.PodSpec", _drop_image_volumes),
+    "lone_stop_signal": ("core.v1.Container", _drop_lone_stop_signal),
+    "pod_generation": ("core.v1.Pod", _drop_pod_generation),
+    "proc_mount": ("core.v1.SecurityContext", _reset_proc_mount),
+    "restart_policy": ("core.v1.PodSpec", _drop_restart_policies),
 }
 """Each edit, and the type that it applies to."""

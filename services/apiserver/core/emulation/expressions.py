@@ -1,6 +1,7 @@
-"""The `functions` of the release table: CEL functions that new expressions cannot use yet.
+"""Rejects CEL expressions that call functions which the emulated release does not have yet.
 
-An entry is a function, a namespace such as `format.`, or a two-variable macro such as `all/2`.
+`pybernetes/machinery/releases.toml` lists them under `functions`. An entry is a function, a
+namespace such as `format.`, or a two-variable macro such as `all/2`.
 """
 
 from collections.abc import Collection
@@ -27,11 +28,13 @@ EXPRESSIONS: Final = {
 
 
 def check(missing: Collection[str], keys: tuple[str, ...], part: Json, path: str) -> Causes:
-    """Refuse the expressions in a part that call a missing function."""
+    """Reject the expressions in the fields `keys` of `part` if they call a `missing` function."""
     for key in filter(part.get, keys):
         issues = Issues(part[key])
-        pending: list[Any] = [parse(part[key], Issues(part[key]), binds=True)]
-        for node in pending:
+        # Syntax errors are left to the regular validation, so the parser's issues are discarded.
+        root = parse(part[key], Issues(part[key]), binds=True)
+        pending: list[Any] = [root]
+        for node in pending:  # the list grows as the walk finds children
             if isinstance(node, Node):
                 pending += (getattr(node, field.name) for field in fields(node))
                 if name := _missing_name(node, missing):
@@ -45,6 +48,7 @@ def check(missing: Collection[str], keys: tuple[str, ...], part: Json, path: str
 
 
 def _missing_name(node: Node, missing: Collection[str]) -> str:
+    """Return the missing macro, namespace or function that a syntax node uses, or ""."""
     if isinstance(node, Loop) and f"{node.macro}/{len(node.names)}" in missing:
         return node.macro
     if not isinstance(node, Call):
@@ -52,5 +56,6 @@ def _missing_name(node: Node, missing: Collection[str]) -> str:
     receiver = node.arguments[0] if node.member else None
     if isinstance(receiver, Name) and f"{receiver.name}." in missing:
         return receiver.name
+    # The parser has already expanded the macro `sortBy` into this internal function.
     name = "sortBy" if node.function == "@sortByAssociatedKeys" else node.function
     return name if name in missing else ""

@@ -1,4 +1,12 @@
-"""The `required`, `optional` and `values` of the release table, applied to OpenAPI."""
+"""Rewrites an OpenAPI document as an older Kubernetes release would publish it.
+
+`release.without(KEY)` lists the changes that the release does not have yet, from
+`pybernetes/machinery/releases.toml`. Each is undone here:
+
+- `fields` were added later, and are removed.
+- `optional` fields became optional later, and are required again; `required` is the reverse.
+- `values` were added to enums later, and are removed.
+"""
 
 from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Json
@@ -13,6 +21,7 @@ def revised(document: Json, release: Release) -> Json:
     schemas = document.get("definitions") or trees.members(document, "components.schemas")
 
     def find(entry: str) -> tuple[Json, str]:
+        """Return the schema and the field name for an entry such as `core.v1.PodSpec.resources`."""
         name, _, field = entry.rpartition(".")
         return schemas.get(schema_name(scheme.load().types[name]), {}), field
 
@@ -21,12 +30,12 @@ def revised(document: Json, release: Release) -> Json:
     for schema, field in map(find, release.without("optional")):
         schema["required"] = sorted({*schema.get("required", ()), field})
     for schema, field in map(find, release.without("required")):
-        if required := [each for each in schema.pop("required", ()) if each != field]:
+        if required := [key for key in schema.pop("required", ()) if key != field]:
             schema["required"] = required
     for entry in release.without("values"):
         name, _, value = entry.partition("=")
         schema, field = find(name)
         member = trees.members(schema, f"properties.{field}")
-        values = member.get("items", member)
-        values["enum"] = [each for each in values.get("enum", ()) if each != value]
+        values = member.get("items", member)  # a list has its enum on the items
+        values["enum"] = [choice for choice in values.get("enum", ()) if choice != value]
     return {**document, "info": {**document["info"], "version": release.git_version}}

@@ -1,4 +1,7 @@
-"""The `rules` of the release table: validation that later releases have relaxed.
+"""Validation rules of older Kubernetes releases, which later ones have relaxed.
+
+`pybernetes/machinery/releases.toml` names them under `rules`. `writes` runs those that apply to the
+emulated release, in addition to the regular validation.
 
 Source: Kubernetes pkg/apis/*/validation, as of the releases that had each rule.
 """
@@ -10,8 +13,8 @@ from pybernetes.machinery import names, quantity
 from pybernetes.machinery.resource import Json
 
 from .. import trees
+from ..resources.container_lists import containers_with_paths
 from ..resources.jobs import without_scheduling
-from ..resources.security import CONTAINER_LISTS
 from ..rules import checks
 from ..rules.checks import Causes
 
@@ -20,68 +23,67 @@ Rule = Callable[[Json, str], Causes]
 UpdateRule = Callable[[Json, Json], Causes]
 """Checks the new object against the old one."""
 
-_SCOPE: Final = "VolumeAttributesClass"
+_NEWER_QUOTA_SCOPE: Final = "VolumeAttributesClass"
 
 
-def _containers(spec: Json, path: str, *lists: str) -> Iterator[tuple[str, Json]]:
-    for key in lists or CONTAINER_LISTS:
-        yield from trees.indexed(spec, key, f"{path}.")
-
-
-def _variable_names(spec: Json, path: str) -> Causes:
-    for at, container in _containers(spec, path):
+def _validate_variable_names(spec: Json, path: str) -> Causes:
+    for item_path, container in containers_with_paths(spec, path):
         for key, member in (("env", "name"), ("envFrom", "prefix")):
-            for field, item in trees.indexed(container, key, f"{at}."):
+            for field, item in trees.indexed(container, key, f"{item_path}."):
                 if name := item.get(member):
                     yield from checks.named(f"{field}.{member}", name, names.legacy_env_var_name)
 
 
-def _zero_sleep(spec: Json, path: str) -> Causes:
+def _forbid_zero_sleep(spec: Json, path: str) -> Causes:
     grace_s = trees.count(spec, "terminationGracePeriodSeconds")
     detail = (
         f"must be greater than 0 and less than terminationGracePeriodSeconds ({grace_s})."
         " Enable AllowPodLifecycleSleepActionZeroValue feature gate for zero sleep."
     )
-    for at, container in _containers(spec, path):
+    for item_path, container in containers_with_paths(spec, path):
         for hook in ("lifecycle.postStart.sleep", "lifecycle.preStop.sleep"):
             if trees.at(container, f"{hook}.seconds") == 0:
-                yield checks.invalid(f"{at}.{hook}", 0, detail)
+                yield checks.invalid(f"{item_path}.{hook}", 0, detail)
 
 
-def _search_domains(config: Json, path: str) -> Causes:
+def _validate_search_domains(config: Json, path: str) -> Causes:
     for field, domain in trees.indexed(config, "searches", f"{path}."):
         yield from checks.named(field, domain.removesuffix("."), names.dns1123_subdomain)
 
 
-def _restart_policies(spec: Json, path: str) -> Causes:
-    for at, container in _containers(spec, path, "initContainers"):
+def _validate_restart_policies(spec: Json, path: str) -> Causes:
+    for item_path, container in trees.indexed(spec, "initContainers", f"{path}."):
         if (policy := container.get("restartPolicy", "Always")) != "Always":
-            yield checks.not_supported(f"{at}.restartPolicy", policy, ("Always",))
-    for at, container in _containers(spec, path, "containers"):
+            yield checks.not_supported(f"{item_path}.restartPolicy", policy, ("Always",))
+    for item_path, container in trees.indexed(spec, "containers", f"{path}."):
         if "restartPolicy" in container:
-            yield checks.forbidden(f"{at}.restartPolicy", "may not be set for non-init containers")
+            yield checks.forbidden(
+                f"{item_path}.restartPolicy", "may not be set for non-init containers"
+            )
 
 
-def _restart_all_containers(spec: Json, path: str) -> Causes:
-    for at, container in _containers(spec, path, "initContainers"):
+def _forbid_restart_all_containers(spec: Json, path: str) -> Causes:
+    for item_path, container in trees.indexed(spec, "initContainers", f"{path}."):
         if container.get("restartPolicy") == "Always" and container.get("restartPolicyRules"):
             text = "restartPolicyRules are not allowed for init containers with restart policy"
-            yield checks.forbidden(f"{at}.restartPolicyRules", f"{text} Always")
-    for at, container in _containers(spec, path):
-        for field, rule in trees.indexed(container, "restartPolicyRules", f"{at}."):
+            yield checks.forbidden(f"{item_path}.restartPolicyRules", f"{text} Always")
+    for item_path, container in containers_with_paths(spec, path):
+        for field, rule in trees.indexed(container, "restartPolicyRules", f"{item_path}."):
             yield from checks.one_of(f"{field}.action", rule.get("action"), ("Restart",))
 
 
-def _spread_label_keys(constraint: Json, path: str) -> Causes:
+def _validate_spread_label_keys(constraint: Json, path: str) -> Causes:
     expressions = trees.items(constraint, "labelSelector.matchExpressions")
-    selected = {each.get("key") for each in expressions}
+    selected = {expression.get("key") for expression in expressions}
     selected.update(trees.members(constraint, "labelSelector.matchLabels"))
     for field, key in trees.indexed(constraint, "matchLabelKeys", f"{path}."):
         if key in selected:
             yield checks.invalid(field, key, "exists in both matchLabelKeys and labelSelector")
 
 
-def _name_at(key: str) -> Rule:
+def _dns1035_rule(key: str) -> Rule:
+    """Return the rule that the name at `key` is an RFC 1035 label, which starts with a letter."""
+
     def rule(part: Json, path: str) -> Causes:
         if name := trees.text(part, key):
             yield from checks.named(f"{path}.{key}".lstrip("."), name, names.dns1035_label)
@@ -89,24 +91,26 @@ def _name_at(key: str) -> Rule:
     return rule
 
 
-def _only(key: str, *values: str) -> Rule:
+def _one_of_rule(key: str, *values: str) -> Rule:
     return lambda part, path: iter(checks.one_of(f"{path}.{key}", part.get(key), values))
 
 
-def _match_attribute(constraint: Json, path: str) -> Causes:
+def _require_match_attribute(constraint: Json, path: str) -> Causes:
     if not constraint.keys() & {"matchAttribute", "distinctAttribute"}:
         yield checks.required(f"{path}.matchAttribute")
 
 
-def _quota_scopes(spec: Json, path: str) -> Causes:
-    if _SCOPE in trees.items(spec, "scopes"):
+def _validate_quota_scopes(spec: Json, path: str) -> Causes:
+    if _NEWER_QUOTA_SCOPE in trees.items(spec, "scopes"):
         yield checks.invalid(f"{path}.scopes", spec["scopes"], "unsupported scope")
     field = "scopeSelector.matchExpressions"
-    if any(each.get("scopeName") == _SCOPE for each in trees.items(spec, field)):
-        yield checks.invalid(f"{path}.{field}.scopeName", _SCOPE, "unsupported scope")
+    if any(
+        expression.get("scopeName") == _NEWER_QUOTA_SCOPE for expression in trees.items(spec, field)
+    ):
+        yield checks.invalid(f"{path}.{field}.scopeName", _NEWER_QUOTA_SCOPE, "unsupported scope")
 
 
-def _pairs(new: Json, old: Json, path: str) -> Iterator[tuple[str, Json, Json]]:
+def _pair_by_name(new: Json, old: Json, path: str) -> Iterator[tuple[str, Json, Json]]:
     """Yield the path and both versions of the list items that keep their name."""
     before = {item.get("name"): item for item in trees.items(old, path)}
     for field, item in trees.indexed(new, path):
@@ -114,7 +118,7 @@ def _pairs(new: Json, old: Json, path: str) -> Iterator[tuple[str, Json, Json]]:
             yield field, item, before[item.get("name")]
 
 
-def _revision_history_limit(new: Json, old: Json) -> Causes:
+def _forbid_history_limit_change(new: Json, old: Json) -> Causes:
     if trees.at(new, "spec.revisionHistoryLimit") != trees.at(old, "spec.revisionHistoryLimit"):
         yield checks.forbidden(
             "spec",
@@ -124,48 +128,54 @@ def _revision_history_limit(new: Json, old: Json) -> Causes:
         )
 
 
-def _csi_node_drivers(new: Json, old: Json) -> Causes:
-    for _, after, before in _pairs(new, old, "spec.drivers"):
+def _forbid_allocatable_change(new: Json, old: Json) -> Causes:
+    for _, after, before in _pair_by_name(new, old, "spec.drivers"):
         if after.get("allocatable") != before.get("allocatable"):
             yield checks.invalid("spec.drivers", after, checks.IMMUTABLE)
 
 
-def _smaller_storage_request(new: Json, old: Json) -> Causes:
+def _forbid_smaller_storage_request(new: Json, old: Json) -> Causes:
     field = "spec.resources.requests.storage"
-    after, before = (quantity.parse(trees.text(each, field) or "0") for each in (new, old))
+    after = quantity.parse(trees.text(new, field) or "0")
+    before = quantity.parse(trees.text(old, field) or "0")
     if after < before:
         yield checks.forbidden(field, "field can not be less than previous value")
 
 
-def _job_resources(new: Json, old: Json) -> Causes:
-    after, before = (trees.members(each, "spec.template") for each in (new, old))
+def _forbid_job_resources_change(new: Json, old: Json) -> Causes:
+    """Allow only the scheduling directives of a Job's template to change, not its resources."""
+    after = trees.members(new, "spec.template")
+    before = trees.members(old, "spec.template")
     if without_scheduling(after) != without_scheduling(before):
         yield checks.invalid("spec.template", after, checks.IMMUTABLE)
 
 
-def _started_job_template(new: Json, old: Json) -> Causes:
+def _validate_started_job_template(new: Json, old: Json) -> Causes:
+    """Forbid any change of a Job's template, unless it is suspended and has never started."""
     if trees.text(old, "status.startTime") or not trees.at(old, "spec.suspend"):
-        after, before = (trees.members(each, "spec.template") for each in (new, old))
+        after = trees.members(new, "spec.template")
+        before = trees.members(old, "spec.template")
         yield from checks.immutable("spec.template", after, before)
     elif trees.count(old, "status.active"):
-        yield from _job_resources(new, old)
+        yield from _forbid_job_resources_change(new, old)
 
 
-def _memory_limit_decrease(new: Json, old: Json) -> Causes:
+def _forbid_memory_limit_decrease(new: Json, old: Json) -> Causes:
     restarts = {"resourceName": "memory", "restartPolicy": "RestartContainer"}
     for key in ("initContainers", "containers"):
-        for at, after, before in _pairs(new, old, f"spec.{key}"):
-            limit, previous = (trees.text(it, "resources.limits.memory") for it in (after, before))
+        for item_path, after, before in _pair_by_name(new, old, f"spec.{key}"):
+            limit = trees.text(after, "resources.limits.memory")
+            previous = trees.text(before, "resources.limits.memory")
             if not limit or restarts in trees.items(after, "resizePolicy"):
                 continue
             if not previous or quantity.parse(limit) < quantity.parse(previous):
                 verb = "decreased" if previous else "added"
                 text = f"memory limits cannot be {verb} unless resizePolicy is RestartContainer"
-                yield checks.forbidden(f"{at}.resources.limits[memory]", text)
+                yield checks.forbidden(f"{item_path}.resources.limits[memory]", text)
 
 
-def _init_container_resize(new: Json, old: Json) -> Causes:
-    for _, after, before in _pairs(new, old, "spec.initContainers"):
+def _forbid_init_container_resize(new: Json, old: Json) -> Causes:
+    for _, after, before in _pair_by_name(new, old, "spec.initContainers"):
         is_resized = after.get("resources") != before.get("resources")
         if is_resized and after.get("restartPolicy") != "Always":
             text = "resources for non-sidecar init containers are immutable"
@@ -173,28 +183,34 @@ def _init_container_resize(new: Json, old: Json) -> Causes:
 
 
 RULES: Final[Mapping[str, tuple[str, Rule]]] = {
-    "backend_name": ("networking.v1.IngressServiceBackend", _name_at("name")),
-    "device_taint_effects": ("resource.v1.DeviceTaint", _only("effect", "NoExecute", "NoSchedule")),
-    "match_attribute": ("resource.v1.DeviceConstraint", _match_attribute),
-    "quota_scopes": ("core.v1.ResourceQuotaSpec", _quota_scopes),
-    "restart_all_containers": ("core.v1.PodSpec", _restart_all_containers),
-    "restart_policies": ("core.v1.PodSpec", _restart_policies),
-    "search_domains": ("core.v1.PodDNSConfig", _search_domains),
-    "service_name": ("core.v1.Service", _name_at("metadata.name")),
-    "spread_label_keys": ("core.v1.TopologySpreadConstraint", _spread_label_keys),
-    "traffic_distribution": ("core.v1.ServiceSpec", _only("trafficDistribution", "PreferClose")),
-    "variable_names": ("core.v1.PodSpec", _variable_names),
-    "zero_sleep": ("core.v1.PodSpec", _zero_sleep),
+    "backend_name": ("networking.v1.IngressServiceBackend", _dns1035_rule("name")),
+    "device_taint_effects": (
+        "resource.v1.DeviceTaint",
+        _one_of_rule("effect", "NoExecute", "NoSchedule"),
+    ),
+    "match_attribute": ("resource.v1.DeviceConstraint", _require_match_attribute),
+    "quota_scopes": ("core.v1.ResourceQuotaSpec", _validate_quota_scopes),
+    "restart_all_containers": ("core.v1.PodSpec", _forbid_restart_all_containers),
+    "restart_policies": ("core.v1.PodSpec", _validate_restart_policies),
+    "search_domains": ("core.v1.PodDNSConfig", _validate_search_domains),
+    "service_name": ("core.v1.Service", _dns1035_rule("metadata.name")),
+    "spread_label_keys": ("core.v1.TopologySpreadConstraint", _validate_spread_label_keys),
+    "traffic_distribution": (
+        "core.v1.ServiceSpec",
+        _one_of_rule("trafficDistribution", "PreferClose"),
+    ),
+    "variable_names": ("core.v1.PodSpec", _validate_variable_names),
+    "zero_sleep": ("core.v1.PodSpec", _forbid_zero_sleep),
 }
 """Each rule, and the type that it checks."""
 
 UPDATE_RULES: Final[Mapping[str, tuple[str, UpdateRule]]] = {
-    "csi_node_drivers": ("csinodes", _csi_node_drivers),
-    "init_container_resize": ("pods/resize", _init_container_resize),
-    "job_resources": ("jobs", _job_resources),
-    "memory_limit_decrease": ("pods/resize", _memory_limit_decrease),
-    "revision_history_limit": ("statefulsets", _revision_history_limit),
-    "smaller_storage_request": ("persistentvolumeclaims", _smaller_storage_request),
-    "started_job_template": ("jobs", _started_job_template),
+    "csi_node_drivers": ("csinodes", _forbid_allocatable_change),
+    "init_container_resize": ("pods/resize", _forbid_init_container_resize),
+    "job_resources": ("jobs", _forbid_job_resources_change),
+    "memory_limit_decrease": ("pods/resize", _forbid_memory_limit_decrease),
+    "revision_history_limit": ("statefulsets", _forbid_history_limit_change),
+    "smaller_storage_request": ("persistentvolumeclaims", _forbid_smaller_storage_request),
+    "started_job_template": ("jobs", _validate_started_job_template),
 }
 """Each rule, and the resource whose updates it checks."""

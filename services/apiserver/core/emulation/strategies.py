@@ -1,4 +1,9 @@
-"""The `strategies` of the release table: resources as they were before a release or a gate."""
+"""The strategies of resources as they behaved in older Kubernetes releases.
+
+Each class undoes a later change in the resource's regular strategy.
+`pybernetes/machinery/releases.toml` says, under `strategies`, which release or feature gate brought
+that change, and `served_resources` picks the strategy accordingly.
+"""
 
 from collections.abc import Mapping
 from typing import ClassVar, Final
@@ -14,11 +19,15 @@ from ..resources.requirements import pod_resources
 
 
 class _Crds(apiextensions.CustomResourceDefinitions):
+    """CRDs have the default table columns, and CEL cost estimates assume no limit on names."""
+
     columns = Strategy.columns
     bounds_names = False
 
 
 class _Hpas(autoscalers.HorizontalPodAutoscalers):
+    """HPAs cannot scale to zero."""
+
     replicas_min = 1
 
 
@@ -27,25 +36,30 @@ class _Pods(pods.Pods):
 
     def default(self, obj: Json) -> None:
         super().default(obj)
-        if "resources" in (spec := obj["spec"]):
+        spec = obj["spec"]
+        if "resources" in spec:
             spec["resources"] = pod_resources(spec)
 
     def prepare_pod_level(self, spec: Json, before: Json, ctx: Context) -> None:
-        """Undo the defaults, so that a pod that was stored without them equals itself."""
+        """Undo the defaults if the stored pod lacks them, so that they do not count as a change."""
         is_same = "resources" in before and spec.get("resources") == pod_resources(before)
         if is_same and not ctx.subresource:
             spec["resources"] = before["resources"]
 
 
 class _ResourceSlices(resourceslices.ResourceSlices):
+    """ResourceSlices cannot be selected by the name of their pool."""
+
     field_paths: ClassVar[Mapping[str, str]] = trees.without(
         resourceslices.ResourceSlices.field_paths, "spec.pool.name"
     )
 
 
 class _StorageClasses(storageclasses.StorageClasses):
+    """Tables mark every default StorageClass, not only the newest."""
+
     def arrange(self, rows: list[Json]) -> None:
-        """Leave every default class marked."""
+        """Leave the rows as they are."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

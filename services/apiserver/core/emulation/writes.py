@@ -1,4 +1,12 @@
-"""Applies the release table to writes: drops what is missing, and revises the validation."""
+"""Makes writes behave as in an older Kubernetes release, or with other feature gates.
+
+The server implements the latest release, and `pybernetes/machinery/releases.toml` lists what each
+release and gate added. For the features that are missing, `Emulation` drops their fields from
+written objects, suppresses their validation errors, and applies the rules that they relaxed.
+
+The table's entries name types, such as `core.v1.PodSpec`. A "part" is a value of such a type
+anywhere in an object, so one entry covers pods and the templates of all workloads.
+"""
 
 import re
 from collections import defaultdict
@@ -13,7 +21,7 @@ from pybernetes.schema.normalise import SCHEMA_OR
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Field, Type
 
-from .edits import EDITS, Edit, dropping
+from .edits import EDITS, Edit, drop_field
 from .rules import RULES, UPDATE_RULES, Rule
 
 _Routes = dict[str, list[tuple[Field, str]]]
@@ -21,7 +29,7 @@ _Routes = dict[str, list[tuple[Field, str]]]
 
 
 class Parts:
-    """Walks only the fields that lead to one of the wanted types."""
+    """Finds the parts of objects that have one of the wanted types, without a full walk."""
 
     def __init__(self, wanted: Iterable[str]) -> None:
         self._wanted = frozenset(wanted)
@@ -36,6 +44,7 @@ class Parts:
         return self._walk(routes, root.name, obj, "")
 
     def _routes_from(self, root: Type) -> _Routes:
+        # Find every type below the root, with the fields that hold it. `types` grows in the loop.
         parents: dict[str, list[tuple[str, Field]]] = defaultdict(list)
         types = [root]
         for type_ in types:
@@ -45,6 +54,7 @@ class Parts:
                     if child.name not in parents and child is not root:
                         types.append(child)
                     parents[child.name].append((type_.name, field))
+        # Then go back up from the wanted types, and note the fields on the way.
         routes: _Routes = defaultdict(list)
         reached = list(self._wanted)
         for name in reached:
@@ -65,18 +75,57 @@ class Parts:
             yield name, value, path
         for field, child in routes.get(name, ()):
             if member := value.get(field.json):
-                below = f"{path}.{field.json}" if path else field.json
-                for key, item in member.items() if field.map else ():
-                    yield from self._walk(routes, child, item, f"{below}[{key}]")
-                if not field.map:
-                    yield from self._walk(routes, child, member, below)
+                child_path = f"{path}.{field.json}" if path else field.json
+                if field.map:
+                    for key, item in member.items():
+                        yield from self._walk(routes, child, item, f"{child_path}[{key}]")
+                else:
+                    yield from self._walk(routes, child, member, child_path)
 
 
 def _object_type(type_: Type) -> Type:
     """Return the type that a JSON object has in a field of this type."""
+    # A union, such as a schema or a boolean: a JSON object can only be the schema.
     if type_.json.startswith(SCHEMA_OR):
         return next(field.type for field in type_.own_fields if field.type is not None)
     return type_
+
+
+def _edits_by_type(release: Release) -> dict[str, list[tuple[str, Edit]]]:
+    """Return, by type name, each missing feature's name with an edit that removes it."""
+    edits: dict[str, list[tuple[str, Edit]]] = defaultdict(list)
+    if release.keeps_gated_fields:
+        return edits
+    for feature in release.missing:
+        if feature.is_gate and not feature.state(release.minor):
+            continue  # the gate does not exist yet: its fields are unknown or invalid, not dropped
+        for edit_name in feature.lists.get("edits", ()):
+            type_name, edit = EDITS[edit_name]
+            edits[type_name].append((feature.name, edit))
+        dropped = list(feature.lists.get("drops", ()))
+        if release.minor >= 35:
+            dropped += feature.lists.get("drops35", ())
+        # The API server itself sets some fields, so unknown ones are dropped too.
+        dropped += feature.lists.get("fields", ())
+        for entry in dropped:
+            type_name, _, field = entry.rpartition(".")
+            edits[type_name].append((feature.name, drop_field(field)))
+    return edits
+
+
+def _rules_by_type(release: Release) -> dict[str, list[Rule]]:
+    """Return, by type name, the validation rules that a release has beyond the latest one."""
+    rules: dict[str, list[Rule]] = defaultdict(list)
+    for rule_name in release.without("rules"):
+        if rule_name not in UPDATE_RULES:
+            type_name, rule = RULES[rule_name]
+            rules[type_name].append(rule)
+    if functions := frozenset(release.without("functions")):
+        from . import expressions  # lazy: imports CEL's parser
+
+        for type_name, keys in expressions.EXPRESSIONS.items():
+            rules[type_name].append(partial(expressions.check, functions, keys))
+    return rules
 
 
 class Emulation:
@@ -86,78 +135,76 @@ class Emulation:
     """
 
     def __init__(self, release: Release) -> None:
-        self._edits: dict[str, list[tuple[str, Edit]]] = defaultdict(list)
-        for feature in () if release.keeps_gated_fields else release.missing:
-            lists = feature.lists
-            if feature.is_gate and not feature.state(release.minor):
-                continue  # its fields are unknown or invalid, not dropped
-            for name, edit in map(EDITS.__getitem__, lists.get("edits", ())):
-                self._edits[name].append((feature.name, edit))
-            # the API server itself sets some fields, so unknown ones are dropped too
-            later = lists.get("drops35", ()) if release.minor >= 35 else ()
-            for entry in (*lists.get("drops", ()), *later, *lists.get("fields", ())):
-                name, _, field = entry.rpartition(".")
-                self._edits[name].append((feature.name, dropping(field)))
-        names = release.without("rules")
-        self._update_rules = [UPDATE_RULES[name] for name in names if name in UPDATE_RULES]
-        self._rules: dict[str, list[Rule]] = defaultdict(list)
-        for name, rule in (RULES[name] for name in names if name not in UPDATE_RULES):
-            self._rules[name].append(rule)
-        if functions := frozenset(release.without("functions")):
-            from . import expressions  # lazy: imports CEL's parser
-
-            for name, keys in expressions.EXPRESSIONS.items():
-                self._rules[name].append(partial(expressions.check, functions, keys))
-        self._later_errors = [re.compile(each, re.DOTALL) for each in release.without("errors")]
-        self._edited, self._checked = Parts(self._edits), Parts(self._rules)
+        self._edits = _edits_by_type(release)
+        self._rules = _rules_by_type(release)
+        self._update_rules = [
+            UPDATE_RULES[name] for name in release.without("rules") if name in UPDATE_RULES
+        ]
+        self._later_errors = [
+            re.compile(pattern, re.DOTALL) for pattern in release.without("errors")
+        ]
+        """Patterns of the validation errors that only later releases report."""
+        self._parts_to_edit = Parts(self._edits)
+        self._parts_to_check = Parts(self._rules)
 
     def drop(self, served: ResourceType, new: Json, old: Json | None = None) -> None:
         """Remove the missing features from `new`, in place, except those that `old` uses."""
-        used: set[str] | None = None
+        used_by_old: set[str] | None = None
         for feature, part, changes in self._changes(served, new):
-            if used is None:
-                used = {feature for feature, _, _ in self._changes(served, old)}
-            for key, value in changes.items() if feature not in used else ():
+            if used_by_old is None:
+                used_by_old = {feature for feature, _, _ in self._changes(served, old)}
+            if feature in used_by_old:
+                continue
+            for key, value in changes.items():
                 if value is None:
                     del part[key]
                 else:
                     part[key] = value
 
     def causes(
-        self, served: ResourceType, new: Json, old: Json | None, part: str, causes: list[Cause]
+        self,
+        served: ResourceType,
+        new: Json,
+        old: Json | None,
+        subresource: str,
+        causes: list[Cause],
     ) -> list[Cause]:
-        """Return this release's validation errors, given those of the latest one.
-
-        `part` is the subresource.
-        """
+        """Return this release's validation errors, given `causes`, those of the latest release."""
         is_custom = served.type.handling is not None
         plural = "customresource" if is_custom else served.resource.plural
         revised = [
             cause
             for cause in causes
-            if not any(
-                pattern.match(f"{plural} {cause.field}: {cause.message}")
-                for pattern in self._later_errors
-                if not is_custom or pattern.pattern.startswith(plural)
-            )
+            if not self._is_later_error(cause, plural, is_custom=is_custom)
         ]
-        if part != "status" and (broken := list(self._broken(served, new))):
-            tolerated = {rule for rule, _ in self._broken(served, old)}
-            revised += (cause for rule, cause in broken if rule not in tolerated)
+        if subresource != "status":
+            violations = list(self._violations(served, new))
+            if violations:
+                # An update may go on breaking a rule that the stored object breaks.
+                tolerated = {rule for rule, _ in self._violations(served, old)}
+                revised += (cause for rule, cause in violations if rule not in tolerated)
         if old is not None and not is_custom:
             for resource, update_rule in self._update_rules:
-                is_checked = resource == f"{plural}/{part}".rstrip("/")
+                is_checked = resource == f"{plural}/{subresource}".rstrip("/")
                 if is_checked and new.get("spec") != old.get("spec"):
                     revised += update_rule(new, old)
         return revised
 
+    def _is_later_error(self, cause: Cause, plural: str, *, is_custom: bool) -> bool:
+        patterns = self._later_errors
+        if is_custom:  # only the patterns that explicitly name custom resources apply
+            patterns = [pattern for pattern in patterns if pattern.pattern.startswith(plural)]
+        text = f"{plural} {cause.field}: {cause.message}"
+        return any(pattern.match(text) for pattern in patterns)
+
     def _changes(self, served: ResourceType, obj: Json | None) -> Iterator[tuple[str, Json, Json]]:
-        for name, part, _ in self._edited.of(served.type, obj):
+        """Yield (feature, part, fields to change) for each use of a missing feature."""
+        for name, part, _ in self._parts_to_edit.of(served.type, obj):
             for feature, edit in self._edits[name]:
                 if changes := edit(part):
                     yield feature, part, changes
 
-    def _broken(self, served: ResourceType, obj: Json | None) -> Iterator[tuple[Rule, Cause]]:
-        for name, part, path in self._checked.of(served.type, obj):
+    def _violations(self, served: ResourceType, obj: Json | None) -> Iterator[tuple[Rule, Cause]]:
+        for name, part, path in self._parts_to_check.of(served.type, obj):
             for rule in self._rules[name]:
                 yield from ((rule, cause) for cause in rule(part, path))

@@ -33,7 +33,7 @@ _SYSTEM_ACCOUNTS: Final = [
 ]
 
 
-def _resources(
+def _resource_rule(
     verbs: Sequence[str], group: str, resources: Sequence[str], *, cluster: bool = True
 ) -> Json:
     return {
@@ -46,15 +46,22 @@ def _resources(
 
 
 _ANYTHING: Final[Json] = {
-    "resourceRules": [_resources("*", "*", "*")],
+    "resourceRules": [_resource_rule(["*"], "*", ["*"])],
     "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
 }
-_LEASES: Final = "coordination.k8s.io"
+_LEASE_GROUP: Final = "coordination.k8s.io"
 
 
 def _schema(
-    name: str, level: str, precedence: int, by: str, subjects: Sequence[Json], rules: Json
+    name: str,
+    *,
+    level: str,
+    precedence: int,
+    subjects: Sequence[Json],
+    by: str = "",
+    rules: Json = _ANYTHING,
 ) -> Json:
+    """Return a FlowSchema with one rule. `by` is its distinguisherMethod, if it has one."""
     distinguisher = {"distinguisherMethod": {"type": by}} if by else {}
     return {
         "metadata": {"name": name, "annotations": {AUTO_UPDATE: "true"}},
@@ -67,15 +74,17 @@ def _schema(
     }
 
 
+_EXEMPT_SCHEMA: Final = _schema(
+    "exempt", level="exempt", precedence=1, subjects=_groups("system:masters")
+)
 SCHEMAS: Final = (
-    _schema("exempt", "exempt", 1, "", _groups("system:masters"), _ANYTHING),
+    _EXEMPT_SCHEMA,
     _schema(
         "probes",
-        "exempt",
-        2,
-        "",
-        _groups(*_ALL_USER_GROUPS),
-        {
+        level="exempt",
+        precedence=2,
+        subjects=_groups(*_ALL_USER_GROUPS),
+        rules={
             "nonResourceRules": [
                 {"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}
             ]
@@ -83,59 +92,78 @@ SCHEMAS: Final = (
     ),
     _schema(
         "system-leader-election",
-        "leader-election",
-        100,
-        "ByUser",
-        [*_users(_CONTROLLER, _SCHEDULER), *_SYSTEM_ACCOUNTS],
-        {
+        level="leader-election",
+        precedence=100,
+        by="ByUser",
+        subjects=[*_users(_CONTROLLER, _SCHEDULER), *_SYSTEM_ACCOUNTS],
+        rules={
             "resourceRules": [
-                _resources(("get", "create", "update"), _LEASES, ("leases",), cluster=False)
+                _resource_rule(["get", "create", "update"], _LEASE_GROUP, ["leases"], cluster=False)
             ]
         },
     ),
     _schema(
         "system-node-high",
-        "node-high",
-        400,
-        "ByUser",
-        _groups("system:nodes"),
-        {
+        level="node-high",
+        precedence=400,
+        by="ByUser",
+        subjects=_groups("system:nodes"),
+        rules={
             "resourceRules": [
-                _resources("*", "", ("nodes", "nodes/status")),
-                _resources("*", _LEASES, ("leases",), cluster=False),
+                _resource_rule(["*"], "", ["nodes", "nodes/status"]),
+                _resource_rule(["*"], _LEASE_GROUP, ["leases"], cluster=False),
             ]
         },
     ),
-    _schema("system-nodes", "system", 500, "ByUser", _groups("system:nodes"), _ANYTHING),
+    _schema(
+        "system-nodes",
+        level="system",
+        precedence=500,
+        by="ByUser",
+        subjects=_groups("system:nodes"),
+    ),
     _schema(
         "kube-controller-manager",
-        "workload-high",
-        800,
-        "ByNamespace",
-        _users(_CONTROLLER),
-        _ANYTHING,
+        level="workload-high",
+        precedence=800,
+        by="ByNamespace",
+        subjects=_users(_CONTROLLER),
     ),
-    _schema("kube-scheduler", "workload-high", 800, "ByNamespace", _users(_SCHEDULER), _ANYTHING),
+    _schema(
+        "kube-scheduler",
+        level="workload-high",
+        precedence=800,
+        by="ByNamespace",
+        subjects=_users(_SCHEDULER),
+    ),
     _schema(
         "kube-system-service-accounts",
-        "workload-high",
-        900,
-        "ByNamespace",
-        _SYSTEM_ACCOUNTS,
-        _ANYTHING,
+        level="workload-high",
+        precedence=900,
+        by="ByNamespace",
+        subjects=_SYSTEM_ACCOUNTS,
     ),
     _schema(
         "service-accounts",
-        "workload-low",
-        9000,
-        "ByUser",
-        _groups("system:serviceaccounts"),
-        _ANYTHING,
+        level="workload-low",
+        precedence=9000,
+        by="ByUser",
+        subjects=_groups("system:serviceaccounts"),
     ),
     _schema(
-        "global-default", "global-default", 9900, "ByUser", _groups(*_ALL_USER_GROUPS), _ANYTHING
+        "global-default",
+        level="global-default",
+        precedence=9900,
+        by="ByUser",
+        subjects=_groups(*_ALL_USER_GROUPS),
     ),
-    _schema("catch-all", "catch-all", 10000, "ByUser", _groups(*_ALL_USER_GROUPS), _ANYTHING),
+    _schema(
+        "catch-all",
+        level="catch-all",
+        precedence=10000,
+        by="ByUser",
+        subjects=_groups(*_ALL_USER_GROUPS),
+    ),
 )
 
 
@@ -143,7 +171,10 @@ def _level(name: str, spec: Json) -> Json:
     return {"metadata": {"name": name, "annotations": {AUTO_UPDATE: "true"}}, "spec": spec}
 
 
-def _limited(name: str, shares: int, lendable: int, queues: int = 0, hand_size: int = 0) -> Json:
+def _limited_level(
+    name: str, *, shares: int, lendable: int, queues: int = 0, hand_size: int = 0
+) -> Json:
+    """Return a Limited priority level. Without queues, it rejects excess requests."""
     response: Json = {"type": "Reject"}
     if queues:
         queuing = {"queues": queues, "handSize": hand_size, "queueLengthLimit": 50}
@@ -156,18 +187,18 @@ def _limited(name: str, shares: int, lendable: int, queues: int = 0, hand_size: 
     return _level(name, {"type": "Limited", "limited": limited})
 
 
+_EXEMPT_LEVEL: Final = _level(
+    "exempt", {"type": "Exempt", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}}
+)
 LEVELS: Final = (
-    _level(
-        "exempt",
-        {"type": "Exempt", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}},
-    ),
-    _limited("catch-all", 5, 0),
-    _limited("system", 30, 33, 64, 6),
-    _limited("node-high", 40, 25, 64, 6),
-    _limited("leader-election", 10, 0, 16, 4),
-    _limited("workload-high", 40, 50, 128, 6),
-    _limited("workload-low", 100, 90, 128, 6),
-    _limited("global-default", 20, 50, 128, 6),
+    _EXEMPT_LEVEL,
+    _limited_level("catch-all", shares=5, lendable=0),
+    _limited_level("system", shares=30, lendable=33, queues=64, hand_size=6),
+    _limited_level("node-high", shares=40, lendable=25, queues=64, hand_size=6),
+    _limited_level("leader-election", shares=10, lendable=0, queues=16, hand_size=4),
+    _limited_level("workload-high", shares=40, lendable=50, queues=128, hand_size=6),
+    _limited_level("workload-low", shares=100, lendable=90, queues=128, hand_size=6),
+    _limited_level("global-default", shares=20, lendable=50, queues=128, hand_size=6),
 )
 
 
@@ -178,17 +209,17 @@ def plain(read_only: int, mutating: int) -> tuple[Sequence[Json], Sequence[Json]
     """
     all_users = _groups(*_ALL_USER_GROUPS)
     read_rules: Json = {
-        "resourceRules": [_resources(("get", "list", "watch"), "*", "*")],
+        "resourceRules": [_resource_rule(["get", "list", "watch"], "*", ["*"])],
         "nonResourceRules": [{"verbs": ["get", "head"], "nonResourceURLs": ["*"]}],
     }
     schemas = (
-        SCHEMAS[0],
-        _schema("read-only", "read-only", 2, "", all_users, read_rules),
-        _schema("catch-all", "catch-all", 3, "", all_users, _ANYTHING),
+        _EXEMPT_SCHEMA,
+        _schema("read-only", level="read-only", precedence=2, subjects=all_users, rules=read_rules),
+        _schema("catch-all", level="catch-all", precedence=3, subjects=all_users),
     )
-    levels = [LEVELS[0]]
+    levels = [_EXEMPT_LEVEL]
     for name, shares in (("read-only", read_only), ("catch-all", mutating)):
-        level = _limited(name, shares, 0)
+        level = _limited_level(name, shares=shares, lendable=0)
         level["spec"]["limited"]["borrowingLimitPercent"] = 0
         levels.append(level)
     return schemas, levels
@@ -208,12 +239,12 @@ def reconciled(current: Json, default: Json) -> Json | None:
         auto_updates = annotation == "true"
     else:
         auto_updates = trees.count(metadata, "generation") <= 1
-    desired = "true" if auto_updates else "false"
-    wanted = trees.without(default["spec"], "exempt")  # users may set these shares
-    is_changed = auto_updates and not _contains(current.get("spec"), wanted)
-    if annotation == desired and not is_changed:
+    new_annotation = "true" if auto_updates else "false"
+    required_spec = trees.without(default["spec"], "exempt")  # users may set these shares
+    is_changed = auto_updates and not _contains(current.get("spec"), required_spec)
+    if annotation == new_annotation and not is_changed:
         return None
-    annotations = {**trees.annotations_of(current), AUTO_UPDATE: desired}
+    annotations = {**trees.annotations_of(current), AUTO_UPDATE: new_annotation}
     spec = default["spec"] if is_changed else current.get("spec")
     return {**current, "metadata": {**metadata, "annotations": annotations}, "spec": spec}
 

@@ -1,4 +1,12 @@
-"""APF priority levels: concurrency limits, and fair queuing of waiting requests.
+"""The priority levels of API Priority and Fairness: concurrency limits and fair queuing.
+
+The server's concurrency is measured in seats, which are divided among the levels. A running request
+occupies one or more seats; that number is its width. A level without enough free seats may borrow
+idle ones from other levels. Failing that, the request waits in a queue.
+
+A flow is a group of requests, such as those of one user. Each flow hashes to a few of the level's
+queues, its hand, and a request joins the shortest of them. The queue that has been served least
+goes next, so that one busy flow cannot starve the others.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/flowcontrol, mainly fairqueuing. Differs:
 borrowing is computed on demand, not every ten seconds.
@@ -15,9 +23,9 @@ from pybernetes.primitives.dataclass import dataclass
 from .. import trees
 
 WIDTH_MAX = 10
-"""Seats."""
+"""The most seats that one request can take."""
 WIDTH_SHARE = 0.15
-"""Of a level's seats."""
+"""The largest fraction of a level's seats that one request can take, if the level has queues."""
 
 T = TypeVar("T")
 
@@ -29,7 +37,7 @@ class _Queue(Generic[T]):
     """A FIFO queue that a few flows share."""
 
     waiting: list[tuple[T, int]]
-    """The queued requests.
+    """The queued requests, each with its width.
 
     This is a list because an empty deque takes ten times the memory, and there are hundreds of
     queues.
@@ -42,7 +50,7 @@ class Level(Generic[T]):
     """A PriorityLevelConfiguration with its seats in use and its queues of requests (T)."""
 
     def __init__(self, tree: Json, seats: int) -> None:
-        """`seats` is the level's nominal concurrency limit."""
+        """Build a level from its object. `seats` is its nominal concurrency limit."""
         self.name = trees.name_of(tree)
         self.uid = trees.text(tree, "metadata.uid")
         self.is_exempt = trees.text(tree, "spec.type") == "Exempt"
@@ -64,6 +72,7 @@ class Level(Generic[T]):
         self.waiting = 0
         """Requests in all queues."""
         self._served = 0.0
+        """The virtual time of the request that was dispatched last."""
 
     def enqueue(self, request: T, width: int, flow: str) -> bool:
         """Queue a request. Return False if the queue is full or the level has no queues."""
@@ -80,11 +89,14 @@ class Level(Generic[T]):
 
     def head(self) -> int:
         """Return the number of seats that the next request needs, or 0 if none is queued."""
-        return self._next().waiting[0][1] if self.waiting else 0
+        if not self.waiting:
+            return 0
+        _, width = self._next_queue().waiting[0]
+        return width
 
     def dequeue(self) -> T:
         """Remove and return the next request."""
-        queue = self._next()
+        queue = self._next_queue()
         request, width = queue.waiting.pop(0)
         self._served = queue.served
         queue.served += width
@@ -94,14 +106,14 @@ class Level(Generic[T]):
     def remove(self, request: T) -> None:
         """Remove a cancelled request from its queue."""
         for queue in self.queues:
-            for each in queue.waiting:
-                if each[0] is request:
-                    queue.waiting.remove(each)
+            for index, (queued, _) in enumerate(queue.waiting):
+                if queued is request:
+                    del queue.waiting[index]
                     self.waiting -= 1
                     return
 
-    def _next(self) -> _Queue[T]:
-        return min((each for each in self.queues if each.waiting), key=_served)
+    def _next_queue(self) -> _Queue[T]:
+        return min((queue for queue in self.queues if queue.waiting), key=_served)
 
     def _deal_hand(self, flow: str) -> Sequence[int]:
         """Shuffle sharding: return a flow's queue indexes, which two flows rarely share entirely.
@@ -127,29 +139,32 @@ def _served(queue: _Queue[T]) -> float:
 
 def levels_of(objects: Iterable[Json], seats: int) -> dict[str, Level[T]]:
     """Build the levels by name, dividing the seats by nominalConcurrencyShares."""
-    trees_ = list(objects)
-    shares = [_shares(each) for each in trees_]
+    configs = list(objects)
+    shares = [_shares(config) for config in configs]
     total = sum(shares) or 1
     return {
-        trees.name_of(each): Level(each, math.ceil(seats * share / total))
-        for each, share in zip(trees_, shares, strict=True)
+        trees.name_of(config): Level(config, math.ceil(seats * share / total))
+        for config, share in zip(configs, shares, strict=True)
     }
 
 
 def can_dispatch(level: Level[T], width: int, others: Iterable[Level[T]]) -> bool:
     """Return whether a level can dispatch a request now, possibly on borrowed seats."""
     needed = level.used + width
+    # An idle level always runs one request, however wide it is.
     if needed <= level.seats or not level.used:
         return True
-    if needed - level.seats > level.borrowed_max:
+    to_borrow = needed - level.seats
+    if to_borrow > level.borrowed_max:
         return False
-    lent = free = 0
-    for each in others:
-        if each is level or each.is_exempt:
+    borrowed_by_others = 0
+    lendable = 0
+    for other in others:
+        if other is level or other.is_exempt:
             continue
-        lent += max(0, each.used - each.seats)
-        free += min(each.lendable, max(0, each.seats - each.used))
-    return needed - level.seats <= free - lent
+        borrowed_by_others += max(0, other.used - other.seats)
+        lendable += min(other.lendable, max(0, other.seats - other.used))
+    return to_borrow <= lendable - borrowed_by_others
 
 
 def _shares(tree: Json) -> int:

@@ -1,4 +1,4 @@
-"""Matches a request to a FlowSchema and a flow.
+"""Matches a request to a FlowSchema and a flow, for API Priority and Fairness.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/flowcontrol/rule.go.
 """
@@ -62,14 +62,14 @@ def schemas_of(objects: Iterable[Json]) -> list[Schema]:
     """Parse FlowSchemas and sort them in matching order."""
     flow_schemas = [
         Schema(
-            trees.name_of(each),
-            trees.text(each, "metadata.uid"),
-            trees.count(each, "spec.matchingPrecedence"),
-            trees.text(each, "spec.priorityLevelConfiguration.name"),
-            trees.text(each, "spec.distinguisherMethod.type"),
-            [_rule_of(rule) for rule in trees.items(each, "spec.rules")],
+            name=trees.name_of(obj),
+            uid=trees.text(obj, "metadata.uid"),
+            precedence=trees.count(obj, "spec.matchingPrecedence"),
+            level=trees.text(obj, "spec.priorityLevelConfiguration.name"),
+            distinguisher=trees.text(obj, "spec.distinguisherMethod.type"),
+            rules=[_rule_of(rule) for rule in trees.items(obj, "spec.rules")],
         )
-        for each in objects
+        for obj in objects
     ]
     return sorted(flow_schemas, key=lambda schema: (schema.precedence, schema.name))
 
@@ -93,29 +93,31 @@ def _rule_of(rule: Json) -> Rule:
                 else:
                     users.add(service_accounts.user_of(namespace, name))
     if ALL in users | groups:
-        prefixes.append("")
+        prefixes.append("")  # every name starts with this
     return Rule(frozenset(users), frozenset(groups), tuple(prefixes), rule)
 
 
 def _covers(rule: Json, access: Access) -> bool:
     if access.path:
         return any(
-            _includes(each, "verbs", access.verb)
-            and any(_url_matches(access.path, url) for url in trees.items(each, "nonResourceURLs"))
-            for each in trees.items(rule, "nonResourceRules")
+            _includes(url_rule, "verbs", access.verb)
+            and any(
+                _url_matches(access.path, url) for url in trees.items(url_rule, "nonResourceURLs")
+            )
+            for url_rule in trees.items(rule, "nonResourceRules")
         )
-    sub = access.subresource
-    full_name = f"{access.resource}/{sub}" if sub else access.resource
+    subresource = access.subresource
+    full_name = f"{access.resource}/{subresource}" if subresource else access.resource
     return any(
-        _includes(each, "verbs", access.verb)
-        and _includes(each, "resources", full_name)
-        and _includes(each, "apiGroups", access.group)
+        _includes(resource_rule, "verbs", access.verb)
+        and _includes(resource_rule, "resources", full_name)
+        and _includes(resource_rule, "apiGroups", access.group)
         and (
-            _includes(each, "namespaces", access.namespace)
+            _includes(resource_rule, "namespaces", access.namespace)
             if access.namespace
-            else each.get("clusterScope") is True
+            else resource_rule.get("clusterScope") is True
         )
-        for each in trees.items(rule, "resourceRules")
+        for resource_rule in trees.items(rule, "resourceRules")
     )
 
 

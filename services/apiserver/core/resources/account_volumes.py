@@ -22,25 +22,26 @@ _SUFFIX_LENGTH = 5
 def complete(pod: Json, account: Json) -> None:
     """Add the ServiceAccount's token volume and imagePullSecrets to a new pod, in place."""
     spec = trees.ensure(pod, "spec")
-    if _mounts_token(spec, account):
+    if _should_mount_token(spec, account):
         _mount_token(spec, trees.text(account, "metadata.uid"))
     if not spec.get("imagePullSecrets") and account.get("imagePullSecrets"):
-        spec["imagePullSecrets"] = [dict(each) for each in account["imagePullSecrets"]]
+        spec["imagePullSecrets"] = [dict(secret) for secret in account["imagePullSecrets"]]
 
 
-def _mounts_token(spec: Json, account: Json) -> bool:
+def _should_mount_token(spec: Json, account: Json) -> bool:
+    """Return whether to mount the token. The pod's setting overrides the ServiceAccount's."""
     for source in (spec, account):
         if source.get("automountServiceAccountToken") is not None:
             return bool(source["automountServiceAccountToken"])
     return True
 
 
-def _mount_token(spec: Json, uid: str) -> None:
+def _mount_token(spec: Json, account_uid: str) -> None:
+    """Mount the token in each container that has nothing at its path; add the volume if needed."""
     volumes = spec.get("volumes") or []
-    volume_names = [str(each.get("name")) for each in volumes if isinstance(each, dict)]
-    name = next((each for each in volume_names if each.startswith(PREFIX)), "")
-    is_new = not name
-    name = name or PREFIX + _suffix(uid)
+    volume_names = [str(volume.get("name")) for volume in volumes if isinstance(volume, dict)]
+    existing_name = next((name for name in volume_names if name.startswith(PREFIX)), "")
+    name = existing_name or PREFIX + _suffix(account_uid)
     is_needed = False
     for key in ("initContainers", "containers"):
         for container in spec.get(key) or ():
@@ -49,21 +50,21 @@ def _mount_token(spec: Json, uid: str) -> None:
                 mount = {"name": name, "readOnly": True, "mountPath": MOUNT_PATH}
                 container["volumeMounts"] = [*mounts, mount]
                 is_needed = True
-    if is_needed and is_new:
-        spec["volumes"] = [*volumes, _volume(name)]
+    if is_needed and not existing_name:
+        spec["volumes"] = [*volumes, _token_volume(name)]
 
 
 @memoized
-def _suffix(uid: str) -> str:
+def _suffix(account_uid: str) -> str:
     """Return the volume name suffix, which is the same for every pod of a ServiceAccount.
 
     Identical pods thus stay identical, so cached validation results can be reused.
     """
-    digest = hashlib.sha256(uid.encode()).digest()[:_SUFFIX_LENGTH]
+    digest = hashlib.sha256(account_uid.encode()).digest()[:_SUFFIX_LENGTH]
     return "".join(_LETTERS[byte % len(_LETTERS)] for byte in digest)
 
 
-def _volume(name: str) -> Json:
+def _token_volume(name: str) -> Json:
     field = {"apiVersion": "v1", "fieldPath": "metadata.namespace"}
     sources = [
         {"serviceAccountToken": {"expirationSeconds": TOKEN_LIFETIME_S, "path": "token"}},
@@ -78,5 +79,5 @@ def _volume(name: str) -> Json:
     return {"name": name, "projected": {"sources": sources, "defaultMode": MODE}}
 
 
-PROJECTED: Json = _volume("")["projected"]
+PROJECTED: Json = _token_volume("")["projected"]
 """The token volume's source, which nearly every pod has. It is valid and causes no warning."""

@@ -30,7 +30,7 @@ class ValidatingWebhookConfigurations(Strategy):
     is_mutating: ClassVar[bool] = False
     columns = (
         cols.NAME,
-        cols.counted("Webhooks", "webhooks", "Number of webhooks."),
+        cols.item_count("Webhooks", "webhooks", "Number of webhooks."),
         cols.AGE,
     )
 
@@ -38,14 +38,14 @@ class ValidatingWebhookConfigurations(Strategy):
         """Require a unique name, a clientConfig and valid rules for each webhook."""
         seen: set[str] = set()
         for path, webhook in trees.indexed(obj, "webhooks"):
-            yield from _webhook(path, webhook, is_mutating=self.is_mutating)
+            yield from _validate_webhook(path, webhook, is_mutating=self.is_mutating)
             field = f"{path}.admissionReviewVersions"
             versions = trees.items(webhook, "admissionReviewVersions")
             if not versions:
                 supported = ", ".join(webhook_rules.REVIEW_VERSIONS)
                 yield checks.required(field, f"must specify one of {supported}")
             else:
-                yield from webhook_rules.versions_distinct(field, versions)
+                yield from webhook_rules.review_versions(field, versions)
             name = webhook.get("name") or ""
             if name and name in seen:
                 yield checks.duplicate(f"{path}.name", name)
@@ -58,8 +58,8 @@ class MutatingWebhookConfigurations(ValidatingWebhookConfigurations):
     is_mutating = True
 
 
-def _webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
-    yield from _name(f"{path}.name", webhook.get("name") or "")
+def _validate_webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
+    yield from _validate_name(f"{path}.name", webhook.get("name") or "")
     for rule_path, rule in trees.indexed(webhook, "rules", f"{path}."):
         yield from admission_rules.rule(rule_path, rule)
     for key, supported in (
@@ -89,7 +89,7 @@ def _webhook(path: str, webhook: Json, *, is_mutating: bool) -> Causes:
     yield from admission_rules.conditions(f"{path}.matchConditions", match_conditions)
 
 
-def _name(field: str, name: str) -> Causes:
+def _validate_name(field: str, name: str) -> Causes:
     if not name:
         yield checks.required(field)
     elif messages := names.dns1123_subdomain(name):

@@ -1,4 +1,7 @@
-"""admissionregistration.k8s.io/v1: admission policies and their bindings.
+"""Strategies for ValidatingAdmissionPolicy, MutatingAdmissionPolicy and their bindings.
+
+This module validates the objects, which includes compiling their CEL expressions.
+`..admission.policies` applies them to requests.
 
 Source: Kubernetes pkg/registry/admissionregistration, pkg/apis/admissionregistration/validation.
 """
@@ -25,7 +28,8 @@ AUDIT_EXPRESSION_BYTES_MAX: Final = 5 * 1024
 _ACTIONS: Final = ("Audit", "Deny", "Warn")
 _MUTABLE_OPERATIONS: Final = ("*", "CONNECT", "CREATE", "UPDATE")
 _REASONS: Final = ("Forbidden", "Invalid", "RequestEntityTooLarge")
-_PATCHES: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
+_PATCH_FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
+"""For each patchType of a mutation, the field that holds its expression."""
 _RESERVED: Final = re.compile(
     "true|false|null|in|as|break|const|continue|else|for|function|if|import|let|loop|package|"
     "namespace|return|var|void|while"
@@ -44,30 +48,32 @@ class ValidatingPolicies(Strategy):
     needs_resource_version = True
     columns = (
         cols.NAME,
-        cols.counted("Validations", "spec.validations", "Number of validations."),
-        cols.computed("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameter objects."),
+        cols.item_count("Validations", "spec.validations", "Number of validations."),
+        cols.computed(
+            "ParamKind", lambda obj: _param_kind_cell(obj), "Kind of the parameter objects."
+        ),
         cols.AGE,
     )
 
     def validate(self, obj: Json) -> Causes:
         """Validate the match constraints, validations and audit annotations."""
         spec = trees.members(obj, "spec")
-        compiler = _compiler(spec, composes=bool(spec.get("variables")))
-        yield from _policy(obj, compiler)
-        audits = trees.items(spec, "auditAnnotations")
-        if not spec.get("validations") and not audits:
+        compiler = _new_compiler(spec, composes=bool(spec.get("variables")))
+        yield from _validate_policy(obj, compiler)
+        annotations = trees.items(spec, "auditAnnotations")
+        if not spec.get("validations") and not annotations:
             detail = "validations or auditAnnotations must contain at least one item"
             yield checks.required("spec.validations", detail)
             yield checks.required("spec.auditAnnotations", detail)
         for path, validation in trees.indexed(obj, "spec.validations"):
-            yield from _validation(path, validation, compiler)
-        if len(audits) > AUDIT_ANNOTATIONS_MAX:
+            yield from _validate_validation_rule(path, validation, compiler)
+        if len(annotations) > AUDIT_ANNOTATIONS_MAX:
             detail = f"must not have more than {AUDIT_ANNOTATIONS_MAX} auditAnnotations"
-            yield checks.invalid("spec.auditAnnotations", audits, detail)
+            yield checks.invalid("spec.auditAnnotations", annotations, detail)
         seen: set[str] = set()
-        for path, validation in trees.indexed(obj, "spec.auditAnnotations"):
-            key = validation.get("key") or ""
-            yield from _audit(path, validation, trees.name_of(obj), compiler)
+        for path, annotation in trees.indexed(obj, "spec.auditAnnotations"):
+            key = annotation.get("key") or ""
+            yield from _validate_audit_annotation(path, annotation, trees.name_of(obj), compiler)
             if key in seen:
                 yield checks.duplicate(f"{path}.key", key)
             seen.add(key)
@@ -93,19 +99,21 @@ class MutatingPolicies(Strategy):
     needs_resource_version = True
     columns = (
         cols.NAME,
-        cols.counted("Mutations", "spec.mutations", "Number of mutations."),
-        cols.computed("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameter objects."),
+        cols.item_count("Mutations", "spec.mutations", "Number of mutations."),
+        cols.computed(
+            "ParamKind", lambda obj: _param_kind_cell(obj), "Kind of the parameter objects."
+        ),
         cols.AGE,
     )
 
     def validate(self, obj: Json) -> Causes:
         """Validate the match constraints, mutations and reinvocation policy."""
-        compiler = _compiler(trees.members(obj, "spec"), composes=True)
-        yield from _policy(obj, compiler, is_mutating=True)
+        compiler = _new_compiler(trees.members(obj, "spec"), composes=True)
+        yield from _validate_policy(obj, compiler, is_mutating=True)
         if not trees.items(obj, "spec.mutations"):
             yield checks.required("spec.mutations", "mutations must contain at least one item")
         for path, mutation in trees.indexed(obj, "spec.mutations"):
-            yield from _mutation(path, mutation, compiler)
+            yield from _validate_mutation(path, mutation, compiler)
         policy = trees.text(obj, "spec.reinvocationPolicy")
         supported = admission_rules.REINVOCATION_POLICIES
         yield from checks.required_one_of("spec.reinvocationPolicy", policy, supported)
@@ -121,14 +129,18 @@ class MutatingBindings(Strategy):
     columns = (
         cols.NAME,
         cols.at("PolicyName", "spec.policyName"),
-        cols.computed("ParamRef", lambda obj: _param_ref(obj), "The objects used as parameters."),
+        cols.computed(
+            "ParamRef", lambda obj: _param_ref_cell(obj), "The objects used as parameters."
+        ),
         cols.AGE,
     )
 
     def validate(self, obj: Json) -> Causes:
         """Validate the policy name, paramRef and matchResources."""
-        yield from _binding(obj)
-        yield from _mutable("spec.matchResources", trees.members(obj, "spec.matchResources"))
+        yield from _validate_binding(obj)
+        yield from _require_mutable_operations(
+            "spec.matchResources", trees.members(obj, "spec.matchResources")
+        )
 
 
 class ValidatingBindings(MutatingBindings):
@@ -136,7 +148,7 @@ class ValidatingBindings(MutatingBindings):
 
     def validate(self, obj: Json) -> Causes:
         """Validate the policy name, paramRef, matchResources and validationActions."""
-        yield from _binding(obj)
+        yield from _validate_binding(obj)
         field = "spec.validationActions"
         actions = trees.items(obj, "spec.validationActions")
         for index, action in enumerate(actions):
@@ -155,18 +167,21 @@ class ValidatingBindings(MutatingBindings):
             yield checks.required(field, "at least one validation action is required")
 
 
-def _compiler(spec: Json, *, composes: bool) -> "Compiler":
+def _new_compiler(spec: Json, *, composes: bool) -> "Compiler":
     from ..rules.expressions import Compiler  # lazy: CEL is slow to import
 
     return Compiler(params=spec.get("paramKind") is not None, composes=composes)
 
 
-def _policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Causes:
+def _validate_policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Causes:
+    """Validate the fields that both kinds of policy have, and define the variables in
+    `compiler`.
+    """
     spec = trees.members(obj, "spec")
     policies = admission_rules.FAILURE_POLICIES
     yield from checks.unset_or_one_of("spec.failurePolicy", spec.get("failurePolicy"), policies)
     if spec.get("paramKind") is not None:
-        yield from _kind("spec.paramKind", spec["paramKind"])
+        yield from _validate_param_kind("spec.paramKind", spec["paramKind"])
     field = "spec.matchConstraints"
     constraints = spec.get("matchConstraints")
     if constraints is None:
@@ -176,7 +191,7 @@ def _policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Ca
         if not constraints.get("resourceRules"):
             yield checks.required(f"{field}.resourceRules")
         if is_mutating:
-            yield from _mutable(field, constraints)
+            yield from _require_mutable_operations(field, constraints)
     conditions = trees.items(spec, "matchConditions")
     params = spec.get("paramKind") is not None
     yield from admission_rules.conditions("spec.matchConditions", conditions, params=params)
@@ -193,7 +208,7 @@ def _policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Ca
             yield checks.invalid(f"{path}.expression", text, fault)
 
 
-def _kind(path: str, param_kind: Json) -> Causes:
+def _validate_param_kind(path: str, param_kind: Json) -> Causes:
     api_version = param_kind.get("apiVersion") or ""
     kind = param_kind.get("kind") or ""
     field = f"{path}.apiVersion"
@@ -217,7 +232,7 @@ def _kind(path: str, param_kind: Json) -> Causes:
         yield checks.invalid(f"{path}.kind", kind, detail)
 
 
-def _mutable(path: str, match_resources: Json) -> Causes:
+def _require_mutable_operations(path: str, match_resources: Json) -> Causes:
     """Reject the DELETE operation, which cannot be mutated."""
     for rule in trees.items(match_resources, "resourceRules"):
         for operation in trees.items(rule, "operations"):
@@ -226,31 +241,36 @@ def _mutable(path: str, match_resources: Json) -> Causes:
                 yield checks.not_supported(field, operation, _MUTABLE_OPERATIONS)
 
 
-def _validation(path: str, validation: Json, compiler: "Compiler") -> Causes:
+def _validate_validation_rule(path: str, validation: Json, compiler: "Compiler") -> Causes:
+    """Validate one item of `spec.validations`."""
     text = validation.get("expression") or ""
     if not text.strip():
         yield checks.required(f"{path}.expression", "expression is not specified")
     elif fault := compiler.compile(text, (BOOL,)).fault:
         yield checks.invalid(f"{path}.expression", text, fault)
-    for key in ("messageExpression", "message"):
-        text = validation.get(key) or ""
-        if text and not text.strip():
-            yield checks.invalid(f"{path}.{key}", text, "must be non-empty if specified")
-        elif key == "messageExpression":
-            fault = compiler.compile(text, (STRING,), has_authorizer=False).fault if text else ""
-            if fault:
-                yield checks.invalid(f"{path}.{key}", text, fault)
-        elif re.search(r"[\n\r]", text.strip()):
-            yield checks.invalid(f"{path}.{key}", text, "must not contain line breaks")
+    field = f"{path}.messageExpression"
+    text = validation.get("messageExpression") or ""
+    if text.strip():
+        if fault := compiler.compile(text, (STRING,), has_authorizer=False).fault:
+            yield checks.invalid(field, text, fault)
+    elif text:
+        yield checks.invalid(field, text, "must be non-empty if specified")
+    message = validation.get("message") or ""
+    if message and not message.strip():
+        yield checks.invalid(f"{path}.message", message, "must be non-empty if specified")
+    elif re.search(r"[\n\r]", message.strip()):
+        yield checks.invalid(f"{path}.message", message, "must not contain line breaks")
     yield from checks.unset_or_one_of(f"{path}.reason", validation.get("reason"), _REASONS)
 
 
-def _audit(path: str, annotation: Json, policy: str, compiler: "Compiler") -> Causes:
+def _validate_audit_annotation(
+    path: str, annotation: Json, policy_name: str, compiler: "Compiler"
+) -> Causes:
     key = annotation.get("key") or ""
     value = annotation.get("valueExpression") or ""
     expression = value.strip()
-    if policy:
-        yield from checks.named(f"{path}.key", f"{policy}/{key}", names.qualified_name)
+    if policy_name:
+        yield from checks.named(f"{path}.key", f"{policy_name}/{key}", names.qualified_name)
     else:
         yield checks.invalid(f"{path}.key", key, "requires metadata.name be non-empty")
     field = f"{path}.valueExpression"
@@ -264,10 +284,13 @@ def _audit(path: str, annotation: Json, policy: str, compiler: "Compiler") -> Ca
         yield checks.invalid(field, value, fault)
 
 
-def _mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
+def _validate_mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
+    """Require a valid expression in the field that the patchType names, and none in the other."""
     kind = mutation.get("patchType")
-    yield from checks.required_one_of(f"{path}.patchType", kind, _PATCHES)
-    for patch_type, member in _PATCHES.items() if kind in _PATCHES else ():
+    yield from checks.required_one_of(f"{path}.patchType", kind, _PATCH_FIELDS)
+    if kind not in _PATCH_FIELDS:
+        return
+    for patch_type, member in _PATCH_FIELDS.items():
         value = mutation.get(member)
         field = f"{path}.{member}"
         if kind != patch_type:
@@ -283,18 +306,18 @@ def _mutation(path: str, mutation: Json, compiler: "Compiler") -> Causes:
             yield checks.required(f"{field}.expression")
 
 
-def _binding(obj: Json) -> Causes:
+def _validate_binding(obj: Json) -> Causes:
     name = trees.text(obj, "spec.policyName")
     reference = trees.at(obj, "spec.paramRef")
     yield from checks.required_name("spec.policyName", name, names.dns1123_subdomain)
     if reference is not None:
-        yield from _reference("spec.paramRef", reference)
+        yield from _validate_param_ref("spec.paramRef", reference)
     resources = trees.at(obj, "spec.matchResources")
     if resources is not None:
         yield from admission_rules.match_resources("spec.matchResources", resources)
 
 
-def _reference(path: str, reference: Json) -> Causes:
+def _validate_param_ref(path: str, reference: Json) -> Causes:
     name = reference.get("name") or ""
     selector = reference.get("selector")
     has_both = bool(name) and selector is not None
@@ -312,12 +335,12 @@ def _reference(path: str, reference: Json) -> Causes:
     yield from checks.required_one_of(f"{path}.parameterNotFoundAction", action, ("Deny", "Allow"))
 
 
-def _param_kind(obj: Json) -> str:
+def _param_kind_cell(obj: Json) -> str:
     kind = trees.at(obj, "spec.paramKind")
     return f"{kind.get('apiVersion')}/{kind.get('kind')}" if kind else cols.UNSET
 
 
-def _param_ref(obj: Json) -> str:
+def _param_ref_cell(obj: Json) -> str:
     reference = trees.at(obj, "spec.paramRef") or {}
     if reference.get("name"):
         return f"{reference.get('namespace') or '*'}/{reference['name']}"

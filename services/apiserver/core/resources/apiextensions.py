@@ -1,11 +1,12 @@
-"""apiextensions.k8s.io/v1 CustomResourceDefinition (CRD).
+"""The strategy for apiextensions.k8s.io/v1 CustomResourceDefinitions (CRDs).
 
-Kubernetes validates its internal form, where fields common to all versions move to the top level.
-Errors therefore name `spec.validation` if there is only one version.
+Kubernetes validates a CRD in its internal form, in which the fields that are equal in all versions
+move up into `spec`. This module calls them "shared" fields, and reports their errors at the same
+paths: at `spec.validation`, for example, for the schema of a CRD with only one version.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/{registry,apis}.
 """
 
-from collections.abc import Mapping
 from typing import Any, ClassVar, Final
 
 from pybernetes.machinery import conditions, names, timestamps
@@ -22,13 +23,13 @@ from ..rules.checks import Causes
 SELECTABLE_FIELDS_MAX: Final = 8
 WARNING_LENGTH_MAX: Final = 256
 
-_SHARED: Final = {
-    "schema": "validation",
-    "subresources": "subresources",
-    "additionalPrinterColumns": "additionalPrinterColumns",
-    "selectableFields": "selectableFields",
-}
-"""Per-version fields, and their top-level names in the internal form."""
+_SHAREABLE_FIELDS: Final = (
+    "schema",
+    "subresources",
+    "additionalPrinterColumns",
+    "selectableFields",
+)
+"""The fields of a version that are shared if all versions have the same value."""
 _COLUMN_TYPES: Final = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS: Final = (
     "byte",
@@ -40,17 +41,21 @@ _COLUMN_FORMATS: Final = (
     "int64",
     "password",
 )
-_SELECTABLE: Final = ("string", "boolean", "integer")
-_MISSING: Final = (
+_SELECTABLE_TYPES: Final = ("string", "boolean", "integer")
+_STORED_VERSION_MISSING: Final = (
     "missing from spec.versions; {0} was previously a storage version, and must remain in "
     "spec.versions until a storage migration ensures no data remains persisted in {0} and removes "
     "{0} from status.storedVersions"
 )
 
 
-def _served_versions(obj: Json) -> str:
-    served = (each for each in trees.items(obj, "spec.versions") if each.get("served"))
-    return ",".join(sorted(v["name"] + ("(storage)" if v.get("storage") else "") for v in served))
+def _versions_cell(obj: Json) -> str:
+    texts = [
+        version["name"] + ("(storage)" if version.get("storage") else "")
+        for version in trees.items(obj, "spec.versions")
+        if version.get("served")
+    ]
+    return ",".join(sorted(texts))
 
 
 class CustomResourceDefinitions(Strategy):
@@ -66,7 +71,7 @@ class CustomResourceDefinitions(Strategy):
     columns: ClassVar[tuple[cols.Column, ...]] = (
         cols.NAME,
         cols.at("Scope", "spec.scope"),
-        cols.computed("Versions", _served_versions, "Served versions."),
+        cols.computed("Versions", _versions_cell, "Served versions."),
         cols.CREATED_AT,
         cols.at("Group", "spec.group", wide=True),
         cols.at("Kind", "spec.names.kind", wide=True),
@@ -93,7 +98,7 @@ class CustomResourceDefinitions(Strategy):
             crd_names.setdefault("listKind", f"{kind}List")
         if trees.at(obj, "spec.conversion.webhook") == {}:
             del obj["spec"]["conversion"]["webhook"]
-        if not trees.items(obj, "status.storedVersions") and (stored := _stored(obj)):
+        if not trees.items(obj, "status.storedVersions") and (stored := _storage_versions(obj)):
             trees.ensure(obj, "status")["storedVersions"] = stored[:1]
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
@@ -101,7 +106,7 @@ class CustomResourceDefinitions(Strategy):
         super().prepare_for_create(obj, ctx)
         obj["status"] = {
             "acceptedNames": {"plural": "", "kind": ""},
-            "storedVersions": _stored(obj)[:1],
+            "storedVersions": _storage_versions(obj)[:1],
         }
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
@@ -110,7 +115,7 @@ class CustomResourceDefinitions(Strategy):
         if ctx.subresource != "status" or not trees.items(new, "status.storedVersions"):
             status = trees.ensure(new, "status")
             stored_versions = trees.items(status, "storedVersions")
-            added = [name for name in _stored(new)[:1] if name not in stored_versions]
+            added = [name for name in _storage_versions(new)[:1] if name not in stored_versions]
             status["storedVersions"] = [*stored_versions, *added]
 
     def mark_deleted(self, obj: Json) -> None:
@@ -136,45 +141,51 @@ class CustomResourceDefinitions(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the group, scope, versions, names and conversion."""
         spec = trees.members(obj, "spec")
-        yield from _group(spec.get("group") or "")
+        yield from _validate_group(spec.get("group") or "")
         yield from checks.required_one_of(
             "spec.scope", spec.get("scope"), ("Cluster", "Namespaced")
         )
         versions = trees.items(spec, "versions")
-        shared = _shared(versions)
+        shared = _shared_fields(versions)
         if "schema" not in shared:
             for path, version in trees.indexed(spec, "versions", "spec."):
                 if trees.at(version, "schema.openAPIV3Schema") is None:
                     yield checks.required(f"{path}.schema.openAPIV3Schema")
         for path, version in trees.indexed(spec, "versions", "spec."):
-            name = version.get("name") or ""
-            if messages := names.dns1035_label(name):
-                yield checks.invalid(f"{path}.name", name, ",".join(messages))
-            yield from _deprecation(path, version)
+            yield from _validate_dns_label(f"{path}.name", version.get("name") or "")
+            yield from _validate_deprecation(path, version)
             has_status = trees.at(version, "subresources.status") is not None
             per_version = trees.without(version, *shared)
-            yield from _content(
-                path, per_version, {}, has_status=has_status, bounds_names=self.bounds_names
+            yield from _validate_version_fields(
+                path,
+                per_version,
+                schema_field="schema",
+                has_status=has_status,
+                bounds_names=self.bounds_names,
             )
         if versions and (first := versions[0].get("name")):
-            yield from _label("spec.version", first)
+            yield from _validate_dns_label("spec.version", first)
         if len({version.get("name") for version in versions}) < len(versions):
             yield checks.invalid("spec.versions", versions, "must contain unique version names")
-        if len(_stored(obj)) != 1:
+        if len(_storage_versions(obj)) != 1:
             detail = "must have exactly one version marked as storage version"
             yield checks.invalid("spec.versions", versions, detail)
         crd_names = trees.members(spec, "names")
         for key in ("plural", "singular", "kind", "listKind"):
             if not crd_names.get(key):
                 yield checks.required(f"spec.names.{key}")
-        yield from _names("spec.names", crd_names)
+        yield from _validate_names("spec.names", crd_names)
         has_status = any(
             trees.at(version, "subresources.status") is not None for version in versions
         )
-        yield from _content(
-            "spec", shared, _SHARED, has_status=has_status, bounds_names=self.bounds_names
+        yield from _validate_version_fields(
+            "spec",
+            shared,
+            schema_field="validation",
+            has_status=has_status,
+            bounds_names=self.bounds_names,
         )
-        yield from _conversion("spec.conversion", trees.members(spec, "conversion"))
+        yield from _validate_conversion("spec.conversion", trees.members(spec, "conversion"))
         if spec.get("preserveUnknownFields"):
             if (strategy := trees.text(spec, "conversion.strategy")) != "None":
                 detail = "must be None if spec.preserveUnknownFields is true"
@@ -188,62 +199,65 @@ class CustomResourceDefinitions(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Forbid `$schema`, and require the API approval annotation in Kubernetes' own groups."""
-        yield from _stored_versions(obj)
-        yield from _dialects(obj)
+        yield from _validate_stored_versions(obj)
+        yield from _forbid_schema_keyword(obj)
         yield from approval.check(trees.text(obj, "spec.group"), trees.annotations_of(obj))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Group and plural are immutable; so are scope and kind once the CRD is Established."""
         if subresource == "status":
             accepted = trees.members(new, "status.acceptedNames")
-            yield from _names("status.acceptedNames", accepted)
+            yield from _validate_names("status.acceptedNames", accepted)
             return
         old_conditions = trees.items(old, "status.conditions")
-        is_served = conditions.is_true(old_conditions, "Established")
-        for path in (
-            *(("spec.scope", "spec.names.kind") if is_served else ()),
-            "spec.group",
-            "spec.names.plural",
-        ):
+        is_established = conditions.is_true(old_conditions, "Established")
+        immutable_paths = ["spec.group", "spec.names.plural"]
+        if is_established:
+            immutable_paths = ["spec.scope", "spec.names.kind", *immutable_paths]
+        for path in immutable_paths:
             yield from checks.immutable(path, trees.text(new, path), trees.text(old, path))
-        yield from _stored_versions(new)
-        if is_served and not naming.bundle_fault(old) and (fault := naming.bundle_fault(new)):
-            field = "spec.conversion.webhookClientConfig.caBundle"
-            if trees.text(new, "spec.conversion.strategy") == "Webhook":
+        yield from _validate_stored_versions(new)
+        # The next two rules apply only if the stored CRD obeys them, so that it stays writable.
+        if is_established and not naming.bundle_fault(old):
+            fault = naming.bundle_fault(new)
+            if fault and trees.text(new, "spec.conversion.strategy") == "Webhook":
+                field = "spec.conversion.webhookClientConfig.caBundle"
                 yield checks.invalid(field, trees.text(new, naming.BUNDLE), fault)
-        if not any(_dialects(old)):
-            yield from _dialects(new)
-        annotations = trees.annotations_of(new), trees.annotations_of(old)
-        yield from approval.check(trees.text(new, "spec.group"), *annotations)
+        if not any(_forbid_schema_keyword(old)):
+            yield from _forbid_schema_keyword(new)
+        group = trees.text(new, "spec.group")
+        yield from approval.check(group, trees.annotations_of(new), trees.annotations_of(old))
 
 
-def _stored(obj: Json) -> list[str]:
+def _storage_versions(obj: Json) -> list[str]:
+    """Return the names of the versions marked `storage`; a valid CRD has exactly one."""
     versions = trees.items(obj, "spec.versions")
     return [
         version_spec.get("name") or "" for version_spec in versions if version_spec.get("storage")
     ]
 
 
-def _shared(versions: list[Any]) -> Json:
+def _shared_fields(versions: list[Any]) -> Json:
     """Return the per-version fields that are equal in all versions."""
     first = versions[0] if versions else {}
     return {
         key: first[key]
-        for key in _SHARED
+        for key in _SHAREABLE_FIELDS
         if first.get(key) and all(version.get(key) == first[key] for version in versions)
     }
 
 
-def _dialects(obj: Json) -> Causes:
-    is_shared = "schema" in _shared(trees.items(obj, "spec.versions"))
+def _forbid_schema_keyword(obj: Json) -> Causes:
+    """Forbid `$schema`, the keyword that names a dialect of JSON Schema."""
+    is_shared = "schema" in _shared_fields(trees.items(obj, "spec.versions"))
     for path, version in trees.indexed(obj, "spec.versions"):
-        if schema_rules.names_dialect(trees.members(version, "schema.openAPIV3Schema")):
+        if schema_rules.has_schema_keyword(trees.members(version, "schema.openAPIV3Schema")):
             field = "spec.validation" if is_shared else f"{path}.schema"
             detail = "OpenAPIV3Schema 'schema' is not supported"
             yield checks.invalid(f"{field}.openAPIV3Schema", "", detail)
 
 
-def _group(group: str) -> Causes:
+def _validate_group(group: str) -> Causes:
     if not group:
         yield checks.required("spec.group")
     elif messages := names.dns1123_subdomain(group):
@@ -252,7 +266,7 @@ def _group(group: str) -> Causes:
         yield checks.invalid("spec.group", group, "should be a domain with at least one dot")
 
 
-def _deprecation(path: str, version: Json) -> Causes:
+def _validate_deprecation(path: str, version: Json) -> Causes:
     warning = version.get("deprecationWarning")
     field = f"{path}.deprecationWarning"
     if warning is None:
@@ -274,29 +288,29 @@ def _deprecation(path: str, version: Json) -> Causes:
             return
 
 
-def _content(
+def _validate_version_fields(
     path: str,
     version_spec: Json,
-    field_names: Mapping[str, str],
     *,
+    schema_field: str,
     has_status: bool,
     bounds_names: bool,
 ) -> Causes:
-    """Validate the schema, scale, columns and selectable fields of one version or of all.
+    """Validate the schema, scale, columns and selectable fields of one version, or the shared ones.
 
-    `field_names` overrides the per-version field names in error paths.
+    `schema_field` is the name of the schema in error paths.
     """
     schema = trees.at(version_spec, "schema.openAPIV3Schema")
     if schema is not None:
-        item_path = f"{path}.{field_names.get('schema', 'schema')}.openAPIV3Schema"
+        item_path = f"{path}.{schema_field}.openAPIV3Schema"
         yield from schema_rules.schema(
             item_path, schema, has_status=has_status, bounds_names=bounds_names
         )
     scale = trees.at(version_spec, "subresources.scale")
     if scale is not None:
-        yield from _scale(f"{path}.subresources.scale", scale)
+        yield from _validate_scale(f"{path}.subresources.scale", scale)
     for item_path, column in trees.indexed(version_spec, "additionalPrinterColumns", f"{path}."):
-        yield from _column(item_path, column)
+        yield from _validate_column(item_path, column)
     fields = trees.items(version_spec, "selectableFields")
     if fields and schema is None:
         detail = "may only be set when validations.schema is included"
@@ -305,14 +319,14 @@ def _content(
     for index, selectable in enumerate(fields):
         item_path = f"{path}.selectableFields[{index}].jsonPath"
         json_path = selectable.get("jsonPath")
-        yield from _selectable(item_path, json_path or "", schema)
+        yield from _validate_selectable_field(item_path, json_path or "", schema)
         if json_path and selectable in fields[:index]:
             yield checks.duplicate(item_path, json_path)
     if len(fields) > SELECTABLE_FIELDS_MAX:
         yield checks.too_many(f"{path}.selectableFields", len(fields), SELECTABLE_FIELDS_MAX)
 
 
-def _scale(path: str, scale: Json) -> Causes:
+def _validate_scale(path: str, scale: Json) -> Causes:
     for key, roots in (
         ("specReplicasPath", (".spec",)),
         ("statusReplicasPath", (".status",)),
@@ -321,7 +335,7 @@ def _scale(path: str, scale: Json) -> Causes:
         value = scale.get(key) or ""
         field = f"{path}.{key}"
         if not value:
-            if len(roots) == 1:
+            if key != "labelSelectorPath":
                 yield checks.required(field)
         elif not value.startswith("."):
             yield checks.invalid(field, value, "must be a simple json path starting with .")
@@ -330,10 +344,12 @@ def _scale(path: str, scale: Json) -> Causes:
             yield checks.invalid(field, value, f"should be a json path under {under}")
 
 
-def _column(path: str, column: Json) -> Causes:
+def _validate_column(path: str, column: Json) -> Causes:
     if not column.get("name"):
         yield checks.required(f"{path}.name")
-    type_, format_, json_path = (column.get(key) or "" for key in ("type", "format", "jsonPath"))
+    type_ = column.get("type") or ""
+    format_ = column.get("format") or ""
+    json_path = column.get("jsonPath") or ""
     detail = f"must be one of {','.join(_COLUMN_TYPES)}"
     if not type_:
         yield checks.required(f"{path}.type", detail)
@@ -349,7 +365,7 @@ def _column(path: str, column: Json) -> Causes:
         yield checks.invalid(f"{path}.JSONPath", json_path, detail)
 
 
-def _selectable(field: str, path: str, schema: Json) -> Causes:
+def _validate_selectable_field(field: str, path: str, schema: Json) -> Causes:
     if not path:
         yield checks.required(field)
         return
@@ -361,7 +377,7 @@ def _selectable(field: str, path: str, schema: Json) -> Causes:
         yield checks.invalid(field, path, "must not point to fields in metadata")
     elif not path.startswith(".") or field_schema is None:
         yield checks.invalid(field, path, "is an invalid path: does not refer to a valid field")
-    elif field_schema.get("type") not in _SELECTABLE:
+    elif field_schema.get("type") not in _SELECTABLE_TYPES:
         yield checks.invalid(
             field,
             path,
@@ -370,29 +386,30 @@ def _selectable(field: str, path: str, schema: Json) -> Causes:
         )
 
 
-def _names(path: str, crd_names: Json) -> Causes:
+def _validate_names(path: str, crd_names: Json) -> Causes:
     for key in ("plural", "singular"):
-        yield from _label(f"{path}.{key}", crd_names[key]) if crd_names.get(key) else ()
+        if crd_names.get(key):
+            yield from _validate_dns_label(f"{path}.{key}", crd_names[key])
     for key in ("kind", "listKind"):
         value = crd_names.get(key) or ""
         if value and (messages := names.dns1035_label(value.lower())):
             detail = f"may have mixed case, but should otherwise match: {','.join(messages)}"
             yield checks.invalid(f"{path}.{key}", value, detail)
     for item_path, value in trees.indexed(crd_names, "shortNames", f"{path}."):
-        yield from _label(item_path, value)
+        yield from _validate_dns_label(item_path, value)
     if crd_names.get("kind") and crd_names["kind"] == crd_names.get("listKind"):
         detail = "kind and listKind may not be the same"
         yield checks.invalid(f"{path}.listKind", crd_names["listKind"], detail)
     for item_path, value in trees.indexed(crd_names, "categories", f"{path}."):
-        yield from _label(item_path, value)
+        yield from _validate_dns_label(item_path, value)
 
 
-def _label(field: str, value: str) -> Causes:
+def _validate_dns_label(field: str, value: str) -> Causes:
     if messages := names.dns1035_label(value):
         yield checks.invalid(field, value, ",".join(messages))
 
 
-def _conversion(path: str, conversion: Json) -> Causes:
+def _validate_conversion(path: str, conversion: Json) -> Causes:
     strategy = conversion.get("strategy")
     webhook = conversion.get("webhook")
     yield from checks.required_one_of(f"{path}.strategy", strategy, ("None", "Webhook"))
@@ -413,21 +430,20 @@ def _conversion(path: str, conversion: Json) -> Causes:
     if not versions:
         yield checks.required(f"{path}.conversionReviewVersions")
     else:
-        yield from webhook_rules.versions_distinct(f"{path}.conversionReviewVersions", versions)
+        yield from webhook_rules.review_versions(f"{path}.conversionReviewVersions", versions)
 
 
-def _stored_versions(obj: Json) -> Causes:
+def _validate_stored_versions(obj: Json) -> Causes:
     field = "status.storedVersions"
     stored_versions = trees.items(obj, "status.storedVersions")
     if not stored_versions:
-        yield checks.invalid(
-            field, stored_versions or None, "must have at least one stored version"
-        )
+        yield checks.invalid(field, None, "must have at least one stored version")
         return
-    for name in _stored(obj):
+    for name in _storage_versions(obj):
         if name not in stored_versions:
             yield checks.invalid(field, stored_versions, f"must have the storage version {name}")
     version_names = {version_spec.get("name") for version_spec in trees.items(obj, "spec.versions")}
-    for name, index in {name: index for index, name in enumerate(stored_versions)}.items():
+    last_indexes = {name: index for index, name in enumerate(stored_versions)}
+    for name, index in last_indexes.items():
         if name not in version_names:
-            yield checks.invalid(f"{field}[{index}]", name, _MISSING.format(name))
+            yield checks.invalid(f"{field}[{index}]", name, _STORED_VERSION_MISSING.format(name))

@@ -1,4 +1,7 @@
-"""apiregistration.k8s.io/v1 APIService.
+"""The strategy for apiregistration.k8s.io/v1 APIServices.
+
+An APIService says who serves a group version: an extension API server behind `spec.service`, or,
+without that field, this server. The latter is a "local" APIService.
 
 Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/{registry,apis}/apiregistration.
 """
@@ -33,9 +36,11 @@ class ApiServices(Strategy):
     columns = (
         cols.NAME,
         cols.computed(
-            "Service", lambda obj: _service(obj), "The Service that serves the API, or Local."
+            "Service", lambda obj: _service_cell(obj), "The Service that serves the API, or Local."
         ),
-        cols.computed("Available", lambda obj: _available(obj), "Whether the API is available."),
+        cols.computed(
+            "Available", lambda obj: _available_cell(obj), "Whether the API is available."
+        ),
         cols.AGE,
     )
 
@@ -53,6 +58,7 @@ class ApiServices(Strategy):
         expected = f"{trees.text(obj, 'spec.version')}.{trees.text(obj, 'spec.group')}"
         for field in ("metadata.generateName", "metadata.name"):
             name = trees.text(obj, field)
+            # A name that breaks `name_rule` is already reported for that.
             if name and name != expected and not names.path_segment(name):
                 detail = f'must be `spec.version+"."+spec.group`: "{expected}"'
                 yield checks.invalid(field, name, detail)
@@ -68,8 +74,8 @@ class ApiServices(Strategy):
             detail = "only v1 may have an empty group and it better be legacy kube"
             yield checks.required("spec.group", detail)
         yield from checks.named("spec.version", version, names.dns1035_label)
-        yield from _within("groupPriorityMinimum", spec, GROUP_PRIORITY_MAX)
-        yield from _within("versionPriority", spec, VERSION_PRIORITY_MAX)
+        yield from _validate_priority("groupPriorityMinimum", spec, GROUP_PRIORITY_MAX)
+        yield from _validate_priority("versionPriority", spec, VERSION_PRIORITY_MAX)
         bundle = spec.get("caBundle")
         skips_verify = bool(spec.get("insecureSkipTLSVerify"))
         service = spec.get("service")
@@ -101,20 +107,20 @@ class ApiServices(Strategy):
                 )
 
 
-def _within(key: str, spec: Json, maximum: int) -> Causes:
+def _validate_priority(key: str, spec: Json, maximum: int) -> Causes:
     value = spec.get(key) or 0
     if not 0 < value <= maximum:
         yield checks.invalid(f"spec.{key}", value, f"must be positive and less than {maximum}")
 
 
-def _service(obj: Json) -> str:
+def _service_cell(obj: Json) -> str:
     service = trees.at(obj, "spec.service")
     if service is None:
         return "Local"
     return f"{service.get('namespace') or ''}/{service.get('name') or ''}"
 
 
-def _available(obj: Json) -> str:
+def _available_cell(obj: Json) -> str:
     for condition in trees.items(obj, "status.conditions"):
         if condition.get("type") == "Available":
             status = condition.get("status") or ""

@@ -16,6 +16,7 @@ _METRICS_SHOWN_MAX = 2
 
 
 def _targets(hpa: Json) -> str:
+    """Return the Targets cell, which shows the first few metrics."""
     if hpa.get("apiVersion") == convert.OLD_AUTOSCALERS.api_version:
         hpa = convert.to_storage(hpa, convert.OLD_AUTOSCALERS)
     texts = list(_metric_texts(hpa))
@@ -28,28 +29,34 @@ def _targets(hpa: Json) -> str:
 
 
 def _metric_texts(hpa: Json) -> Iterator[str]:
-    current = trees.items(hpa, "status.currentMetrics")
+    statuses = trees.items(hpa, "status.currentMetrics")
     for index, metric in enumerate(trees.items(hpa, "spec.metrics")):
         type_ = metric.get("type") or ""
-        key = type_[:1].lower() + type_[1:]
+        key = type_[:1].lower() + type_[1:]  # the type `Pods` is described in the field `pods`
         target = trees.members(metric, f"{key}.target")
         current_status = (
-            trees.members(current[index], f"{key}.current") if index < len(current) else {}
+            trees.members(statuses[index], f"{key}.current") if index < len(statuses) else {}
         )
         yield _metric_text(type_, trees.text(metric, f"{key}.name"), target, current_status)
 
 
-def _metric_text(type_: str, name: str, goal: Json, current: Json) -> str:
-    prefix = f"{name}: " if type_ in ("Resource", "ContainerResource") else ""
-    if prefix and goal.get("averageValue") is None:
-        utilization = goal.get("averageUtilization")
-        target = "<auto>" if utilization is None else f"{utilization}%"
-        actual = current.get("averageUtilization")
-        return f"{prefix}{cols.UNKNOWN if actual is None else f'{actual}%'}/{target}"
-    if goal.get("averageValue") is not None:
+def _metric_text(type_: str, name: str, target: Json, current: Json) -> str:
+    """Format one metric as `current/target`, such as `cpu: 40%/80%`."""
+    is_resource = type_ in ("Resource", "ContainerResource")
+    prefix = f"{name}: " if is_resource else ""
+    if target.get("averageValue") is not None:
         suffix = " (avg)" if type_ in ("Object", "External") else ""
-        return f"{prefix}{_or_unknown(current, 'averageValue')}/{goal['averageValue']}{suffix}"
-    return f"{_or_unknown(current, 'value')}/{goal.get('value', cols.UNKNOWN)}"
+        return f"{prefix}{_or_unknown(current, 'averageValue')}/{target['averageValue']}{suffix}"
+    if is_resource:
+        current_text = _utilization(current, default=cols.UNKNOWN)
+        target_text = _utilization(target, default="<auto>")
+        return f"{prefix}{current_text}/{target_text}"
+    return f"{_or_unknown(current, 'value')}/{target.get('value', cols.UNKNOWN)}"
+
+
+def _utilization(metric_value: Json, *, default: str) -> str:
+    percent = metric_value.get("averageUtilization")
+    return default if percent is None else f"{percent}%"
 
 
 def _or_unknown(current_status: Json, key: str) -> Any:

@@ -1,4 +1,7 @@
-"""Validation of HorizontalPodAutoscalers (HPAs).
+"""Defaults and validation of HorizontalPodAutoscalers (HPAs).
+
+The rules are written for autoscaling/v2. A v1 object is converted to v2 first, and any changes are
+converted back. In v1, annotations carry the fields that only v2 has.
 
 Source: Kubernetes pkg/apis/autoscaling/validation/validation.go.
 """
@@ -25,7 +28,6 @@ _SELECT_POLICIES = ("Disabled", "Max", "Min")
 _POLICY_TYPES = ("Percent", "Pods")
 _WINDOW_MAX_S = 3600
 _PERIOD_MAX_S = 1800
-_VALUE_OR_UTILIZATION = "a target raw value {} a target utilization"
 
 
 class HorizontalPodAutoscalers(Strategy):
@@ -41,9 +43,10 @@ class HorizontalPodAutoscalers(Strategy):
         spec = trees.ensure(obj, "spec")
         spec.setdefault("minReplicas", 1)
         if _is_v1(obj):
-            _replace_by_v1(obj, _as_v2(obj))
+            _write_back(obj, _as_v2(obj))
             return
-        if not convert.ANNOTATIONS.isdisjoint(annotations := trees.annotations_of(obj)):
+        annotations = trees.annotations_of(obj)
+        if not convert.ANNOTATIONS.isdisjoint(annotations):
             obj["metadata"]["annotations"] = trees.without(annotations, *convert.ANNOTATIONS)
             if not obj["metadata"]["annotations"]:
                 del obj["metadata"]["annotations"]
@@ -57,7 +60,7 @@ class HorizontalPodAutoscalers(Strategy):
         super().prepare_for_create(converted, ctx)
         if not ctx.release.disables("HPAGeneration"):
             converted["metadata"]["generation"] = 1
-        _replace_by_v1(obj, converted)
+        _write_back(obj, converted)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Compare in v2, since v1 has parts of both spec and status in annotations."""
@@ -69,7 +72,7 @@ class HorizontalPodAutoscalers(Strategy):
             converted["metadata"]["generation"] = trees.count(old, "metadata.generation") + 1
         if ctx.subresource and trees.at(converted, "status.currentMetrics") == []:
             del converted["status"]["currentMetrics"]  # later patches would seem to set it
-        _replace_by_v1(new, converted)
+        _write_back(new, converted)
 
     def validate(self, obj: Json) -> Causes:
         spec = trees.members(_as_v2(obj), "spec")
@@ -102,8 +105,9 @@ class HorizontalPodAutoscalers(Strategy):
         """Require an API group if the target's type changes, and non-negative replica counts."""
         if _target_type(new) != _target_type(old):
             yield from _validate_target_group(new)
-        for key in ("currentReplicas", "desiredReplicas") if subresource == "status" else ():
-            yield from checks.at_least(f"status.{key}", trees.at(new, f"status.{key}"), 0)
+        if subresource == "status":
+            for field in ("status.currentReplicas", "status.desiredReplicas"):
+                yield from checks.at_least(field, trees.at(new, field), 0)
 
 
 def _is_v1(autoscaler: Json) -> bool:
@@ -116,8 +120,8 @@ def _as_v2(autoscaler: Json) -> Json:
     return autoscaler
 
 
-def _replace_by_v1(autoscaler: Json, converted: Json) -> None:
-    """Replace a v1 object's content, in place, by that of its conversion to v2."""
+def _write_back(autoscaler: Json, converted: Json) -> None:
+    """Write the v2 form `converted` back into a v1 object. A v2 object is its own v2 form."""
     if converted is not autoscaler:
         autoscaler.update(convert.from_storage(converted, convert.OLD_AUTOSCALERS))
 
@@ -156,54 +160,63 @@ def _validate_metric(metric: Json, field: str) -> Causes:
     if expected and expected not in sources:
         text = "must populate information for the given metric source"
         yield checks.required(f"{field}.{expected}", text)
-    for key in sources if len(sources) > 1 else ():
+    if len(sources) <= 1:
+        return
+    for key in sources:
         if key != expected:
             text = "must populate the given metric source only"
             yield checks.forbidden(f"{field}.{key}", text)
 
 
 def _validate_source(kind: str, source: Json, field: str) -> Causes:
-    target = trees.members(source, "target")
-    path = f"{field}.target"
-    value, average, utilization = (
-        target.get(key) is not None for key in ("value", "averageValue", "averageUtilization")
-    )
+    """Validate the source of a metric. `kind` is the name of its field, such as `pods`."""
     if kind == "object":
         described_object = trees.members(source, "describedObject")
         yield from _validate_reference(described_object, f"{field}.describedObject")
     if kind in ("object", "external", "pods"):
         name = trees.text(source, "metric.name")
-        at = f"{field}.metric.name"
+        name_field = f"{field}.metric.name"
         if not name:
-            yield checks.required(at, "must specify a metric name")
+            yield checks.required(name_field, "must specify a metric name")
         else:
-            yield from checks.named(at, name, names.path_segment)
+            yield from checks.named(name_field, name, names.path_segment)
     else:
-        yield from _validate_names(kind, source, field)
-    yield from _validate_target(target, path)
-    if kind == "object" and not value and not average:
-        yield checks.required(
-            f"{path}.averageValue", "must set either a target value or averageValue"
-        )
-    elif kind == "external" and value == average:
-        text = "a target value for metric {} a per-pod target"
-        if value:
-            detail = f"may not set both {text.format('and')}"
+        yield from _validate_resource_source(kind, source, field)
+    target = trees.members(source, "target")
+    yield from _validate_target(target, f"{field}.target")
+    yield from _validate_target_amounts(kind, target, f"{field}.target")
+
+
+def _validate_target_amounts(kind: str, target: Json, path: str) -> Causes:
+    """Require a target to set the amounts that this kind of source needs."""
+    has_value = target.get("value") is not None
+    has_average = target.get("averageValue") is not None
+    has_utilization = target.get("averageUtilization") is not None
+    if kind == "object":
+        if not has_value and not has_average:
+            detail = "must set either a target value or averageValue"
+            yield checks.required(f"{path}.averageValue", detail)
+    elif kind == "external":
+        if has_value and has_average:
+            detail = "may not set both a target value for metric and a per-pod target"
             yield checks.forbidden(f"{path}.value", detail)
-        else:
-            yield checks.required(f"{path}.averageValue", f"must set either {text.format('or')}")
-    elif kind == "pods" and not average:
-        yield checks.required(f"{path}.averageValue", "must specify a positive target averageValue")
-    elif kind in ("resource", "containerResource") and utilization == average:
-        if utilization:
-            detail = f"may not set both {_VALUE_OR_UTILIZATION.format('and')}"
+        elif not has_value and not has_average:
+            detail = "must set either a target value for metric or a per-pod target"
+            yield checks.required(f"{path}.averageValue", detail)
+    elif kind == "pods":
+        if not has_average:
+            detail = "must specify a positive target averageValue"
+            yield checks.required(f"{path}.averageValue", detail)
+    elif kind in ("resource", "containerResource"):
+        if has_utilization and has_average:
+            detail = "may not set both a target raw value and a target utilization"
             yield checks.forbidden(f"{path}.averageValue", detail)
-        else:
-            detail = f"must set either {_VALUE_OR_UTILIZATION.format('or')}"
+        elif not has_utilization and not has_average:
+            detail = "must set either a target raw value or a target utilization"
             yield checks.required(f"{path}.averageUtilization", detail)
 
 
-def _validate_names(kind: str, source: Json, field: str) -> Causes:
+def _validate_resource_source(kind: str, source: Json, field: str) -> Causes:
     is_container_metric = kind == "containerResource"
     if not source.get("name"):
         yield checks.required(f"{field}.name", "must specify a resource name")

@@ -23,7 +23,7 @@ from ..rules.condition_rules import STATUSES
 EXPIRATION_S_MIN: Final = 600
 
 _DECISIONS: Final = ("Approved", "Denied")
-_FINAL: Final = (*_DECISIONS, "Failed")
+_IRREVERSIBLE: Final = (*_DECISIONS, "Failed")
 _REQUESTER_FIELDS: Final = ("username", "uid", "groups", "extra")
 _USAGES: Final = (
     "any",
@@ -68,12 +68,12 @@ class CertificateSigningRequests(Strategy):
         cols.at("Requestor", "spec.username"),
         cols.computed(
             "RequestedDuration",
-            lambda obj: _duration(obj),
+            lambda obj: _duration_cell(obj),
             "Requested lifetime of the certificate.",
         ),
         cols.computed(
             "Condition",
-            lambda obj: _state(obj),
+            lambda obj: _condition_cell(obj),
             "Whether the CSR is pending, approved, denied, failed or issued.",
         ),
     )
@@ -99,14 +99,15 @@ class CertificateSigningRequests(Strategy):
         status = new["status"]
         old_status = trees.members(old, "status")
         conditions = trees.items(status, "conditions")
-        before = trees.items(old_status, "conditions")
+        old_conditions = trees.items(old_status, "conditions")
         if ctx.subresource == "approval":
+            # The approval subresource changes only the conditions.
             new["status"] = status = {**old_status}
             status.pop("conditions", None)
         else:
-            conditions = _with_decisions(conditions, before)
+            conditions = _with_old_decisions(conditions, old_conditions)
         if conditions:
-            status["conditions"] = _with_timestamps(conditions, before, ctx.now)
+            status["conditions"] = _with_timestamps(conditions, old_conditions, ctx.now)
 
     def unowned(self, subresource: str) -> Sequence[str]:
         kept = {"status": "status.conditions", "approval": "status.certificate"}
@@ -137,28 +138,29 @@ class CertificateSigningRequests(Strategy):
                 expiration_s,
                 "may not specify a duration less than 600 seconds (10 minutes)",
             )
-        yield from _status(trees.members(obj, "status"))
+        yield from _validate_status(trees.members(obj, "status"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid removing Approved, Denied or Failed, and changing an issued certificate."""
         after = trees.members(new, "status")
         before = trees.members(old, "status")
         if subresource == "status":  # `validate` does not run
-            yield from _status(after)
-        for kind in _FINAL:
-            if len(_of_type(after, kind)) < len(_of_type(before, kind)):
+            yield from _validate_status(after)
+        for kind in _IRREVERSIBLE:
+            if len(_conditions_of_type(after, kind)) < len(_conditions_of_type(before, kind)):
                 detail = f'updates may not remove a condition of type "{kind}"'
                 yield checks.forbidden("status.conditions", detail)
-        for kind in () if subresource == "approval" else _DECISIONS:
-            if len(_of_type(after, kind)) > len(_of_type(before, kind)):
-                detail = f'updates may not add a condition of type "{kind}"'
-                yield checks.forbidden("status.conditions", detail)
+        if subresource != "approval":
+            for kind in _DECISIONS:
+                if len(_conditions_of_type(after, kind)) > len(_conditions_of_type(before, kind)):
+                    detail = f'updates may not add a condition of type "{kind}"'
+                    yield checks.forbidden("status.conditions", detail)
         if before.get("certificate") and after.get("certificate") != before["certificate"]:
             detail = "updates may not modify existing certificate content"
             yield checks.forbidden("status.certificate", detail)
 
 
-def _status(status: Json) -> Causes:
+def _validate_status(status: Json) -> Causes:
     seen: set[str] = set()
     field = "status.conditions"
     for path, condition in trees.indexed(status, "conditions", "status."):
@@ -166,9 +168,10 @@ def _status(status: Json) -> Causes:
         value = condition.get("status") or ""
         if not kind:
             yield checks.required(f"{path}.type")
-        allowed = ("True",) if kind in _FINAL else STATUSES
+        allowed = ("True",) if kind in _IRREVERSIBLE else STATUSES
         yield from checks.required_one_of(f"{path}.status", value, allowed)
-        if kind in _DECISIONS and seen & set(_DECISIONS) - {kind}:
+        other_decisions = set(_DECISIONS) - {kind}
+        if kind in _DECISIONS and seen & other_decisions:
             detail = "Approved and Denied conditions are mutually exclusive"
             yield checks.invalid(field, kind, detail)
         if kind in seen:
@@ -179,7 +182,7 @@ def _status(status: Json) -> Causes:
         yield checks.invalid("status.certificate", "<certificate data>", fault)
 
 
-def _of_type(status: Json, kind: str) -> list[Json]:
+def _conditions_of_type(status: Json, kind: str) -> list[Json]:
     return [
         condition
         for condition in trees.items(status, "conditions")
@@ -187,19 +190,20 @@ def _of_type(status: Json, kind: str) -> list[Json]:
     ]
 
 
-def _with_decisions(conditions: list[Any], before: list[Any]) -> list[Any]:
+def _with_old_decisions(conditions: list[Any], old_conditions: list[Any]) -> list[Any]:
     """Return the conditions with Approved and Denied reset to their old values."""
-    decided = {
+    old_decisions = {
         condition.get("type"): condition
-        for condition in before
+        for condition in old_conditions
         if condition.get("type") in _DECISIONS
     }
-    return [decided.get(condition.get("type"), condition) for condition in conditions]
+    return [old_decisions.get(condition.get("type"), condition) for condition in conditions]
 
 
-def _with_timestamps(conditions: list[Any], before: list[Any], now: datetime) -> list[Any]:
+def _with_timestamps(conditions: list[Any], old_conditions: list[Any], now: datetime) -> list[Any]:
+    """Return the conditions with missing times set; an unchanged one keeps its transition time."""
     old_by_key = {
-        (condition.get("type"), condition.get("status")): condition for condition in before
+        (condition.get("type"), condition.get("status")): condition for condition in old_conditions
     }
     timestamp = timestamps.format(now)
     result = []
@@ -211,12 +215,12 @@ def _with_timestamps(conditions: list[Any], before: list[Any], now: datetime) ->
     return result
 
 
-def _duration(obj: Json) -> str:
+def _duration_cell(obj: Json) -> str:
     seconds = trees.at(obj, "spec.expirationSeconds")
     return cols.human_duration(seconds) if seconds is not None else cols.NONE
 
 
-def _state(obj: Json) -> str:
+def _condition_cell(obj: Json) -> str:
     kinds = {condition.get("type") for condition in trees.items(obj, "status.conditions")}
     state = next((kind for kind in ("Denied", "Approved") if kind in kinds), "Pending")
     if "Failed" in kinds:

@@ -29,6 +29,7 @@ _JSON_KEYS = {
     type_: _REQUIRED_KEYS[type_]
     for type_ in ("kubernetes.io/dockercfg", "kubernetes.io/dockerconfigjson")
 }
+"""For each type of Secret, the keys whose values must be JSON."""
 _BASIC_AUTH = ("username", "password")
 
 
@@ -109,10 +110,10 @@ class Secrets(Strategy):
         for key in _JSON_KEYS.get(type_, ()):
             if key in data:
                 yield from _validate_json(f"data[{key}]", data[key])
-        if type_ == well_known.SERVICE_ACCOUNT_SECRET and not trees.annotations_of(obj).get(
-            well_known.SERVICE_ACCOUNT_NAME
-        ):
-            yield checks.required(f"metadata.annotations[{well_known.SERVICE_ACCOUNT_NAME}]")
+        if type_ == well_known.SERVICE_ACCOUNT_SECRET:
+            annotation = well_known.SERVICE_ACCOUNT_NAME
+            if not trees.annotations_of(obj).get(annotation):
+                yield checks.required(f"metadata.annotations[{annotation}]")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The type is immutable, and so is the data of an immutable Secret."""
@@ -144,4 +145,5 @@ def _validate_json(field: str, encoded: str) -> Causes:
 
 
 def _decoded_length(encoded: str) -> int:
+    """Return the number of bytes that a base64 text stands for, without decoding it."""
     return len(encoded) * 3 // 4 - encoded[-2:].count("=")

@@ -14,11 +14,12 @@ from pybernetes.primitives.dataclass import dataclass
 from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
+from .container_lists import CONTAINER_LISTS
 from .environment import validate_environment, validate_file_volumes
 from .mounts import validate_mounts
 from .probes import PROBES, validate_lifecycle, validate_probe
 from .requirements import validate_resize_policy, validate_resources
-from .security import CONTAINER_LISTS, has_host_users, validate_security
+from .security import has_host_users, validate_security
 
 _TERMINATION_MESSAGE_POLICIES = ("File", "FallbackToLogsOnError")
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
@@ -38,7 +39,8 @@ _FORBIDDEN_IN_EPHEMERAL = (
     *PROBES,
     "lifecycle",
 )
-_POINTERS = frozenset({"restartPolicy", *PROBES, "lifecycle"})
+_POINTER_FIELDS = frozenset({"restartPolicy", *PROBES, "lifecycle"})
+"""Fields that are pointers in Kubernetes' Go types, so that an empty value counts as set."""
 _NO_RESTART_POLICY = "must specify restartPolicy when restart rules are used"
 _NO_EPHEMERAL = "cannot be set for an Ephemeral Container"
 
@@ -82,7 +84,7 @@ def validate_containers(spec: Json, field: str, volumes: Mapping[str, Json]) -> 
 
 def validate_files(spec: Json, field: str) -> Causes:
     """Check that each env fileKeyRef refers to an emptyDir volume."""
-    volumes = {each.get("name") or "": each for each in trees.items(spec, "volumes")}
+    volumes = {volume.get("name") or "": volume for volume in trees.items(spec, "volumes")}
     for list_name in filter(spec.get, CONTAINER_LISTS):
         for path, container in trees.indexed(spec, list_name, f"{field}."):
             yield from validate_file_volumes(container, path, volumes)
@@ -99,14 +101,14 @@ def _validate_regular(spec: Json, field: str, pod: _PodContext) -> Causes:
     regular = trees.indexed(spec, "containers", f"{field}.")
     if not regular:
         yield checks.required(f"{field}.containers")
-    seen: set[str] = set()
+    seen_names: set[str] = set()
     ports: set[str] = set()
     for path, container in regular:
         yield from _validate_common(container, path, pod)
         name = container.get("name") or ""
-        if name in seen:
+        if name in seen_names:
             yield checks.duplicate(f"{path}.name", name)
-        seen.add(name)
+        seen_names.add(name)
         yield from _validate_lifecycle_and_probes(container, path, pod)
         if "restartPolicy" in container or "restartPolicyRules" in container:
             yield from _validate_restarts(container, path)
@@ -115,7 +117,7 @@ def _validate_regular(spec: Json, field: str, pod: _PodContext) -> Causes:
 
 
 def _validate_init(spec: Json, field: str, pod: _PodContext) -> Causes:
-    seen = _names_of(spec, "containers")
+    seen_names = _names_of(spec, "containers")
     for path, container in trees.indexed(spec, "initContainers", f"{field}."):
         yield from _validate_common(container, path, pod)
         if container.get("restartPolicy") is not None:
@@ -123,10 +125,10 @@ def _validate_init(spec: Json, field: str, pod: _PodContext) -> Causes:
         elif container.get("restartPolicyRules"):
             yield checks.required(f"{path}.restartPolicy", _NO_RESTART_POLICY)
         name = container.get("name") or ""
-        if name in seen:
+        if name in seen_names:
             yield checks.duplicate(f"{path}.name", name)
         elif name:
-            seen.add(name)
+            seen_names.add(name)
         # Init containers run one at a time, so they may share host ports. Kubernetes reports a
         # conflict at index 0.
         yield from _validate_host_ports(container, f"{field}.initContainers[0]", set())
@@ -144,21 +146,22 @@ def _validate_init(spec: Json, field: str, pod: _PodContext) -> Causes:
 
 
 def _validate_ephemeral(spec: Json, field: str, pod: _PodContext) -> Causes:
-    others = _names_of(spec, "containers") | _names_of(spec, "initContainers")
-    seen = set(others)
+    possible_targets = _names_of(spec, "containers") | _names_of(spec, "initContainers")
+    seen_names = set(possible_targets)
     for path, container in trees.indexed(spec, "ephemeralContainers", f"{field}."):
         yield from _validate_common(container, path, pod)
         yield from _validate_image(container, path)
         name = container.get("name") or ""
         target = container.get("targetContainerName")
-        if name in seen:
+        if name in seen_names:
             yield checks.duplicate(f"{path}.name", name)
-        seen.add(name)
-        if target and target not in others:
+        seen_names.add(name)
+        if target and target not in possible_targets:
             yield checks.not_found(f"{path}.targetContainerName", target)
         for key in _FORBIDDEN_IN_EPHEMERAL:
             value = container.get(key)
-            if value is not None if key in _POINTERS else value:
+            is_set = value is not None if key in _POINTER_FIELDS else bool(value)
+            if is_set:
                 yield checks.forbidden(f"{path}.{key}", _NO_EPHEMERAL)
         for item_path, mount in trees.indexed(container, "volumeMounts", f"{path}."):
             for key in ("subPath", "subPathExpr"):
@@ -208,17 +211,17 @@ def _validate_lifecycle_and_probes(container: Json, field: str, pod: _PodContext
 
 
 def _validate_ports(container: Json, field: str) -> Causes:
-    seen: set[str] = set()
+    seen_names: set[str] = set()
     for path, port in trees.indexed(container, "ports", f"{field}."):
         name = port.get("name") or ""
         if name:
             if problems := names.port_name(name):
                 for problem in problems:
                     yield checks.invalid(f"{path}.name", name, problem)
-            elif name in seen:
+            elif name in seen_names:
                 yield checks.duplicate(f"{path}.name", name)
             else:
-                seen.add(name)
+                seen_names.add(name)
         number = port.get("containerPort") or 0
         if not number:
             yield checks.required(f"{path}.containerPort")
@@ -230,6 +233,7 @@ def _validate_ports(container: Json, field: str) -> Causes:
 
 
 def _validate_host_ports(container: Json, field: str, used_ports: set[str]) -> Causes:
+    """Forbid host ports that are in `used_ports`, and add the container's to that set."""
     for index, port in enumerate(container.get("ports") or ()):
         number = port.get("hostPort")
         if not number:

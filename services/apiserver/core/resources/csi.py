@@ -1,4 +1,4 @@
-"""storage.k8s.io/v1 CSIDriver, CSINode and VolumeAttachment.
+"""Strategies for VolumeAttachment, CSIDriver, CSINode and CSIStorageCapacity.
 
 Source: Kubernetes pkg/registry/storage, pkg/apis/storage/validation.
 """
@@ -20,6 +20,7 @@ NODE_ID_LENGTH_MAX: Final = 256
 METADATA_BYTES_MAX: Final = 256 * 1024
 MESSAGE_BYTES_MAX: Final = 1024
 UPDATE_PERIOD_S_MIN: Final = 10
+ERROR_CODE_MAX: Final = (1 << 31) - 1
 
 _GROUP_POLICIES: Final = ("File", "None", "ReadWriteOnceWithFSType")
 _LIFECYCLES: Final = ("Persistent", "Ephemeral")
@@ -43,7 +44,7 @@ class VolumeAttachments(Strategy):
         ),
         cols.at("PV", "spec.source.persistentVolumeName"),
         cols.at("Node", "spec.nodeName"),
-        cols.at("Attached", "status.attached", False, type="boolean"),
+        cols.at("Attached", "status.attached", default=False, type="boolean"),
         cols.AGE,
     )
 
@@ -76,6 +77,7 @@ class VolumeAttachments(Strategy):
         spec = trees.members(new, "spec")
         if spec != old.get("spec"):
             source = trees.members(spec, "source")
+            # Kubernetes' message shows the spec with the field names of its Go type.
             value = {
                 "Attacher": spec.get("attacher") or "",
                 "Source": {
@@ -97,7 +99,7 @@ def _validate_attachment_status(status: Json) -> Causes:
         message = error.get("message") or ""
         yield from checks.at_most_bytes(f"{field}.message", message, MESSAGE_BYTES_MAX)
         if code is not None:
-            yield from checks.within(f"{field}.errorCode", code, 0, (1 << 31) - 1)
+            yield from checks.within(f"{field}.errorCode", code, 0, ERROR_CODE_MAX)
 
 
 class CsiDrivers(Strategy):
@@ -114,14 +116,14 @@ class CsiDrivers(Strategy):
             "Whether volumes must be attached before mounting.",
             type="boolean",
         ),
-        cols.at("PodInfoOnMount", "spec.podInfoOnMount", False, type="boolean"),
-        cols.at("StorageCapacity", "spec.storageCapacity", False, type="boolean"),
+        cols.at("PodInfoOnMount", "spec.podInfoOnMount", default=False, type="boolean"),
+        cols.at("StorageCapacity", "spec.storageCapacity", default=False, type="boolean"),
         cols.computed(
             "TokenRequests",
-            lambda obj: _audiences(obj),
+            lambda obj: _audiences_cell(obj),
             "Audiences of the tokens passed to the driver.",
         ),
-        cols.at("RequiresRepublish", "spec.requiresRepublish", False, type="boolean"),
+        cols.at("RequiresRepublish", "spec.requiresRepublish", default=False, type="boolean"),
         cols.computed(
             "Modes",
             lambda obj: ",".join(trees.items(obj, "spec.volumeLifecycleModes")) or cols.NONE,
@@ -140,7 +142,7 @@ class CsiDrivers(Strategy):
             "spec.fsGroupPolicy", spec.get("fsGroupPolicy"), _GROUP_POLICIES
         )
         requests = trees.items(spec, "tokenRequests")
-        yield from _tokens(requests)
+        yield from _validate_token_requests(requests)
         for mode in trees.items(spec, "volumeLifecycleModes"):
             yield from checks.unset_or_one_of("spec.volumeLifecycleModes", mode, _LIFECYCLES)
         period = spec.get("nodeAllocatableUpdatePeriodSeconds")
@@ -170,14 +172,14 @@ class CsiDrivers(Strategy):
         yield from checks.immutable(f"spec.{key}", after.get(key), before.get(key))
 
 
-def _audiences(driver: Json) -> str:
+def _audiences_cell(driver: Json) -> str:
     requests = trees.items(driver, "spec.tokenRequests")
-    return (
-        ",".join(request.get("audience") or "" for request in requests) if requests else cols.UNSET
-    )
+    if not requests:
+        return cols.UNSET
+    return ",".join(request.get("audience") or "" for request in requests)
 
 
-def _tokens(requests: list[Any]) -> Causes:
+def _validate_token_requests(requests: list[Any]) -> Causes:
     seen: set[str] = set()
     for index, request in enumerate(requests):
         path = f"spec.tokenRequests[{index}]"
@@ -197,7 +199,7 @@ class CsiNodes(Strategy):
     needs_resource_version = True
     columns = (
         cols.NAME,
-        cols.counted("Drivers", "spec.drivers", "Number of CSI drivers on the node."),
+        cols.item_count("Drivers", "spec.drivers", "Number of CSI drivers on the node."),
         cols.AGE,
     )
 
@@ -231,12 +233,13 @@ class CsiNodes(Strategy):
         before = {driver.get("name"): driver for driver in trees.items(old, "spec.drivers")}
         for driver in trees.items(new, "spec.drivers"):
             old_driver = before.get(driver.get("name"), driver)
-            value = _identity(driver)
-            if value != _identity(old_driver):
+            value = _immutable_fields(driver)
+            if value != _immutable_fields(old_driver):
                 yield checks.invalid("spec.drivers", value, checks.IMMUTABLE)
 
 
-def _identity(driver: Json) -> Json:
+def _immutable_fields(driver: Json) -> Json:
+    """Return the immutable fields of a node's driver, as Kubernetes' error message shows them."""
     return {
         "Name": driver.get("name") or "",
         "NodeID": driver.get("nodeID") or "",

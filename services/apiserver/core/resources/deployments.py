@@ -42,9 +42,7 @@ class Deployments(Workloads):
             rolling.setdefault("maxSurge", _DEFAULT_PERCENT)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Also bump the generation if annotations change, since rollouts copy them to
-        ReplicaSets.
-        """
+        """Also bump the generation if annotations change: rollouts copy them to ReplicaSets."""
         super().prepare_for_update(new, old, ctx)
         generation = trees.count(old, "metadata.generation")
         if not ctx.subresource and trees.annotations_of(new) != trees.annotations_of(old):
@@ -70,7 +68,7 @@ class Deployments(Workloads):
             numbers = ("updatedReplicas", "readyReplicas", "availableReplicas")
             status = trees.members(new, "status")
             yield from workloads.validate_status_counts(
-                status, *numbers, ready_at_most="readyReplicas"
+                status, *numbers, ready_field="readyReplicas"
             )
             yield from workloads.validate_collision_count(new, old)
             return
@@ -90,7 +88,8 @@ def _validate_strategy(strategy: Json, field: str) -> Causes:
             text = "may not be specified when strategy `type` is 'Recreate'"
             yield checks.forbidden(f"{field}.rollingUpdate", text)
     else:
-        unavailable, surge = (trees.at(rolling, key) or 0 for key in ("maxUnavailable", "maxSurge"))
+        unavailable = trees.at(rolling, "maxUnavailable") or 0
+        surge = trees.at(rolling, "maxSurge") or 0
         path = f"{field}.rollingUpdate.maxUnavailable"
         yield from workloads.validate_int_or_percent(path, unavailable)
         yield from workloads.validate_int_or_percent(f"{field}.rollingUpdate.maxSurge", surge)

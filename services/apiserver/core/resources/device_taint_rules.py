@@ -31,7 +31,7 @@ class DeviceTaintRules(Strategy):
         cols.at("Key", f"{_TAINT}.key"),
         cols.at("Value", f"{_TAINT}.value"),
         cols.at("Effect", f"{_TAINT}.effect"),
-        cols.aged("TimeAdded", f"{_TAINT}.timeAdded", ""),
+        cols.time_since("TimeAdded", f"{_TAINT}.timeAdded", ""),
         cols.AGE,
     )
 
@@ -41,12 +41,12 @@ class DeviceTaintRules(Strategy):
         trees.members(obj, _TAINT).setdefault("timeAdded", timestamps.format(ctx.now))
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Restart timeAdded with a new effect, unless the client sets another time."""
+        """Reset timeAdded when the effect changes, unless the client sets another time."""
         taint = trees.members(new, _TAINT)
-        before = trees.members(old, _TAINT)
-        added = taint.get("timeAdded")
-        is_new_effect = taint.get("effect") != before.get("effect")
-        if not added or (is_new_effect and added == before.get("timeAdded")):
+        old_taint = trees.members(old, _TAINT)
+        time_added = taint.get("timeAdded")
+        is_new_effect = taint.get("effect") != old_taint.get("effect")
+        if not time_added or (is_new_effect and time_added == old_taint.get("timeAdded")):
             taint["timeAdded"] = timestamps.format(ctx.now)
         super().prepare_for_update(new, old, ctx)
 

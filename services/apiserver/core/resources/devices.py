@@ -1,4 +1,4 @@
-"""resource.k8s.io/v1 (DRA) DeviceClass, ResourceClaim and ResourceClaimTemplate.
+"""Dynamic Resource Allocation (DRA): DeviceClass, ResourceClaim and ResourceClaimTemplate.
 
 Source: Kubernetes pkg/registry/resource, pkg/apis/resource/validation.
 """
@@ -52,7 +52,9 @@ class ResourceClaims(Strategy):
     status_preserves = OBJECT_METADATA
     columns = (
         cols.NAME,
-        cols.computed("State", lambda obj: _state(obj), "Allocation state of the ResourceClaim."),
+        cols.computed(
+            "State", lambda obj: _state_cell(obj), "Allocation state of the ResourceClaim."
+        ),
         cols.AGE,
     )
 
@@ -89,8 +91,8 @@ class ResourceClaims(Strategy):
         old_allocation = before.get("allocation")
         field = "status.reservedFor"
         consumers = trees.items(after, "reservedFor")
-        yield from device_rules.each(
-            field, consumers, _consumer, key="uid", items_max=CONSUMERS_MAX
+        yield from device_rules.validate_list(
+            field, consumers, _validate_consumer, key="uid", items_max=CONSUMERS_MAX
         )
         if consumers and allocation is None:
             yield checks.forbidden(field, "may not be specified when `allocated` is not set")
@@ -106,13 +108,13 @@ class ResourceClaims(Strategy):
             yield from checks.immutable("status.allocation", allocation, old_allocation)
         elif allocation is not None:
             yield from _validate_allocation(new)
-        devices = _allocated_devices(new)
+        allocated = _allocated_devices(new)
         seen = set()
         for path, device_status in trees.indexed(new, "status.devices"):
             identity = _identity(device_status)
             device_id = "/".join(filter(None, identity))
             yield from device_rules.identity(path, device_status)
-            if identity not in devices:
+            if identity not in allocated:
                 yield checks.invalid(path, device_id, "must be an allocated device in the claim")
             yield from _validate_device_status(path, device_status)
             if identity in seen:
@@ -149,18 +151,18 @@ class ResourceClaimTemplates(Strategy):
 
 def _default_requests(spec: Json) -> None:
     for request in trees.items(spec, "devices.requests"):
-        for each in (request.get("exactly"), *trees.items(request, "firstAvailable")):
-            if each is not None and each.get("allocationMode") == "ExactCount":
-                each["count"] = each.get("count") or 1
+        for exact_request in (request.get("exactly"), *trees.items(request, "firstAvailable")):
+            if exact_request is not None and exact_request.get("allocationMode") == "ExactCount":
+                exact_request["count"] = exact_request.get("count") or 1
 
 
 def _validate_allocation(claim: Json) -> Causes:
     requests = device_rules.names_of(trees.items(claim, "spec.devices.requests"))
     field = "status.allocation.devices.results"
-    yield from device_rules.each(
+    yield from device_rules.validate_list(
         field,
         trees.items(claim, field),
-        lambda path, found: device_rules.result(path, found, requests),
+        lambda path, result: device_rules.result(path, result, requests),
     )
     field = "status.allocation.devices.config"
     for path, config in trees.indexed(claim, field):
@@ -188,7 +190,7 @@ def _validate_device_status(path: str, status: Json) -> Causes:
         yield from checks.at_most_bytes(f"{path}.{key}", network.get(key) or "", bytes_max)
     path = f"{path}.ips"
     addresses = trees.items(network, "ips")
-    yield from device_rules.each(path, addresses, ips.interface_address, items_max=IPS_MAX)
+    yield from device_rules.validate_list(path, addresses, ips.interface_address, items_max=IPS_MAX)
     for index, address in enumerate(addresses[:IPS_MAX]):
         if address in addresses[:index]:
             yield checks.duplicate(f"{path}[{index}]", address)
@@ -199,16 +201,17 @@ def _allocated_devices(claim: Json) -> set[tuple[str, ...]]:
 
 
 def _identity(device: Json) -> tuple[str, ...]:
+    """Return what identifies an allocated device: its driver, pool, name and share."""
     return tuple(device.get(key) or "" for key in ("driver", "pool", "device", "shareID"))
 
 
-def _consumer(path: str, consumer: Json) -> Causes:
+def _validate_consumer(path: str, consumer: Json) -> Causes:
     for key in ("resource", "name", "uid"):
         if not consumer.get(key):
             yield checks.required(f"{path}.{key}")
 
 
-def _state(obj: Json) -> str:
+def _state_cell(obj: Json) -> str:
     is_deleted = bool(trees.text(obj, "metadata.deletionTimestamp"))
     states = ["deleted"] if is_deleted else []
     if trees.at(obj, "status.allocation") is None:

@@ -50,6 +50,7 @@ class PodDisruptionBudgets(Strategy):
         min_available = spec.get("minAvailable")
         max_unavailable = spec.get("maxUnavailable")
         if min_available is not None and max_unavailable is not None:
+            # Kubernetes' message shows the spec with the field names of its Go type.
             value = {
                 "MinAvailable": min_available,
                 "Selector": spec.get("selector"),

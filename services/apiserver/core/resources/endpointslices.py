@@ -29,7 +29,7 @@ _ADDRESS_TYPES: Final = ("FQDN", "IPv4", "IPv6")
 _TOPOLOGY: Final = "deprecatedTopology"
 
 
-def _ports(endpoint_slice: Json) -> str:
+def _ports_cell(endpoint_slice: Json) -> str:
     texts = [
         str(port.get("port", port.get("name", "*")))
         for port in trees.items(endpoint_slice, "ports")
@@ -37,7 +37,7 @@ def _ports(endpoint_slice: Json) -> str:
     return cols.first_few(texts, "") or cols.UNSET
 
 
-def _addresses(endpoint_slice: Json) -> str:
+def _addresses_cell(endpoint_slice: Json) -> str:
     texts = [
         address
         for endpoint in trees.items(endpoint_slice, "endpoints")
@@ -55,8 +55,8 @@ class EndpointSlices(Strategy):
     columns = (
         cols.NAME,
         cols.at("AddressType", "addressType"),
-        cols.computed("Ports", _ports, "Ports of every endpoint."),
-        cols.computed("Endpoints", _addresses, "Addresses of the endpoints."),
+        cols.computed("Ports", _ports_cell, "Ports of every endpoint."),
+        cols.computed("Endpoints", _addresses_cell, "Addresses of the endpoints."),
         cols.AGE,
     )
 
@@ -84,7 +84,7 @@ class EndpointSlices(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the addressType and ports."""
         yield from checks.required_one_of("addressType", obj.get("addressType"), _ADDRESS_TYPES)
-        yield from _slice_ports(obj)
+        yield from _validate_slice_ports(obj)
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate the endpoints."""
@@ -93,12 +93,12 @@ class EndpointSlices(Strategy):
             yield checks.too_many("endpoints", count, ENDPOINTS_MAX)
             return
         for path, endpoint in trees.indexed(obj, "endpoints"):
-            yield from _endpoint(path, endpoint, trees.text(obj, "addressType"))
+            yield from _validate_endpoint(path, endpoint, trees.text(obj, "addressType"))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate the endpoints if they change. The addressType is immutable."""
         if new.get("endpoints") != old.get("endpoints"):
-            yield from checks.introduced(self.validate_create, new, old)
+            yield from checks.newly_invalid(self.validate_create, new, old)
         yield from checks.immutable("addressType", new.get("addressType"), old.get("addressType"))
 
 
@@ -107,7 +107,7 @@ def _drop_topology(endpoint_slice: Json) -> None:
         endpoint.pop(_TOPOLOGY, None)
 
 
-def _slice_ports(endpoint_slice: Json) -> Causes:
+def _validate_slice_ports(endpoint_slice: Json) -> Causes:
     count = len(trees.items(endpoint_slice, "ports"))
     if count > PORTS_MAX:
         yield checks.too_many("ports", count, PORTS_MAX)
@@ -121,15 +121,15 @@ def _slice_ports(endpoint_slice: Json) -> Causes:
             yield checks.duplicate(f"{path}.name", name)
         seen.add(name)
         yield from checks.unset_or_one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
-        yield from _app_protocol(path, port)
+        yield from _validate_app_protocol(path, port)
 
 
-def _app_protocol(path: str, port: Json) -> Causes:
+def _validate_app_protocol(path: str, port: Json) -> Causes:
     if port.get("appProtocol") is not None:
         yield from checks.named(f"{path}.appProtocol", port["appProtocol"], names.qualified_name)
 
 
-def _endpoint(path: str, endpoint: Json, type_: str) -> Causes:
+def _validate_endpoint(path: str, endpoint: Json, address_type: str) -> Causes:
     addresses = trees.items(endpoint, "addresses")
     field = f"{path}.addresses"
     if not addresses:
@@ -137,7 +137,7 @@ def _endpoint(path: str, endpoint: Json, type_: str) -> Causes:
     elif len(addresses) > ADDRESSES_MAX:
         yield checks.too_many(field, len(addresses), ADDRESSES_MAX)
     for index, address in enumerate(addresses):
-        yield from _address(field, index, address, type_)
+        yield from _validate_address(field, index, address, address_type)
     if endpoint.get("nodeName") is not None:
         yield from checks.named(f"{path}.nodeName", endpoint["nodeName"], names.dns1123_subdomain)
     yield from checks.labels(f"{path}.{_TOPOLOGY}", trees.members(endpoint, _TOPOLOGY))
@@ -149,10 +149,12 @@ def _endpoint(path: str, endpoint: Json, type_: str) -> Causes:
         if len(entries) > HINTS_MAX:
             yield checks.too_many(f"{path}.hints.{key}", len(entries), HINTS_MAX)
             return
-        yield from _hints(f"{path}.hints.{key}", entries, rule)
+        yield from _validate_hints(f"{path}.hints.{key}", entries, rule)
 
 
-def _hints(field: str, entries: list[Any], rule: Callable[[str], names.Messages]) -> Causes:
+def _validate_hints(
+    field: str, entries: list[Any], rule: Callable[[str], names.Messages]
+) -> Causes:
     seen: set[str] = set()
     for index, hint in enumerate(entries):
         name = hint.get("name") or ""
@@ -162,20 +164,20 @@ def _hints(field: str, entries: list[Any], rule: Callable[[str], names.Messages]
         yield from checks.named(f"{field}[{index}].name", name, rule)
 
 
-def _address(field: str, index: int, address: str, type_: str) -> Causes:
+def _validate_address(field: str, index: int, address: str, address_type: str) -> Causes:
     path = f"{field}[{index}]"
-    if type_ == "FQDN":
-        yield from _domain(path, address)
-    elif type_ in ("IPv4", "IPv6"):
-        faults = list(ips.address(path, address, canonical=type_ == "IPv6"))
+    if address_type == "FQDN":
+        yield from _validate_fqdn(path, address)
+    elif address_type in ("IPv4", "IPv6"):
+        faults = list(ips.address(path, address, canonical=address_type == "IPv6"))
         yield from faults
         if not faults:
-            if ips.family(address) != type_:
-                yield checks.invalid(field, address, f"must be an {type_} address")
+            if ips.family(address) != address_type:
+                yield checks.invalid(field, address, f"must be an {address_type} address")
             yield from ips.reachable(path, address, loopback=True)
 
 
-def _domain(field: str, name: str) -> Causes:
+def _validate_fqdn(field: str, name: str) -> Causes:
     """Require an FQDN of at least two labels; report only the first error."""
     if not name:
         yield checks.required(field)
@@ -193,16 +195,15 @@ def _domain(field: str, name: str) -> Causes:
                 return
 
 
-def _endpoints(endpoints: Json) -> str:
+def _endpoints_cell(endpoints: Json) -> str:
     texts: list[str] = []
     for subset in trees.items(endpoints, "subsets"):
         hosts = [address.get("ip") or "" for address in subset.get("addresses") or ()]
         ports = [port.get("port") for port in subset.get("ports") or ()]
-        texts += [
-            f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-            for port in ports
-            for host in hosts
-        ] or hosts
+        if not ports:
+            texts += hosts
+        for port in ports:
+            texts += [f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host in hosts]
     return cols.first_few(texts, "" if endpoints.get("subsets") else cols.NONE)
 
 
@@ -213,7 +214,7 @@ class Endpoints(Strategy):
     creates_on_update = True
     columns = (
         cols.NAME,
-        cols.computed("Endpoints", _endpoints, "Addresses and ports that are ready."),
+        cols.computed("Endpoints", _endpoints_cell, "Addresses and ports that are ready."),
         cols.AGE,
     )
 
@@ -230,7 +231,7 @@ class Endpoints(Strategy):
                 yield checks.required(path, "must specify `addresses` or `notReadyAddresses`")
             for list_name in ("addresses", "notReadyAddresses"):
                 for item_path, address in trees.indexed(subset, list_name, f"{path}."):
-                    yield from _endpoints_address(item_path, address)
+                    yield from _validate_endpoints_address(item_path, address)
             is_single_port = len(trees.items(subset, "ports")) == 1
             for item_path, port in trees.indexed(subset, "ports", f"{path}."):
                 if port.get("name") or not is_single_port:
@@ -239,10 +240,10 @@ class Endpoints(Strategy):
                 yield from checks.port(f"{item_path}.port", port.get("port") or 0)
                 field = f"{item_path}.protocol"
                 yield from checks.required_one_of(field, port.get("protocol"), PROTOCOLS)
-                yield from _app_protocol(item_path, port)
+                yield from _validate_app_protocol(item_path, port)
 
 
-def _endpoints_address(path: str, address: Json) -> Causes:
+def _validate_endpoints_address(path: str, address: Json) -> Causes:
     ip = address.get("ip") or ""
     yield from ips.address(f"{path}.ip", ip)
     if address.get("hostname"):

@@ -23,7 +23,7 @@ RESOURCES = (
 )
 """The container resources that the downward API can expose, apart from hugepages."""
 
-_FIELDS = (
+_ENV_FIELDS = (
     "metadata.name",
     "metadata.namespace",
     "metadata.uid",
@@ -34,13 +34,15 @@ _FIELDS = (
     "status.podIP",
     "status.podIPs",
 )
-_CONVERTED = frozenset(_FIELDS) | {
+"""The pod fields that a variable's fieldRef can name."""
+_KNOWN_FIELDS = frozenset(_ENV_FIELDS) | {
     "metadata.annotations",
     "metadata.labels",
     "spec.restartPolicy",
     "spec.schedulerName",
     "status.phase",
 }
+"""All pod fields that the downward API knows. Naming any other is a "conversion" error."""
 _SUBSCRIPTED = ("metadata.annotations", "metadata.labels")
 _HUGEPAGES = ("requests.hugepages-", "limits.hugepages-")
 _SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
@@ -50,14 +52,15 @@ _NO_SOURCE = (
 )
 _TOO_MANY = "may not have more than one field specified at a time"
 _SUFFIXES = ("", "k", "M", "G", "T", "P", "E", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")
-_BYTES = tuple(f"1{suffix}" for suffix in _SUFFIXES)
-_BYTES_TEXT = f"only divisor's values {', '.join(_BYTES)} are supported with the "
+_BYTE_DIVISORS = tuple(f"1{suffix}" for suffix in _SUFFIXES)
+_BYTES_TEXT = f"only divisor's values {', '.join(_BYTE_DIVISORS)} are supported with the "
 _DIVISORS: dict[str, tuple[Collection[str], str]] = {
     "cpu": (("1m", "1"), "only divisor's values 1m and 1 are supported with the cpu resource"),
-    "memory": (_BYTES, f"{_BYTES_TEXT}memory resource"),
-    "ephemeral-storage": (_BYTES, f"{_BYTES_TEXT}local ephemeral storage resource"),
-    "hugepages": (_BYTES, f"{_BYTES_TEXT}hugepages resource"),
+    "memory": (_BYTE_DIVISORS, f"{_BYTES_TEXT}memory resource"),
+    "ephemeral-storage": (_BYTE_DIVISORS, f"{_BYTES_TEXT}local ephemeral storage resource"),
+    "hugepages": (_BYTE_DIVISORS, f"{_BYTES_TEXT}hugepages resource"),
 }
+"""For each resource, the allowed divisors and the error message for any other."""
 
 
 def validate_environment(container: Json, field: str) -> Causes:
@@ -65,12 +68,12 @@ def validate_environment(container: Json, field: str) -> Causes:
     for index, variable in enumerate(trees.items(container, "env")):
         name = variable.get("name") or ""
         source = variable.get("valueFrom")
-        if names.env_var_name(name):
+        if names.env_var_name(name):  # the field path is only built for an invalid name
             yield from checks.required_name(f"{field}.env[{index}].name", name, names.env_var_name)
         if source is not None:
             path = f"{field}.env[{index}].valueFrom"
             yield from _validate_source(source, path)
-            yield from _validate_choice(variable, source, path)
+            yield from _require_one_source(variable, source, path)
     for path, source in trees.indexed(container, "envFrom", f"{field}."):
         yield from _validate_env_from(source, path, f"{field}.envFrom")
 
@@ -90,7 +93,7 @@ def validate_file_volumes(container: Json, field: str, volumes: Mapping[str, Jso
 
 
 def validate_field_reference(
-    reference: Json, field: str, supported: Collection[str] = _FIELDS
+    reference: Json, field: str, supported: Collection[str] = _ENV_FIELDS
 ) -> Causes:
     """Validate a fieldRef against the supported pod fields."""
     version = reference.get("apiVersion", "v1")
@@ -101,7 +104,7 @@ def validate_field_reference(
     if not path:
         yield checks.required(f"{field}.fieldPath")
         return
-    base, subscript = _split(path)
+    base, subscript = _split_subscript(path)
     problem = _conversion_problem(version, path, base, is_subscripted=subscript is not None)
     if problem:
         text = f"error converting fieldPath: {problem}"
@@ -110,7 +113,8 @@ def validate_field_reference(
         key = subscript.lower() if base == "metadata.annotations" else subscript
         yield from checks.named(field, key, names.qualified_name)
     else:
-        path = "spec.nodeName" if path == "spec.host" else path
+        if path == "spec.host":  # an old alias
+            path = "spec.nodeName"
         if path not in supported:
             yield checks.not_supported(f"{field}.fieldPath", path, sorted(supported))
 
@@ -125,15 +129,16 @@ def validate_resource_reference(reference: Json, field: str, *, is_file: bool = 
     elif resource not in RESOURCES and not resource.startswith(_HUGEPAGES):
         yield checks.not_supported(f"{field}.resource", resource, RESOURCES)
     divisor = str(reference.get("divisor") or "0")
-    _, _, amount = resource.partition(".")
-    amount = "hugepages" if resource.startswith(_HUGEPAGES) else amount
-    if amount in _DIVISORS and quantity.parse(divisor):
-        allowed, text = _DIVISORS[amount]
+    _, _, resource_name = resource.partition(".")
+    if resource.startswith(_HUGEPAGES):
+        resource_name = "hugepages"
+    if resource_name in _DIVISORS and quantity.parse(divisor):
+        allowed, text = _DIVISORS[resource_name]
         if quantity.canonical(divisor) not in allowed:
             yield checks.invalid(f"{field}.divisor", resource, text)
 
 
-def _split(path: str) -> tuple[str, str | None]:
+def _split_subscript(path: str) -> tuple[str, str | None]:
     """Split `metadata.labels['a']` into field and key; the key is None without a subscript."""
     base, opened, subscript = path.removesuffix("']").partition("['")
     if path.endswith("']") and opened and base:
@@ -142,12 +147,16 @@ def _split(path: str) -> tuple[str, str | None]:
 
 
 def _conversion_problem(version: str, path: str, base: str, *, is_subscripted: bool) -> str:
+    """Return why the downward API does not know a field path, or "" if it does.
+
+    Kubernetes: `ConvertDownwardAPIFieldLabel`.
+    """
     if version != "v1":
         return f"unsupported pod version: {version}"
     if is_subscripted:
         is_supported = base in _SUBSCRIPTED
         return "" if is_supported else f"field label does not support subscript: {path}"
-    is_supported = path in _CONVERTED or path == "spec.host"
+    is_supported = path in _KNOWN_FIELDS or path == "spec.host"
     return "" if is_supported else f"field label not supported: {path}"
 
 
@@ -160,33 +169,25 @@ def _validate_source(source: Json, field: str) -> Causes:
         if (source_ref := source.get(kind)) is not None:
             name = source_ref.get("name") or ""
             yield from checks.named(f"{field}.{kind}.name", name, names.dns1123_subdomain)
-            yield from _validate_key(source_ref, f"{field}.{kind}.key", names.config_key)
+            yield from checks.required_name(
+                f"{field}.{kind}.key", source_ref.get("key"), names.config_key
+            )
     if (source_ref := source.get("fileKeyRef")) is not None:
-        yield from _validate_file(source_ref, f"{field}.fileKeyRef")
+        yield from _validate_file_key_ref(source_ref, f"{field}.fileKeyRef")
 
 
-def _validate_key(source: Json, field: str, rule: checks.NameRule) -> Causes:
-    if not source.get("key"):
-        yield checks.required(field)
-    else:
-        yield from checks.named(field, source["key"], rule)
-
-
-def _validate_file(source: Json, field: str) -> Causes:
-    yield from _validate_key(source, f"{field}.key", names.env_var_name)
-    volume = source.get("volumeName") or ""
+def _validate_file_key_ref(source: Json, field: str) -> Causes:
+    yield from checks.required_name(f"{field}.key", source.get("key"), names.env_var_name)
+    volume_name = source.get("volumeName")
+    yield from checks.required_name(f"{field}.volumeName", volume_name, names.dns1123_label)
     path = source.get("path") or ""
-    if not volume:
-        yield checks.required(f"{field}.volumeName")
-    else:
-        yield from checks.named(f"{field}.volumeName", volume, names.dns1123_label)
     if not path:
         yield checks.required(f"{field}.path")
     else:
         yield from checks.no_backsteps(f"{field}.path", path)
 
 
-def _validate_choice(variable: Json, source: Json, field: str) -> Causes:
+def _require_one_source(variable: Json, source: Json, field: str) -> Causes:
     source_count = sum(source.get(kind) is not None for kind in _SOURCES)
     if not source_count:
         yield checks.invalid(field, "", _NO_SOURCE)
@@ -196,9 +197,9 @@ def _validate_choice(variable: Json, source: Json, field: str) -> Causes:
         yield checks.invalid(field, "", _TOO_MANY)
 
 
-def _validate_env_from(source: Json, path: str, field: str) -> Causes:
+def _validate_env_from(source: Json, item_field: str, list_field: str) -> Causes:
     if source.get("prefix"):
-        yield from checks.named(f"{path}.prefix", source["prefix"], names.env_var_name)
+        yield from checks.named(f"{item_field}.prefix", source["prefix"], names.env_var_name)
     source_count = 0
     for kind in ("configMapRef", "secretRef"):
         if (source_ref := source.get(kind)) is None:
@@ -206,16 +207,16 @@ def _validate_env_from(source: Json, path: str, field: str) -> Causes:
         source_count += 1
         name = source_ref.get("name") or ""
         if not name:
-            yield checks.required(f"{path}.{kind}.name")
+            yield checks.required(f"{item_field}.{kind}.name")
         else:
-            for message in names.dns1123_subdomain(_as_prefix(name)):
-                yield checks.invalid(f"{path}.{kind}.name", name, message)
+            for message in names.dns1123_subdomain(_mask_trailing_hyphen(name)):
+                yield checks.invalid(f"{item_field}.{kind}.name", name, message)
     if not source_count:
-        yield checks.invalid(field, "", "must specify one of: `configMapRef` or `secretRef`")
+        yield checks.invalid(list_field, "", "must specify one of: `configMapRef` or `secretRef`")
     elif source_count > 1:
-        yield checks.invalid(field, "", _TOO_MANY)
+        yield checks.invalid(list_field, "", _TOO_MANY)
 
 
-def _as_prefix(name: str) -> str:
+def _mask_trailing_hyphen(name: str) -> str:
     """Mask a trailing hyphen, which is valid in a name prefix."""
     return f"{name[:-2]}a" if len(name) > 1 and name.endswith("-") else name

@@ -1,6 +1,8 @@
 """Events, which are one stored kind in two versions: v1 and events.k8s.io/v1.
 
-Events are stored as v1, and `..convert` produces the other version. Validation runs on the v1 form.
+Events are stored as v1, and `..writing.convert` produces the other version. Validation runs on the
+v1 form.
+
 Source: Kubernetes pkg/registry/core/event/strategy.go, pkg/apis/core/validation/events.go.
 """
 
@@ -44,34 +46,43 @@ _IMMUTABLE_FIELDS: Final = {
         "reportingInstance",
     )
 }
-_OBJECT: Final = ("apiVersion", "fieldPath", "kind", "name", "namespace", "resourceVersion", "uid")
+"""The immutable fields of the v1 form, each with its name in error messages."""
+_REFERENCE_FIELDS: Final = (
+    "apiVersion",
+    "fieldPath",
+    "kind",
+    "name",
+    "namespace",
+    "resourceVersion",
+    "uid",
+)
 
 
-def _first_seen(event: Json, now: datetime) -> str:
+def _first_seen_cell(event: Json, now: datetime) -> str:
     first = trees.text(event, "firstTimestamp") or trees.text(event, "eventTime")
     return cols.age(first, now)
 
 
-def _last_seen(event: Json, now: datetime) -> str:
+def _last_seen_cell(event: Json, now: datetime) -> str:
     if event.get("series") is not None:
         return cols.age(trees.text(event, "series.lastObservedTime"), now)
     last = trees.text(event, "lastTimestamp")
-    return cols.age(last, now) if last else _first_seen(event, now)
+    return cols.age(last, now) if last else _first_seen_cell(event, now)
 
 
-def _object(event: Json) -> str:
+def _object_cell(event: Json) -> str:
     kind = trees.text(event, "involvedObject.kind").lower()
     name = trees.text(event, "involvedObject.name")
     return f"{kind}/{name}" if name else kind
 
 
-def _source(event: Json) -> str:
+def _source_cell(event: Json) -> str:
     component = trees.text(event, "source.component") or trees.text(event, "reportingComponent")
     host = trees.text(event, "source.host") or trees.text(event, "reportingInstance")
     return f"{component}, {host}" if host else component
 
 
-def _count(event: Json) -> int:
+def _count_cell(event: Json) -> int:
     if trees.at(event, "series") is not None:
         return trees.count(event, "series.count")
     return trees.count(event, "count") or 1
@@ -87,41 +98,45 @@ class Events(Strategy):
     controller_field: ClassVar[str] = "reportingComponent"
     """The name of the reporting component's field in error messages."""
     field_paths = selectable(
-        *(f"involvedObject.{key}" for key in _OBJECT), "reason", "reportingComponent", "type"
+        *(f"involvedObject.{key}" for key in _REFERENCE_FIELDS),
+        "reason",
+        "reportingComponent",
+        "type",
     )
     columns: ClassVar[tuple[Column, ...]] = (
-        Column("Last Seen", _last_seen, description="Time since the last occurrence."),
+        Column("Last Seen", _last_seen_cell, description="Time since the last occurrence."),
         cols.at("Type", "type"),
         cols.at("Reason", "reason"),
-        cols.computed("Object", _object, "The object that the event is about."),
+        cols.computed("Object", _object_cell, "The object that the event is about."),
         cols.at("Subobject", "involvedObject.fieldPath", wide=True),
-        cols.computed("Source", _source, "The component that reported the event.", wide=True),
+        cols.computed("Source", _source_cell, "The component that reported the event.", wide=True),
         cols.computed(
             "Message", lambda obj: trees.text(obj, "message").strip(), "Description of the event."
         ),
         Column(
-            "First Seen", _first_seen, priority=1, description="Time since the first occurrence."
+            "First Seen",
+            _first_seen_cell,
+            priority=1,
+            description="Time since the first occurrence.",
         ),
-        cols.computed("Count", _count, "Number of occurrences.", wide=True),
+        cols.computed("Count", _count_cell, "Number of occurrences.", wide=True),
         Column("Name", cols.NAME.value, format="name", priority=1, description="The event's name."),
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Check the namespace against involvedObject's, and the reporting fields if eventTime is
-        set.
-        """
+        """Check involvedObject's namespace, and the reporting fields if eventTime is set."""
         involved_ns = trees.text(obj, "involvedObject.namespace")
         event_ns = trees.namespace_of(obj)
-        is_new = bool(obj.get("eventTime"))
+        has_event_time = bool(obj.get("eventTime"))
         if involved_ns:
-            is_valid = is_new or involved_ns == event_ns
+            is_valid = has_event_time or involved_ns == event_ns
         else:
-            is_valid = event_ns == "default" or (is_new and event_ns == "kube-system")
+            is_valid = event_ns == "default" or (has_event_time and event_ns == "kube-system")
         if not is_valid:
             yield checks.invalid(
                 "involvedObject.namespace", involved_ns, "does not match event.namespace"
             )
-        if is_new:
+        if has_event_time:
             yield from _validate_reporting(obj, self.controller_field)
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
@@ -139,11 +154,11 @@ def _validate_reporting(event: Json, controller_field: str) -> Causes:
     for key in ("reportingInstance", "action", "reason"):
         if not event.get(key):
             yield checks.required(key)
-        yield from _max_length(key, event, WORD_BYTES_MAX)
-    yield from _max_length("message", event, NOTE_BYTES_MAX)
+        yield from _validate_length(key, event, WORD_BYTES_MAX)
+    yield from _validate_length("message", event, NOTE_BYTES_MAX)
 
 
-def _max_length(key: str, event: Json, bytes_max: int) -> Causes:
+def _validate_length(key: str, event: Json, bytes_max: int) -> Causes:
     if len((event.get(key) or "").encode()) > bytes_max:
         yield checks.invalid(key, "", f"can have at most {bytes_max} characters")
 
@@ -152,7 +167,8 @@ def _as_stored(event: Json) -> Json:
     return convert.to_storage(event, convert.NEW_EVENTS)
 
 
-def _of_stored(column: Column) -> Column:
+def _adapt_column(column: Column) -> Column:
+    """Adapt a column of v1 Events to events.k8s.io/v1."""
     return replace(column, value=lambda event, now: column.value(_as_stored(event), now))
 
 
@@ -165,12 +181,12 @@ class NewEvents(Events):
     allows_unqualified_finalizers = False
     name_rule = staticmethod(names.dns1123_subdomain)
     controller_field = "reportingController"
-    columns = tuple(_of_stored(column) for column in Events.columns)
+    columns = tuple(_adapt_column(column) for column in Events.columns)
     field_paths = selectable(
         "reason",
         "type",
         reportingController="reportingComponent",
-        **{f"regarding_{key}": f"involvedObject.{key}" for key in _OBJECT},
+        **{f"regarding_{key}": f"involvedObject.{key}" for key in _REFERENCE_FIELDS},
     )
 
     def validate(self, obj: Json) -> Causes:
@@ -180,7 +196,7 @@ class NewEvents(Events):
     def validate_create(self, obj: Json) -> Causes:
         """Require eventTime and a valid type, and forbid the deprecated fields."""
         event = _as_stored(obj)
-        yield from _series(event)
+        yield from _validate_series(event)
         if not event.get("eventTime"):
             yield checks.required("eventTime")
         if event.get("type") not in _TYPES:
@@ -194,7 +210,7 @@ class NewEvents(Events):
         after = _as_stored(new)
         before = _as_stored(old)
         if after.get("series") != before.get("series"):
-            yield from _series(after)
+            yield from _validate_series(after)
         for key, field_name in _IMMUTABLE_FIELDS.items():
             unset: Json | None = {} if key in ("involvedObject", "source") else None
             if after.get(key, unset) != before.get(key, unset):
@@ -207,7 +223,7 @@ class NewEvents(Events):
         return Strategy.selectable_fields(self, _as_stored(obj))
 
 
-def _series(event: Json) -> Causes:
+def _validate_series(event: Json) -> Causes:
     series = event.get("series")
     if series is not None:
         if (series.get("count") or 0) < SERIES_MIN:
@@ -219,7 +235,7 @@ def _series(event: Json) -> Causes:
 def _internal_form(key: str, value: Any) -> Any:
     """Return a field's value in the form of Kubernetes' internal types."""
     if key in ("involvedObject", "related") and value is not None:
-        return checks.internal(
+        return checks.with_go_names(
             value,
             Kind="kind",
             Namespace="namespace",
@@ -230,5 +246,5 @@ def _internal_form(key: str, value: Any) -> Any:
             FieldPath="fieldPath",
         )
     if key == "source":
-        return checks.internal(value or {}, Component="component", Host="host")
+        return checks.with_go_names(value or {}, Component="component", Host="host")
     return value

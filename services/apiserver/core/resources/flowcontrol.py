@@ -1,4 +1,4 @@
-"""flowcontrol.apiserver.k8s.io/v1 FlowSchema and PriorityLevelConfiguration, stored unchanged.
+"""Strategies for FlowSchema and PriorityLevelConfiguration, of API Priority and Fairness.
 
 Source: Kubernetes pkg/registry/flowcontrol, pkg/apis/flowcontrol/validation.
 """
@@ -24,7 +24,7 @@ HASH_BITS_MAX: Final = 60
 
 _EXEMPT: Final = "exempt"
 _QUEUING: Final = "spec.limited.limitResponse.queuing"
-_SUBJECTS: Final = {"Group": "group", "ServiceAccount": "serviceAccount", "User": "user"}
+_SUBJECT_FIELDS: Final = {"Group": "group", "ServiceAccount": "serviceAccount", "User": "user"}
 _VERBS: Final = (
     "create",
     "delete",
@@ -52,7 +52,7 @@ class _Configuration(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Require unique, non-empty condition types."""
-        yield from _conditions(new)
+        yield from _validate_conditions(new)
 
 
 class FlowSchemas(_Configuration):
@@ -69,13 +69,16 @@ class FlowSchemas(_Configuration):
         cols.at("DistinguisherMethod", "spec.distinguisherMethod.type", cols.NONE),
         cols.AGE,
         cols.computed(
-            "MissingPL", lambda obj: _dangling(obj), "Whether the priority level is missing."
+            "MissingPL",
+            lambda obj: _missing_level_cell(obj),
+            "Whether the priority level is missing.",
         ),
     )
 
     def arrange(self, rows: list[Json]) -> None:
         """Order the rows by matchingPrecedence."""
-        rows.sort(key=lambda row: row["cells"][2])
+        precedence_column = 2
+        rows.sort(key=lambda row: row["cells"][precedence_column])
 
     def validate(self, obj: Json) -> Causes:
         """Validate the precedence, distinguisher, priority level reference and rules."""
@@ -91,7 +94,7 @@ class FlowSchemas(_Configuration):
             yield checks.invalid(field, precedence, detail)
         method = spec.get("distinguisherMethod")
         if method is not None and method.get("type") not in ("ByNamespace", "ByUser"):
-            value = checks.internal(method, Type="type")
+            value = checks.with_go_names(method, Type="type")
             supported = ("ByNamespace", "ByUser")
             yield checks.not_supported("spec.distinguisherMethod.type", value, supported)
         field = "spec.priorityLevelConfiguration.name"
@@ -101,8 +104,8 @@ class FlowSchemas(_Configuration):
         else:
             yield checks.required(field, "must reference a priority level")
         for path, rule in trees.indexed(spec, "rules", "spec."):
-            yield from _rule(path, rule)
-        yield from _fixed_spec(obj, SCHEMAS)
+            yield from _validate_rule(path, rule)
+        yield from _require_fixed_spec(obj, SCHEMAS)
 
 
 class PriorityLevels(_Configuration):
@@ -113,20 +116,20 @@ class PriorityLevels(_Configuration):
         cols.at("Type", "spec.type"),
         cols.computed(
             "NominalConcurrencyShares",
-            lambda obj: _number(obj, "spec.limited.nominalConcurrencyShares"),
+            lambda obj: _number_cell(obj, "spec.limited.nominalConcurrencyShares"),
             "Share of the API server's concurrency limit.",
         ),
         cols.computed(
-            "Queues", lambda obj: _number(obj, f"{_QUEUING}.queues"), "Number of queues."
+            "Queues", lambda obj: _number_cell(obj, f"{_QUEUING}.queues"), "Number of queues."
         ),
         cols.computed(
             "HandSize",
-            lambda obj: _number(obj, f"{_QUEUING}.handSize"),
+            lambda obj: _number_cell(obj, f"{_QUEUING}.handSize"),
             "Number of queues assigned to each flow.",
         ),
         cols.computed(
             "QueueLengthLimit",
-            lambda obj: _number(obj, f"{_QUEUING}.queueLengthLimit"),
+            lambda obj: _number_cell(obj, f"{_QUEUING}.queueLengthLimit"),
             "Maximum number of waiting requests per queue.",
         ),
         cols.AGE,
@@ -135,7 +138,9 @@ class PriorityLevels(_Configuration):
     def validate(self, obj: Json) -> Causes:
         """Require `spec.limited` for the type Limited, and forbid it for Exempt."""
         spec = trees.members(obj, "spec")
-        type_, limited, exempt = (spec.get(key) for key in ("type", "limited", "exempt"))
+        type_ = spec.get("type")
+        limited = spec.get("limited")
+        exempt = spec.get("exempt")
         if (trees.name_of(obj) == _EXEMPT) != (type_ == "Exempt"):
             detail = "must be 'Exempt' if and only if `name` is 'exempt'"
             yield checks.invalid("spec.type", type_ or "", detail)
@@ -143,7 +148,7 @@ class PriorityLevels(_Configuration):
             if limited is not None:
                 yield checks.forbidden("spec.limited", "must be nil if the type is not Limited")
             shares = trees.at(exempt, "nominalConcurrencyShares")
-            yield from _non_negative("spec.exempt.nominalConcurrencyShares", shares)
+            yield from _require_non_negative("spec.exempt.nominalConcurrencyShares", shares)
             lendable = trees.at(exempt, "lendablePercent")
             yield from checks.within("spec.exempt.lendablePercent", lendable, 0, 100)
         elif type_ == "Limited":
@@ -152,23 +157,25 @@ class PriorityLevels(_Configuration):
             if limited is None:
                 yield checks.required("spec.limited", "must not be empty when type is Limited")
             else:
-                yield from _limited(limited)
+                yield from _validate_limited(limited)
         else:
             yield checks.not_supported("spec.type", type_ or "", ("Exempt", "Limited"))
-        yield from _fixed_spec(obj, LEVELS)
+        yield from _require_fixed_spec(obj, LEVELS)
 
 
-def _fixed_spec(obj: Json, defaults: Iterable[Json]) -> Causes:
+def _require_fixed_spec(obj: Json, defaults: Iterable[Json]) -> Causes:
     """Require the default spec in a mandatory object; only `spec.exempt` may differ."""
     name = trees.name_of(obj)
+    if name not in MANDATORY:
+        return
     spec = trees.members(obj, "spec")
-    for default in defaults if name in MANDATORY else ():
+    for default in defaults:
         is_fixed = trees.without(spec, _EXEMPT) == trees.without(default["spec"], _EXEMPT)
         if trees.name_of(default) == name and not is_fixed:
             yield checks.invalid("spec", spec, f"spec of '{name}' must equal the fixed value")
 
 
-def _conditions(obj: Json) -> Causes:
+def _validate_conditions(obj: Json) -> Causes:
     seen: set[str] = set()
     for path, condition in trees.indexed(obj, "status.conditions"):
         type_ = condition.get("type") or ""
@@ -179,35 +186,37 @@ def _conditions(obj: Json) -> Causes:
             yield checks.required(f"{path}.type")
 
 
-def _rule(path: str, rule: Json) -> Causes:
+def _validate_rule(path: str, rule: Json) -> Causes:
     if not rule.get("subjects"):
         yield checks.required(f"{path}.subjects", "subjects must contain at least one value")
     for item_path, subject in trees.indexed(rule, "subjects", f"{path}."):
-        yield from _subject(item_path, subject)
+        yield from _validate_subject(item_path, subject)
     if not trees.items(rule, "resourceRules") and not trees.items(rule, "nonResourceRules"):
         yield checks.required(
             path, "at least one of resourceRules and nonResourceRules has to be non-empty"
         )
     for item_path, resource_rule in trees.indexed(rule, "resourceRules", f"{path}."):
-        yield from _resources(item_path, resource_rule)
-    for item_path, resource_rule in trees.indexed(rule, "nonResourceRules", f"{path}."):
-        yield from _verbs(item_path, resource_rule)
+        yield from _validate_resource_rule(item_path, resource_rule)
+    for item_path, url_rule in trees.indexed(rule, "nonResourceRules", f"{path}."):
+        yield from _validate_verbs(item_path, url_rule)
         detail = "nonResourceURLs must contain at least one value"
-        urls = trees.items(resource_rule, "nonResourceURLs")
+        urls = trees.items(url_rule, "nonResourceURLs")
         yield from checks.all_or_some(
             f"{item_path}.nonResourceURLs", urls, "non-resource URLs", detail
         )
-        for index, url in enumerate(urls if "*" not in urls else ()):
-            if fault := _url_fault(url):
+        if "*" in urls:
+            continue
+        for index, url in enumerate(urls):
+            if fault := _url_error(url):
                 yield checks.invalid(f"{item_path}.nonResourceURLs[{index}]", url, fault)
 
 
-def _subject(path: str, subject: Json) -> Causes:
+def _validate_subject(path: str, subject: Json) -> Causes:
     kind = subject.get("kind") or ""
-    if kind not in _SUBJECTS:
-        yield checks.not_supported(f"{path}.kind", kind, _SUBJECTS)
+    if kind not in _SUBJECT_FIELDS:
+        yield checks.not_supported(f"{path}.kind", kind, _SUBJECT_FIELDS)
         return
-    member = _SUBJECTS[kind]
+    member = _SUBJECT_FIELDS[kind]
     subject_spec = subject.get(member)
     field = f"{path}.{member}"
     if subject_spec is None:
@@ -225,14 +234,14 @@ def _subject(path: str, subject: Json) -> Causes:
             detail = "must specify namespace for service account"
             yield checks.required(f"{field}.namespace", detail)
     for other in ("ServiceAccount", "User", "Group"):
-        key = _SUBJECTS[other]
+        key = _SUBJECT_FIELDS[other]
         if other != kind and subject.get(key) is not None:
             detail = f"{key} is forbidden when subject kind is not '{other}'"
             yield checks.forbidden(f"{path}.{key}", detail)
 
 
-def _resources(path: str, rule: Json) -> Causes:
-    yield from _verbs(path, rule)
+def _validate_resource_rule(path: str, rule: Json) -> Causes:
+    yield from _validate_verbs(path, rule)
     for key, singular, plural in (
         ("apiGroups", "api group", "api groups"),
         ("resources", "resource", "resources"),
@@ -244,13 +253,15 @@ def _resources(path: str, rule: Json) -> Causes:
     if namespaces or not rule.get("clusterScope"):
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
         yield from checks.all_or_some(field, namespaces, "namespaces", detail)
-    for index, name in enumerate(namespaces if "*" not in namespaces else ()):
+    if "*" in namespaces:
+        return
+    for index, name in enumerate(namespaces):
         for message in names.dns1123_label(name):
             detail = f"each member of this list must be '*' or a DNS-1123 label; {message}"
             yield checks.invalid(f"{field}[{index}]", name, detail)
 
 
-def _verbs(path: str, rule: Json) -> Causes:
+def _validate_verbs(path: str, rule: Json) -> Causes:
     field = f"{path}.verbs"
     verbs = trees.items(rule, "verbs")
     yield from checks.all_or_some(field, verbs, "verbs", "verbs must contain at least one value")
@@ -258,26 +269,30 @@ def _verbs(path: str, rule: Json) -> Causes:
         yield checks.not_supported(field, verbs, _VERBS)
 
 
-def _url_fault(url: str) -> str:
-    faults: Iterable[tuple[bool, str]] = (
-        (not url, "must not be empty"),
-        (not url.startswith("/"), "must start with slash"),
-        (" " in url, "must not contain white-space"),
-        ("//" in url, "must not contain double slash"),
-        ("*" in url.removesuffix("/*"), "wildcard can only do suffix matching"),
-    )
-    return next((fault for is_wrong, fault in faults if is_wrong), "")
+def _url_error(url: str) -> str:
+    """Return the first error in a non-resource URL, or "" if it is valid."""
+    if not url:
+        return "must not be empty"
+    if not url.startswith("/"):
+        return "must start with slash"
+    if " " in url:
+        return "must not contain white-space"
+    if "//" in url:
+        return "must not contain double slash"
+    if "*" in url.removesuffix("/*"):
+        return "wildcard can only do suffix matching"
+    return ""
 
 
-def _non_negative(field: str, value: Any) -> Causes:
+def _require_non_negative(field: str, value: Any) -> Causes:
     if value is not None and value < 0:
         yield checks.invalid(field, value, "must be a non-negative integer")
 
 
-def _limited(limited: Json) -> Causes:
+def _validate_limited(limited: Json) -> Causes:
     path = "spec.limited"
     shares = limited.get("nominalConcurrencyShares")
-    yield from _non_negative(f"{path}.nominalConcurrencyShares", shares)
+    yield from _require_non_negative(f"{path}.nominalConcurrencyShares", shares)
     response = trees.members(limited, "limitResponse")
     queuing = response.get("queuing")
     type_ = response.get("type")
@@ -290,7 +305,7 @@ def _limited(limited: Json) -> Causes:
         detail = "must not be empty if limited.limitResponse.type is Limited"
         yield checks.required(_QUEUING, detail)
     elif type_ == "Queue":
-        yield from _queuing(trees.members(response, "queuing"))
+        yield from _validate_queuing(trees.members(response, "queuing"))
     yield from checks.within(f"{path}.lendablePercent", limited.get("lendablePercent"), 0, 100)
     borrowed = limited.get("borrowingLimitPercent")
     if borrowed is not None and borrowed < 0:
@@ -298,10 +313,10 @@ def _limited(limited: Json) -> Causes:
         yield checks.invalid(f"{path}.borrowingLimitPercent", borrowed, detail)
 
 
-def _queuing(queuing: Json) -> Causes:
-    length, queues, hand = (
-        queuing.get(key) or 0 for key in ("queueLengthLimit", "queues", "handSize")
-    )
+def _validate_queuing(queuing: Json) -> Causes:
+    length = queuing.get("queueLengthLimit") or 0
+    queues = queuing.get("queues") or 0
+    hand_size = queuing.get("handSize") or 0
     if length <= 0:
         yield checks.invalid(f"{_QUEUING}.queueLengthLimit", length, "must be positive")
     if queues <= 0:
@@ -309,25 +324,25 @@ def _queuing(queuing: Json) -> Causes:
     elif queues > QUEUES_MAX:
         yield checks.invalid(f"{_QUEUING}.queues", queues, f"must not be greater than {QUEUES_MAX}")
     field = f"{_QUEUING}.handSize"
-    if hand <= 0:
-        yield checks.invalid(field, hand, "must be positive")
-    elif hand > queues:
-        yield checks.invalid(field, hand, f"should not be greater than queues ({queues})")
-    elif math.ceil(math.log2(queues) * hand) > HASH_BITS_MAX:
+    if hand_size <= 0:
+        yield checks.invalid(field, hand_size, "must be positive")
+    elif hand_size > queues:
+        yield checks.invalid(field, hand_size, f"should not be greater than queues ({queues})")
+    elif math.ceil(math.log2(queues) * hand_size) > HASH_BITS_MAX:
         yield checks.invalid(
             field,
-            hand,
-            f"required entropy bits of deckSize {queues} and handSize {hand} should not be greater "
-            f"than {HASH_BITS_MAX}",
+            hand_size,
+            f"required entropy bits of deckSize {queues} and handSize {hand_size} should not be "
+            f"greater than {HASH_BITS_MAX}",
         )
 
 
-def _number(obj: Json, path: str) -> Any:
+def _number_cell(obj: Json, path: str) -> Any:
     value = trees.at(obj, path)
     return value if value is not None else cols.NONE
 
 
-def _dangling(obj: Json) -> str:
+def _missing_level_cell(obj: Json) -> str:
     for condition in trees.items(obj, "status.conditions"):
         if condition.get("type") == "Dangling":
             return condition.get("status") or "?"

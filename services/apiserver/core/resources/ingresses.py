@@ -23,12 +23,12 @@ _INVALID_PATH_SEQUENCES: Final = ("//", "/./", "/../", "%2f", "%2F")
 _INVALID_PATH_SUFFIXES: Final = ("/..", "/.")
 
 
-def _hosts(ingress: Json) -> str:
+def _hosts_cell(ingress: Json) -> str:
     hosts = [rule["host"] for rule in trees.items(ingress, "spec.rules") if rule.get("host")]
     return cols.first_few(hosts, "*")
 
 
-def _addresses(ingress: Json) -> str:
+def _addresses_cell(ingress: Json) -> str:
     entries = trees.items(ingress, "status.loadBalancer.ingress")
     addresses = {entry.get("ip") or entry.get("hostname") or "" for entry in entries}
     return ",".join(sorted(addresses - {""}))
@@ -43,8 +43,8 @@ class Ingresses(Strategy):
     columns = (
         cols.NAME,
         cols.at("Class", "spec.ingressClassName", cols.NONE),
-        cols.computed("Hosts", _hosts, "Hosts that the rules match."),
-        cols.computed("Address", _addresses, "Addresses of the load balancer."),
+        cols.computed("Hosts", _hosts_cell, "Hosts that the rules match."),
+        cols.computed("Address", _addresses_cell, "Addresses of the load balancer."),
         cols.computed(
             "Ports",
             lambda obj: "80, 443" if trees.items(obj, "spec.tls") else "80",
@@ -55,12 +55,12 @@ class Ingresses(Strategy):
 
     def validate_create(self, obj: Json) -> Causes:
         """Require the legacy class annotation to match ingressClassName if both are set."""
-        old = trees.annotations_of(obj).get(well_known.INGRESS_CLASS)
-        new = trees.at(obj, "spec.ingressClassName")
-        if old is not None and new is not None and old != new:
+        annotation = trees.annotations_of(obj).get(well_known.INGRESS_CLASS)
+        class_name = trees.at(obj, "spec.ingressClassName")
+        if annotation is not None and class_name is not None and annotation != class_name:
             yield checks.invalid(
                 f"annotations.{well_known.INGRESS_CLASS}",
-                old,
+                annotation,
                 "must match `ingressClassName` when both are specified",
             )
 
@@ -71,18 +71,18 @@ class Ingresses(Strategy):
             detail = "either `defaultBackend` or `rules` must be specified"
             yield checks.invalid("spec", spec.get("rules"), detail)
         if spec.get("defaultBackend") is not None:
-            yield from _backend("spec.defaultBackend", spec["defaultBackend"])
+            yield from _validate_backend("spec.defaultBackend", spec["defaultBackend"])
         for path, rule in trees.indexed(spec, "rules", "spec."):
             if host := rule.get("host"):
                 yield from ips.not_an_address(f"{path}.host", host)
-                yield from _host(f"{path}.host", host)
+                yield from _validate_host(f"{path}.host", host)
             if rule.get("http") is not None and not trees.items(rule, "http.paths"):
                 yield checks.required(f"{path}.http.paths")
             for item_path, entry in trees.indexed(rule, "http.paths", f"{path}."):
-                yield from _path(item_path, entry)
+                yield from _validate_path(item_path, entry)
         for path, tls in trees.indexed(spec, "tls", "spec."):
             for item_path, host in trees.indexed(tls, "hosts", f"{path}."):
-                yield from _host(item_path, host)
+                yield from _validate_host(item_path, host)
             if secret := tls.get("secretName"):
                 yield from checks.named(f"{path}.secretName", secret, names.dns1123_subdomain)
         if spec.get("ingressClassName") is not None:
@@ -104,13 +104,13 @@ class Ingresses(Strategy):
                 yield from ips.not_an_address(f"{path}.hostname", hostname)
 
 
-def _host(field: str, host: str) -> Causes:
+def _validate_host(field: str, host: str) -> Causes:
     is_wildcard = "*" in host
     check = names.wildcard_dns1123_subdomain if is_wildcard else names.dns1123_subdomain
     yield from checks.named(field, host, check)
 
 
-def _path(field: str, entry: Json) -> Causes:
+def _validate_path(field: str, entry: Json) -> Causes:
     type_ = entry.get("pathType")
     path = entry.get("path") or ""
     if type_ is None:
@@ -127,23 +127,23 @@ def _path(field: str, entry: Json) -> Causes:
         for end in _INVALID_PATH_SUFFIXES:
             if path.endswith(end):
                 yield checks.invalid(f"{field}.path", path, f"cannot end with '{end}'")
-    yield from _backend(f"{field}.backend", trees.members(entry, "backend"))
+    yield from _validate_backend(f"{field}.backend", trees.members(entry, "backend"))
 
 
-def _backend(field: str, backend: Json) -> Causes:
+def _validate_backend(field: str, backend: Json) -> Causes:
     service = backend.get("service")
     resource = backend.get("resource")
     if service is not None and resource is not None:
         yield checks.invalid(field, "", "cannot set both resource and service backends")
     elif resource is not None:
-        yield from _reference(f"{field}.resource", resource)
+        yield from _validate_reference(f"{field}.resource", resource)
     elif service is not None:
-        yield from _service(field, service)
+        yield from _validate_service_backend(field, service)
     else:
         yield checks.invalid(field, "", "resource or service backend is required")
 
 
-def _service(field: str, service: Json) -> Causes:
+def _validate_service_backend(field: str, service: Json) -> Causes:
     yield from checks.required_name(
         f"{field}.service.name", service.get("name"), names.dns1123_label
     )
@@ -159,7 +159,7 @@ def _service(field: str, service: Json) -> Causes:
         yield checks.required(field, "port name or number is required")
 
 
-def _reference(field: str, reference: Mapping[str, Any]) -> Causes:
+def _validate_reference(field: str, reference: Mapping[str, Any]) -> Causes:
     group = reference.get("apiGroup")
     if group is not None:
         yield from checks.named(f"{field}.apiGroup", group, names.dns1123_subdomain)
@@ -176,20 +176,13 @@ class IngressClasses(Strategy):
     columns = (
         Column(
             "Name",
-            lambda obj, now: (
-                trees.name_of(obj)
-                + (
-                    " (default)"
-                    if trees.annotations_of(obj).get(well_known.DEFAULT_INGRESS_CLASS) == "true"
-                    else ""
-                )
-            ),
+            lambda obj, now: _class_name_cell(obj),
             format="name",
             description="Name, and whether this is the default IngressClass.",
         ),
         cols.at("Controller", "spec.controller"),
         cols.computed(
-            "Parameters", lambda obj: _parameters(obj), "The object that holds the parameters."
+            "Parameters", lambda obj: _parameters_cell(obj), "The object that holds the parameters."
         ),
         cols.AGE,
     )
@@ -208,7 +201,7 @@ class IngressClasses(Strategy):
         parameters = trees.at(obj, "spec.parameters")
         if parameters is None:
             return
-        yield from _reference("spec.parameters", parameters)
+        yield from _validate_reference("spec.parameters", parameters)
         field = "spec.parameters.namespace"
         namespace = parameters.get("namespace")
         match parameters.get("scope"):
@@ -231,7 +224,13 @@ class IngressClasses(Strategy):
         )
 
 
-def _parameters(ingress_class: Json) -> str:
+def _class_name_cell(ingress_class: Json) -> str:
+    name = trees.name_of(ingress_class)
+    is_default = trees.annotations_of(ingress_class).get(well_known.DEFAULT_INGRESS_CLASS) == "true"
+    return f"{name} (default)" if is_default else name
+
+
+def _parameters_cell(ingress_class: Json) -> str:
     parameters = trees.at(ingress_class, "spec.parameters")
     if parameters is None:
         return cols.NONE

@@ -3,9 +3,9 @@
 Source: Kubernetes pkg/apis/batch/validation/validation.go (ValidateJobStatusUpdate), and
 pkg/registry/batch/job/strategy.go (getStatusValidationOptions).
 
-Differs: three rules are missing that the Job controller can break, after which the Job would never
-finish. A suspended Job may finish without a startTime, `succeeded` of any Indexed Job may decrease,
-and an index may be both completed and failed.
+Differs: three of Kubernetes' rules are left out. The Job controller can break them, and the Job
+would then never finish. So here a suspended Job may finish without a startTime, `succeeded` of any
+Indexed Job may decrease, and an index may be both completed and failed.
 """
 
 from pybernetes.machinery.causes import Cause
@@ -16,59 +16,76 @@ from ..rules import checks
 from ..rules.checks import Causes
 from .job_specs import INDEXED, count_indexes
 
-_MET = "SuccessCriteriaMet"
-_TARGET = "FailureTarget"
-_FINAL = {"Complete": _MET, "Failed": _TARGET}
+_SUCCESS_MET = "SuccessCriteriaMet"
+_FAILURE_TARGET = "FailureTarget"
+_FINAL = {"Complete": _SUCCESS_MET, "Failed": _FAILURE_TARGET}
 """The conditions of a finished Job, each with the one that must precede it."""
-_EXCLUSIVE = (("Complete", "Failed"), ("Complete", _TARGET), (_MET, "Failed"), (_MET, _TARGET))
+_EXCLUSIVE = (
+    ("Complete", "Failed"),
+    ("Complete", _FAILURE_TARGET),
+    (_SUCCESS_MET, "Failed"),
+    (_SUCCESS_MET, _FAILURE_TARGET),
+)
+"""Pairs of conditions that cannot both be true."""
 
 
 def validate_job_status(new: Json, old: Json) -> Causes:
     """Require a consistent status, and forbid undoing a Job's progress."""
-    yield from checks.introduced(_validate, new, old)
+    yield from checks.newly_invalid(_validate_consistency, new, old)
     after = trees.members(new, "status")
     before = trees.members(old, "status")
-    reached = _true_conditions(after)
-    was_reached = _true_conditions(before)
-    for type_ in ("Failed", "Complete", _TARGET, _MET):
-        if type_ in was_reached - reached:
-            name = type_ if type_ == _MET else f"terminal {type_}"
+    true_types = _true_conditions(after)
+    old_true_types = _true_conditions(before)
+    enabled = true_types - old_true_types
+    disabled = old_true_types - true_types
+    for type_ in ("Failed", "Complete", _FAILURE_TARGET, _SUCCESS_MET):
+        if type_ in disabled:
+            name = type_ if type_ == _SUCCESS_MET else f"terminal {type_}"
             yield _invalid_conditions(f"cannot disable the {name}=True condition")
-    if "Complete" in was_reached and _MET in reached - was_reached:
-        text = f"cannot set {_MET}=True for Job already has Complete=true conditions"
+    if "Complete" in old_true_types and _SUCCESS_MET in enabled:
+        text = f"cannot set {_SUCCESS_MET}=True for Job already has Complete=true conditions"
         yield _invalid_conditions(text)
-    for key in ("failed",) if _is_indexed(new) else ("failed", "succeeded"):
-        if (count := trees.count(after, key)) < trees.count(before, key):
+
+    growing_counters = ("failed",) if _is_indexed(new) else ("failed", "succeeded")
+    for key in growing_counters:
+        count = trees.count(after, key)
+        if count < trees.count(before, key):
             yield checks.invalid(f"status.{key}", count, f"cannot decrease the {key} counter")
-    if (end := after.get("completionTime")) and before.get("completionTime"):
-        yield from checks.immutable("status.completionTime", end, before["completionTime"])
-    may_restart = trees.at(new, "spec.suspend") or "Suspended" in was_reached - reached
-    if before.get("startTime") not in (None, start := after.get("startTime")) and not may_restart:
+
+    if after.get("completionTime") and before.get("completionTime"):
+        yield from checks.immutable(
+            "status.completionTime", after["completionTime"], before["completionTime"]
+        )
+    start_time = after.get("startTime")
+    changes_start_time = before.get("startTime") not in (None, start_time)
+    may_restart = trees.at(new, "spec.suspend") or "Suspended" in disabled
+    if changes_start_time and not may_restart:
         text = f"{checks.IMMUTABLE} for unsuspended job once set"
-        yield checks.invalid("status.startTime", start, text)
+        yield checks.invalid("status.startTime", start_time, text)
 
 
-def _validate(job: Json) -> Causes:
+def _validate_consistency(job: Json) -> Causes:
     status = trees.members(job, "status")
     for key in ("active", "succeeded", "failed", "ready", "terminating"):
         yield from checks.at_least(f"status.{key}", status.get(key), 0)
-    seen = set()
+    uncounted_uids = set()
     for key in ("succeeded", "failed"):
         for path, uid in trees.indexed(job, f"status.uncountedTerminatedPods.{key}"):
             if not uid:
                 yield checks.invalid(path, uid, "must not be empty")
-            elif uid in seen:
+            elif uid in uncounted_uids:
                 yield checks.duplicate(path, uid)
-            seen.add(uid)
-    reached = _true_conditions(status)
-    yield from _validate_conditions(reached, status)
-    if reached & _FINAL.keys():
+            uncounted_uids.add(uid)
+    true_types = _true_conditions(status)
+    yield from _validate_conditions(true_types, status)
+    is_finished = not true_types.isdisjoint(_FINAL)
+    if is_finished:
         for key in ("active", "terminating"):
             if (count := trees.count(status, key)) > 0:
                 yield checks.invalid(f"status.{key}", count, f"{key}>0 is invalid for finished job")
         if not status.get("startTime") and not trees.at(job, "spec.suspend"):
             yield checks.required("status.startTime", "startTime is required for finished job")
-        if seen:
+        if uncounted_uids:
             key = "uncountedTerminatedPods"
             yield checks.invalid(f"status.{key}", status[key], "must be empty for finished job")
     yield from _validate_indexes(job, status)
@@ -76,33 +93,36 @@ def _validate(job: Json) -> Causes:
         yield checks.invalid("status.ready", ready, "cannot set more ready pods than active")
 
 
-def _validate_conditions(reached: set[str], status: Json) -> Causes:
-    for one, other in _EXCLUSIVE:
-        if one in reached and other in reached:
-            yield _invalid_conditions(f"cannot set {one}=True and {other}=true conditions")
+def _validate_conditions(true_types: set[str], status: Json) -> Causes:
+    for first, second in _EXCLUSIVE:
+        if first in true_types and second in true_types:
+            yield _invalid_conditions(f"cannot set {first}=True and {second}=true conditions")
     field = "status.completionTime"
-    end = status.get("completionTime")
-    if end and "Complete" not in reached:
+    completion_time = status.get("completionTime")
+    if completion_time and "Complete" not in true_types:
         text = "cannot set completionTime when there is no Complete=True condition"
-        yield checks.invalid(field, end, text)
-    elif not end and "Complete" in reached:
+        yield checks.invalid(field, completion_time, text)
+    elif not completion_time and "Complete" in true_types:
         yield checks.required(field, "completionTime is required for Complete jobs")
-    if end and end < trees.text(status, "startTime"):  # both are normalised to UTC
-        yield checks.invalid(field, end, "must be equal to or after `startTime`")
+    if completion_time and completion_time < trees.text(
+        status, "startTime"
+    ):  # both are normalised to UTC
+        yield checks.invalid(field, completion_time, "must be equal to or after `startTime`")
     for final, interim in _FINAL.items():
-        if final in reached and interim not in reached:
+        if final in true_types and interim not in true_types:
             text = f"cannot set {final}=True condition without the {interim}=true condition"
             yield _invalid_conditions(text)
 
 
 def _validate_indexes(job: Json, status: Json) -> Causes:
     completions = trees.count(job, "spec.completions")
-    for key in ("completedIndexes", "failedIndexes") if _is_indexed(job) else ():
-        try:
-            count_indexes(trees.text(status, key), completions)
-        except ValueError as error:
-            yield checks.invalid(f"status.{key}", status[key], f"error parsing {key}: {error}")
-    if (completed := status.get("completedIndexes")) and not _is_indexed(job):
+    if _is_indexed(job):
+        for key in ("completedIndexes", "failedIndexes"):
+            try:
+                count_indexes(trees.text(status, key), completions)
+            except ValueError as error:
+                yield checks.invalid(f"status.{key}", status[key], f"error parsing {key}: {error}")
+    elif completed := status.get("completedIndexes"):
         text = "cannot set non-empty completedIndexes when non-indexed completion mode"
         yield checks.invalid("status.completedIndexes", completed, text)
     if "failedIndexes" in status and trees.at(job, "spec.backoffLimitPerIndex") is None:
@@ -115,9 +135,14 @@ def _is_indexed(job: Json) -> bool:
 
 
 def _true_conditions(status: Json) -> set[str]:
-    items = trees.items(status, "conditions")
-    return {trees.text(each, "type") for each in items if each.get("status") == "True"}
+    """Return the types of the conditions whose status is True."""
+    conditions = trees.items(status, "conditions")
+    return {
+        trees.text(condition, "type")
+        for condition in conditions
+        if condition.get("status") == "True"
+    }
 
 
 def _invalid_conditions(text: str) -> Cause:
-    return Cause("status.conditions", "FieldValueInvalid", f"Invalid value: {text}")
+    return checks.invalid_unshown("status.conditions", text)

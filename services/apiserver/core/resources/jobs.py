@@ -25,7 +25,7 @@ _OLD_UID_LABEL = "controller-uid"
 _OLD_NAME_LABEL = "job-name"
 _CONCURRENCY = ("Allow", "Forbid", "Replace")
 _ZONE_PART = re.compile(r"(?!-)[A-Za-z._0-9+-]{1,14}")
-_IMMUTABLE = (
+_IMMUTABLE_FIELDS = (
     "completionMode",
     "podFailurePolicy",
     "backoffLimitPerIndex",
@@ -37,11 +37,11 @@ _NO_LIMIT = 2**31 - 1
 _CRON_NAME_LENGTH_MAX = 52  # the jobs' names add 11 characters
 
 
-def _status(job: Json) -> str:
+def _status_cell(job: Json) -> str:
     job_conditions = trees.items(job, "status.conditions")
-    for type_, label in (("Complete", "Complete"), ("Failed", "Failed")):
+    for type_ in ("Complete", "Failed"):
         if conditions.is_true(job_conditions, type_):
-            return label
+            return type_
     if trees.text(job, "metadata.deletionTimestamp"):
         return "Terminating"
     for type_ in ("Suspended", "FailureTarget", "SuccessCriteriaMet"):
@@ -50,7 +50,7 @@ def _status(job: Json) -> str:
     return "Running"
 
 
-def _completions(job: Json) -> str:
+def _completions_cell(job: Json) -> str:
     succeeded = trees.count(job, "status.succeeded")
     desired = trees.at(job, "spec.completions")
     if desired is not None:
@@ -59,7 +59,7 @@ def _completions(job: Json) -> str:
     return f"{succeeded}/1 of {parallelism}" if parallelism > 1 else f"{succeeded}/1"
 
 
-def _duration(job: Json, now: datetime) -> str:
+def _duration_cell(job: Json, now: datetime) -> str:
     start = trees.text(job, "status.startTime")
     end = trees.text(job, "status.completionTime")
     if not start:
@@ -77,9 +77,13 @@ class Jobs(Strategy):
     field_paths = selectable("status.successful")
     columns = (
         cols.NAME,
-        cols.computed("Status", _status, "Status of the Job."),
-        cols.computed("Completions", _completions, "Succeeded pods out of desired completions."),
-        Column("Duration", _duration, description="How long the Job ran, or has been running."),
+        cols.computed("Status", _status_cell, "Status of the Job."),
+        cols.computed(
+            "Completions", _completions_cell, "Succeeded pods out of desired completions."
+        ),
+        Column(
+            "Duration", _duration_cell, description="How long the Job ran, or has been running."
+        ),
         cols.AGE,
         *cols.of_template("spec.template.spec"),
         cols.of_selector("spec.selector"),
@@ -92,8 +96,8 @@ class Jobs(Strategy):
         if "completions" not in spec and "parallelism" not in spec:
             spec["completions"] = spec["parallelism"] = 1
         spec.setdefault("parallelism", 1)
-        is_indexed = "backoffLimitPerIndex" in spec
-        spec.setdefault("backoffLimit", _NO_LIMIT if is_indexed else _BACKOFF_LIMIT)
+        has_limit_per_index = "backoffLimitPerIndex" in spec
+        spec.setdefault("backoffLimit", _NO_LIMIT if has_limit_per_index else _BACKOFF_LIMIT)
         spec.setdefault("completionMode", "NonIndexed")
         spec.setdefault("suspend", False)
         spec.setdefault("manualSelector", False)
@@ -125,7 +129,7 @@ class Jobs(Strategy):
         selector = spec.get("selector")
         pod_labels = workloads.template_labels(obj)
         if selector is not None and not spec.get("manualSelector"):
-            yield from _validate_generated(obj, selector, pod_labels)
+            yield from _validate_generated_labels(obj, selector, pod_labels)
         yield from validate_job_spec(spec, "spec")
         if selector is None:
             yield checks.required("spec.selector")
@@ -134,9 +138,9 @@ class Jobs(Strategy):
             yield workloads.selector_mismatch(obj)
         completions = spec.get("completions") or 0
         if spec.get("completionMode") == INDEXED and completions > 0:
-            last = f"{trees.name_of(obj)}-{completions - 1}"
-            if names.dns1123_label(last):
-                text = f"will not able to create pod with invalid DNS label: {last}"
+            last_hostname = f"{trees.name_of(obj)}-{completions - 1}"
+            if names.dns1123_label(last_hostname):
+                text = f"will not able to create pod with invalid DNS label: {last_hostname}"
                 yield checks.invalid("metadata.name", trees.name_of(obj), text)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -154,7 +158,7 @@ class Jobs(Strategy):
             yield checks.invalid("spec.completions", completions, text)
         yield from checks.immutable("spec.selector", after.get("selector"), before.get("selector"))
         yield from _validate_template_update(after, old)
-        for key in _IMMUTABLE:
+        for key in _IMMUTABLE_FIELDS:
             yield from checks.immutable(f"spec.{key}", after.get(key), before.get(key))
 
     def selectable_fields(self, obj: Json) -> dict[str, str]:
@@ -169,7 +173,7 @@ def _generated_labels(job: Json) -> dict[str, str]:
     return {_OLD_UID_LABEL: uid, _OLD_NAME_LABEL: name, UID_LABEL: uid, NAME_LABEL: name}
 
 
-def _validate_generated(job: Json, selector: Json, pod_labels: Json) -> Causes:
+def _validate_generated_labels(job: Json, selector: Json, pod_labels: Json) -> Causes:
     generated = _generated_labels(job)
     for key, value in generated.items():
         path = f"spec.template.metadata.labels[{key}]"
@@ -182,19 +186,19 @@ def _validate_generated(job: Json, selector: Json, pod_labels: Json) -> Causes:
         yield checks.invalid("spec.selector", selector, "`selector` not auto-generated")
 
 
-def _validate_template_update(after: Json, old: Json) -> Causes:
+def _validate_template_update(new_spec: Json, old_job: Json) -> Causes:
     """Allow changes to scheduling directives and resources only while the Job is suspended."""
-    template = trees.members(after, "template")
-    before = trees.members(old, "spec.template")
-    is_suspended = conditions.is_true(trees.items(old, "status.conditions"), "Suspended")
+    template = trees.members(new_spec, "template")
+    old_template = trees.members(old_job, "spec.template")
+    is_suspended = conditions.is_true(trees.items(old_job, "status.conditions"), "Suspended")
     is_mutable = (
-        bool(trees.at(old, "spec.suspend"))
-        and (is_suspended or not trees.text(old, "status.startTime"))
-        and not trees.count(old, "status.active")
+        bool(trees.at(old_job, "spec.suspend"))
+        and (is_suspended or not trees.text(old_job, "status.startTime"))
+        and not trees.count(old_job, "status.active")
     )
     if not is_mutable:
-        yield from checks.immutable("spec.template", template, before)
-    elif _immutable_part(template) != _immutable_part(before):
+        yield from checks.immutable("spec.template", template, old_template)
+    elif _immutable_part(template) != _immutable_part(old_template):
         path = "spec.template.spec"
         yield checks.invalid(path, trees.members(template, "spec"), checks.IMMUTABLE)
 
@@ -215,12 +219,12 @@ def _immutable_part(template: Json) -> Json:
     immutable: Json = without_scheduling(template)["spec"]
     for list_name in ("containers", "initContainers"):
         immutable[list_name] = [
-            trees.without(each, "resources") for each in trees.items(immutable, list_name)
+            trees.without(container, "resources") for container in trees.items(immutable, list_name)
         ]
     return immutable
 
 
-def _suspended(cron_job: Json) -> str:
+def _suspend_cell(cron_job: Json) -> str:
     suspend = trees.at(cron_job, "spec.suspend")
     return cols.UNSET if suspend is None else str(bool(suspend))
 
@@ -235,14 +239,11 @@ class CronJobs(Strategy):
         cols.NAME,
         cols.at("Schedule", "spec.schedule"),
         cols.at("Timezone", "spec.timeZone", cols.NONE),
-        cols.computed("Suspend", _suspended, "Whether the CronJob is suspended.", type="boolean"),
         cols.computed(
-            "Active",
-            lambda obj: len(trees.items(obj, "status.active")),
-            "Number of running Jobs.",
-            type="integer",
+            "Suspend", _suspend_cell, "Whether the CronJob is suspended.", type="boolean"
         ),
-        cols.aged("Last Schedule", "status.lastScheduleTime", cols.NONE),
+        cols.item_count("Active", "status.active", "Number of running Jobs."),
+        cols.time_since("Last Schedule", "status.lastScheduleTime", cols.NONE),
         cols.AGE,
         *cols.of_template("spec.jobTemplate.spec.template.spec"),
         cols.of_selector("spec.jobTemplate.spec.selector"),
@@ -262,7 +263,7 @@ class CronJobs(Strategy):
             for problem in schedule_problems(schedule):
                 yield checks.invalid("spec.schedule", schedule, problem)
         yield from workloads.validate_counts(obj, "startingDeadlineSeconds")
-        yield from _validate_zone(trees.at(obj, "spec.timeZone"), "spec.timeZone")
+        yield from _validate_time_zone(trees.at(obj, "spec.timeZone"), "spec.timeZone")
         yield from checks.required_one_of("spec.concurrencyPolicy", policy, _CONCURRENCY)
         spec = trees.members(obj, "spec.jobTemplate.spec")
         field = "spec.jobTemplate.spec"
@@ -294,7 +295,7 @@ def schedule_problems(schedule: str) -> Iterator[str]:
         yield "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"
 
 
-def _validate_zone(zone: str | None, field: str) -> Causes:
+def _validate_time_zone(zone: str | None, field: str) -> Causes:
     if zone is None:
         return
     if not zone:

@@ -15,7 +15,7 @@ from .. import columns as cols
 from .. import trees
 from ..resource import Strategy
 
-_NANOS: Final = 1_000_000_000
+_NS_PER_S: Final = 1_000_000_000
 
 
 class ResourceUsage(NamedTuple):
@@ -49,10 +49,14 @@ class PodMetrics(Strategy):
     columns = (
         cols.NAME,
         cols.computed(
-            "cpu", lambda obj: _sum(obj, "cpu"), "Average CPU usage of all containers, in cores."
+            "cpu",
+            lambda obj: _total_usage(obj, "cpu"),
+            "Average CPU usage of all containers, in cores.",
         ),
         cols.computed(
-            "memory", lambda obj: _sum(obj, "memory"), "Memory usage of all containers, in bytes."
+            "memory",
+            lambda obj: _total_usage(obj, "memory"),
+            "Memory usage of all containers, in bytes.",
         ),
         cols.at("Window", "window"),
     )
@@ -60,16 +64,17 @@ class PodMetrics(Strategy):
 
 def of_node(node: Json, window: Window, usage: ResourceUsage) -> Json:
     """Return the NodeMetrics of a node."""
-    return {**_object("NodeMetrics", node, window), "usage": _usage(usage)}
+    return {**_common_fields("NodeMetrics", node, window), "usage": _as_quantities(usage)}
 
 
 def of_pod(pod: Json, window: Window, usage: Mapping[str, ResourceUsage]) -> Json:
     """Return the PodMetrics of a pod, from the usage of each container."""
-    containers = [{"name": name, "usage": _usage(usage[name])} for name in sorted(usage)]
-    return {**_object("PodMetrics", pod, window), "containers": containers}
+    containers = [{"name": name, "usage": _as_quantities(usage[name])} for name in sorted(usage)]
+    return {**_common_fields("PodMetrics", pod, window), "containers": containers}
 
 
-def _object(kind: str, obj: Json, window: Window) -> Json:
+def _common_fields(kind: str, obj: Json, window: Window) -> Json:
+    """Return the fields that NodeMetrics and PodMetrics share, for the node or pod `obj`."""
     now = timestamps.format(window.end)
     metadata = {
         key: obj["metadata"][key]
@@ -80,18 +85,19 @@ def _object(kind: str, obj: Json, window: Window) -> Json:
         "kind": kind,
         "metadata": {**metadata, "creationTimestamp": now},
         "timestamp": now,
-        "window": durations.format(round(window.length_s * _NANOS)),
+        "window": durations.format(round(window.length_s * _NS_PER_S)),
     }
 
 
-def _usage(usage: ResourceUsage) -> Json:
+def _as_quantities(usage: ResourceUsage) -> Json:
     return {
         "cpu": quantity.canonical(f"{usage.cpu_nanocores}n"),
         "memory": quantity.canonical(f"{usage.memory_bytes >> 10}Ki"),
     }
 
 
-def _sum(obj: Json, resource: str) -> str:
+def _total_usage(obj: Json, resource: str) -> str:
+    """Return the usage of a resource by all containers of a pod, as a quantity."""
     amounts = [container["usage"][resource] for container in trees.items(obj, "containers")]
     total = sum(map(quantity.parse, amounts), Decimal(0))
     return quantity.format_like(total, "1Ki" if resource == "memory" else "1")

@@ -20,13 +20,13 @@ _BLOCK_SOURCES = ("persistentVolumeClaim", "ephemeral")
 def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
     """Validate volumeMounts and volumeDevices against the pod's `volumes`."""
     devices = _paths_by_name(container, "volumeDevices", "devicePath")
-    seen: set[str] = set()
+    seen_paths: set[str] = set()
     for path, mount in trees.indexed(container, "volumeMounts", f"{field}."):
         name = mount.get("name") or ""
         container_path = mount.get("mountPath") or ""
         yield from _validate_name(name, f"{path}.name", volumes)
-        yield from _validate_path(container_path, f"{path}.mountPath", seen)
-        seen.add(container_path)
+        yield from _validate_path(container_path, f"{path}.mountPath", seen_paths)
+        seen_paths.add(container_path)
         if name in devices:
             yield checks.invalid(f"{path}.name", name, "must not already exist in volumeDevices")
         if container_path in devices.values():
@@ -43,8 +43,9 @@ def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) ->
 
 
 def _paths_by_name(container: Json, list_name: str, key: str) -> dict[str, str]:
+    """Map the volume names in one of a container's lists to their paths in the container."""
     return {
-        each.get("name") or "": each.get(key) or "" for each in trees.items(container, list_name)
+        item.get("name") or "": item.get(key) or "" for item in trees.items(container, list_name)
     }
 
 
@@ -55,24 +56,24 @@ def _validate_name(name: str, field: str, volumes: Mapping[str, Json]) -> Causes
         yield checks.not_found(field, name)
 
 
-def _validate_path(container_path: str, field: str, seen: set[str]) -> Causes:
+def _validate_path(container_path: str, field: str, seen_paths: set[str]) -> Causes:
     if not container_path:
         yield checks.required(field)
-    if container_path in seen:
+    if container_path in seen_paths:
         yield checks.invalid(field, container_path, "must be unique")
 
 
-def _validate_sub_path(mount: Json, path: str, field: str) -> Causes:
+def _validate_sub_path(mount: Json, mount_field: str, list_field: str) -> Causes:
     """Validate subPath and subPathExpr. Path errors are reported at the list, not the mount."""
     sub_path = mount.get("subPath") or ""
     expression = mount.get("subPathExpr") or ""
     if sub_path:
-        yield from checks.descending_path(f"{field}.subPath", sub_path)
+        yield from checks.descending_path(f"{list_field}.subPath", sub_path)
     if expression:
         if sub_path:
             text = "subPathExpr and subPath are mutually exclusive"
-            yield checks.invalid(f"{path}.subPathExpr", expression, text)
-        yield from checks.descending_path(f"{field}.subPathExpr", expression)
+            yield checks.invalid(f"{mount_field}.subPathExpr", expression, text)
+        yield from checks.descending_path(f"{list_field}.subPathExpr", expression)
 
 
 def _validate_modes(mount: Json, field: str, *, is_privileged: bool) -> Causes:

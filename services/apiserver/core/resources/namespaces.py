@@ -64,9 +64,8 @@ class Namespaces(Strategy):
                 yield from _validate_finalizer(path, finalizer)
         if subresource == "status":
             is_terminating = bool(trees.text(new, "metadata.deletionTimestamp"))
-            expected, state = (
-                ("Terminating", "not empty") if is_terminating else ("Active", "empty")
-            )
+            expected = "Terminating" if is_terminating else "Active"
+            state = "not empty" if is_terminating else "empty"
             if (phase := trees.text(new, "status.phase")) != expected:
                 text = f"may only be '{expected}' if `deletionTimestamp` is {state}"
                 yield checks.invalid("status.Phase", phase, text)

@@ -19,6 +19,7 @@ from ..rules.checks import Causes
 _DIRECTIONS: Final = (("ingress", "from"), ("egress", "to"))
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 _STATUS_WIPING: Final = "ServiceCIDRStatusFieldWiping"
+"""The feature gate without which clients can write a ServiceCIDR's status with its spec."""
 _POLICY_TYPES: Final = ("Ingress", "Egress")
 
 
@@ -46,12 +47,12 @@ class NetworkPolicies(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Validate the selectors, ports, peers and policy types."""
         yield from checks.label_selector("spec.podSelector", trees.at(obj, "spec.podSelector"))
-        for direction, side in _DIRECTIONS:
+        for direction, peers_key in _DIRECTIONS:
             for path, rule in trees.indexed(obj, f"spec.{direction}"):
                 for item_path, port in trees.indexed(rule, "ports", f"{path}."):
-                    yield from _port(item_path, port)
-                for item_path, peer in trees.indexed(rule, side, f"{path}."):
-                    yield from _peer(item_path, peer)
+                    yield from _validate_port(item_path, port)
+                for item_path, peer in trees.indexed(rule, peers_key, f"{path}."):
+                    yield from _validate_peer(item_path, peer)
         types = trees.items(obj, "spec.policyTypes")
         if len(types) > len(_POLICY_TYPES):
             yield checks.invalid(
@@ -63,34 +64,34 @@ class NetworkPolicies(Strategy):
                 yield checks.not_supported(f"spec.policyTypes[{index}]", type_, _POLICY_TYPES)
 
 
-def _port(field: str, entry: Json) -> Causes:
+def _validate_port(field: str, entry: Json) -> Causes:
     port = entry.get("port")
-    last = entry.get("endPort")
+    end_port = entry.get("endPort")
     yield from checks.unset_or_one_of(f"{field}.protocol", entry.get("protocol"), _PROTOCOLS)
     if isinstance(port, int):
         yield from checks.port(f"{field}.port", port)
-        if last is not None:
-            if last < port:
+        if end_port is not None:
+            if end_port < port:
                 yield checks.invalid(
-                    f"{field}.endPort", last, "must be greater than or equal to `port`"
+                    f"{field}.endPort", end_port, "must be greater than or equal to `port`"
                 )
-            yield from checks.port(f"{field}.endPort", last)
+            yield from checks.port(f"{field}.endPort", end_port)
         return
-    if last is not None:
+    if end_port is not None:
         problem = "not specified" if port is None else "non-numeric"
         yield checks.invalid(
-            f"{field}.endPort", last, f"may not be specified when `port` is {problem}"
+            f"{field}.endPort", end_port, f"may not be specified when `port` is {problem}"
         )
     if port is not None:
         yield from checks.named(f"{field}.port", port, names.port_name)
 
 
-def _peer(field: str, peer: Json) -> Causes:
+def _validate_peer(field: str, peer: Json) -> Causes:
     for key in ("podSelector", "namespaceSelector"):
         yield from checks.label_selector(f"{field}.{key}", peer.get(key))
     block = peer.get("ipBlock")
     if block is not None:
-        yield from _block(f"{field}.ipBlock", block)
+        yield from _validate_ip_block(f"{field}.ipBlock", block)
     peer_fields = [
         key for key in ("podSelector", "namespaceSelector", "ipBlock") if peer.get(key) is not None
     ]
@@ -100,7 +101,7 @@ def _peer(field: str, peer: Json) -> Causes:
         yield checks.forbidden(field, "may not specify both ipBlock and another peer")
 
 
-def _block(field: str, block: Json) -> Causes:
+def _validate_ip_block(field: str, block: Json) -> Causes:
     cidr = block.get("cidr") or ""
     if not cidr:
         yield checks.required(f"{field}.cidr")
@@ -121,7 +122,7 @@ def _block(field: str, block: Json) -> Causes:
             yield checks.invalid(path, text, "must be a strict subset of `cidr`")
 
 
-def _parent(address: Json) -> str:
+def _parent_cell(address: Json) -> str:
     parent_ref = trees.at(address, "spec.parentRef")
     if not parent_ref:
         return cols.NONE
@@ -131,27 +132,27 @@ def _parent(address: Json) -> str:
         parent_ref.get("namespace"),
         parent_ref["name"],
     )
-    return "/".join(excluded for excluded in parts if excluded)
+    return "/".join(part for part in parts if part)
 
 
-def _address_name(value: str) -> names.Messages:
-    faults = ips.address("", value, canonical=True)
-    return tuple(cause.message.partition('": ')[2] for cause in faults)
+def _address_name_errors(value: str) -> names.Messages:
+    canonical = True
+    return ips.address_errors(value, canonical)
 
 
 class IpAddresses(Strategy):
     """networking.k8s.io/v1 IPAddress: its name is the address."""
 
     skips_schema_validation = True
-    name_rule = staticmethod(_address_name)
+    name_rule = staticmethod(_address_name_errors)
     columns = (
         cols.NAME,
-        cols.computed("ParentRef", _parent, "The object that the address is allocated to."),
+        cols.computed("ParentRef", _parent_cell, "The object that the address is allocated to."),
         replace(cols.AGE, name=""),  # Kubernetes has this cell, but no column for it
     )
 
     def default(self, obj: Json) -> None:
-        """A generated name gets no suffix."""
+        """Use generateName as the name, without a random suffix."""
         if not trees.name_of(obj) and (prefix := trees.text(obj, "metadata.generateName")):
             obj["metadata"]["name"] = prefix
 
@@ -164,17 +165,16 @@ class IpAddresses(Strategy):
             return
         if group := parent.get("group"):
             yield from checks.named(f"{field}.group", group, names.dns1123_subdomain)
-        for key in ("resource", "name", "namespace"):
-            if parent.get(key) or key != "namespace":
-                yield from checks.required_name(
-                    f"{field}.{key}", parent.get(key), names.path_segment
-                )
+        for key in ("resource", "name"):
+            yield from checks.required_name(f"{field}.{key}", parent.get(key), names.path_segment)
+        if namespace := parent.get("namespace"):
+            yield from checks.named(f"{field}.namespace", namespace, names.path_segment)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The parentRef is immutable."""
         parent = trees.members(new, "spec.parentRef")
         if parent != trees.at(old, "spec.parentRef"):
-            value = checks.internal(
+            value = checks.with_go_names(
                 parent, Group="group", Resource="resource", Namespace="namespace", Name="name"
             )
             yield checks.invalid("spec.parentRef", value, checks.IMMUTABLE)

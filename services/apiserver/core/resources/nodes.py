@@ -19,7 +19,7 @@ from ..rules.checks import Causes
 from .requirements import validate_quantity
 from .scheduling import TAINT_EFFECTS, annotated_list
 
-_TAINTS = "scheduler.alpha.kubernetes.io/taints"
+_TAINTS_ANNOTATION = "scheduler.alpha.kubernetes.io/taints"
 _ROLE_PREFIX = "node-role.kubernetes.io/"
 _ROLE_LABEL = "kubernetes.io/role"
 
@@ -44,7 +44,7 @@ def roles(node: Json) -> str:
     return ",".join(sorted(role_names)) or cols.NONE
 
 
-def _address(type_: str) -> cols.Column:
+def _address_column(type_: str) -> cols.Column:
     def find(node: Json) -> str:
         for address in trees.items(node, "status.addresses"):
             if address.get("type") == type_:
@@ -56,7 +56,7 @@ def _address(type_: str) -> cols.Column:
     )
 
 
-def _kernel(node: Json) -> str:
+def _kernel_cell(node: Json) -> str:
     version = trees.text(node, "status.nodeInfo.kernelVersion") or cols.UNKNOWN
     architecture = trees.text(node, "status.nodeInfo.architecture")
     return f"{version} ({architecture})" if architecture else version
@@ -74,10 +74,12 @@ class Nodes(Strategy):
         cols.computed("Roles", roles, "Roles from the node-role.kubernetes.io/ labels."),
         cols.AGE,
         cols.at("Version", "status.nodeInfo.kubeletVersion"),
-        _address("InternalIP"),
-        _address("ExternalIP"),
+        _address_column("InternalIP"),
+        _address_column("ExternalIP"),
         cols.at("OS-Image", "status.nodeInfo.osImage", cols.UNKNOWN, wide=True),
-        cols.computed("Kernel-Version", _kernel, "Kernel version and CPU architecture.", wide=True),
+        cols.computed(
+            "Kernel-Version", _kernel_cell, "Kernel version and CPU architecture.", wide=True
+        ),
         cols.at(
             "Container-Runtime",
             "status.nodeInfo.containerRuntimeVersion",
@@ -124,10 +126,13 @@ class Nodes(Strategy):
         """Forbid changing podCIDRs and providerID once they are set; validate status updates."""
         if subresource == "status":
             yield from _validate_resources(new)
-            features = (trees.items(each, "status.declaredFeatures") for each in (new, old))
-            yield from checks.introduced(_validate_features, *features)
-            annotations = trees.annotations_of(new), trees.annotations_of(old)
-            yield from checks.introduced(_validate_annotations, *annotations)
+            field = "status.declaredFeatures"
+            yield from checks.newly_invalid(
+                _validate_features, trees.items(new, field), trees.items(old, field)
+            )
+            yield from checks.newly_invalid(
+                _validate_annotations, trees.annotations_of(new), trees.annotations_of(old)
+            )
         addresses = trees.items(new, "status.addresses")
         for index, address in enumerate(addresses):
             if address in addresses[:index]:
@@ -159,8 +164,9 @@ def _validate_features(features: list[str]) -> Causes:
             yield checks.duplicate(field, name)
         elif index and name < features[index - 1]:
             yield checks.invalid(field, name, "list must be sorted alphabetically")
-        if len(name) > (most := names.DNS1123_SUBDOMAIN_LENGTH_MAX):
-            yield checks.invalid(field, name, f"{subject}: must be no more than {most} characters")
+        if len(name) > names.DNS1123_SUBDOMAIN_LENGTH_MAX:
+            detail = f"must be no more than {names.DNS1123_SUBDOMAIN_LENGTH_MAX} characters"
+            yield checks.invalid(field, name, f"{subject}: {detail}")
         elif not re.fullmatch("[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*", name):
             detail = (
                 "must start with an UpperCamelCase segment, with subsequent segments separated by"
@@ -196,7 +202,9 @@ def _validate_taints(taints: list[Json], field: str) -> Causes:
     seen: set[tuple[str, str]] = set()
     for index, taint in enumerate(taints):
         path = f"{field}[{index}]"
-        key, value, effect = (taint.get(part) or "" for part in ("key", "value", "effect"))
+        key = taint.get("key") or ""
+        value = taint.get("value") or ""
+        effect = taint.get("effect") or ""
         yield from checks.named(f"{path}.key", key, names.qualified_name)
         if problems := names.label_value(value):
             yield checks.invalid(f"{path}.value", value, ";".join(problems))
@@ -211,13 +219,18 @@ def _validate_taints(taints: list[Json], field: str) -> Causes:
 
 
 def _validate_annotations(annotations: Mapping[str, str]) -> Causes:
-    """Validate two obsolete annotations. Differs: the entries of the second are not checked."""
+    """Validate the obsolete annotations for taints and for pods to avoid.
+
+    Differs: the entries of the latter are not checked.
+    """
     field = "metadata.annotations"
     try:
-        taints = annotated_list(annotations.get(_TAINTS, ""), "core.v1.NodeSpec", "taints")
-        yield from _validate_taints(taints, f"{field}.{_TAINTS}")
+        taints = annotated_list(
+            annotations.get(_TAINTS_ANNOTATION, ""), "core.v1.NodeSpec", "taints"
+        )
+        yield from _validate_taints(taints, f"{field}.{_TAINTS_ANNOTATION}")
     except ValueError as error:
-        yield checks.invalid(field, _TAINTS, str(error))
+        yield checks.invalid(field, _TAINTS_ANNOTATION, str(error))
     try:
         unmarshal(orjson.loads(annotations.get(well_known.AVOIDED_PODS) or "{}"), {})
     except ValueError as error:

@@ -51,14 +51,15 @@ _SECRET_KEYS: Final[Mapping[str, tuple[str, ...]]] = {
     "iscsi": ("name",),
     "storageos": ("name", "namespace"),
 }
-_SECRETS: Final = (
+"""For each source, the keys that its secretRef must have."""
+_CSI_SECRETS: Final = (
     "controllerPublishSecretRef",
     "controllerExpandSecretRef",
     "nodePublishSecretRef",
     "nodeExpandSecretRef",
 )
-_POLICIES = ("Delete", "Recycle", "Retain")
-_ATTRIBUTES = "volumeAttributesClassName"
+_RECLAIM_POLICIES = ("Delete", "Recycle", "Retain")
+_ATTRIBUTES_CLASS = "volumeAttributesClassName"
 _TRANSITION_TIME = "lastPhaseTransitionTime"
 _BETA_LABELS: Final[Mapping[str, str]] = {
     well_known.BETA_ZONE: well_known.ZONE,
@@ -89,13 +90,12 @@ class PersistentVolumes(Strategy):
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Also set lastPhaseTransitionTime if a status update changes the phase."""
         super().prepare_for_update(new, old, ctx)
+        if ctx.subresource != "status":
+            return
         status = new.get("status") or {}
         before = trees.members(old, "status")
-        if ctx.subresource != "status" or status.get(_TRANSITION_TIME) not in (
-            None,
-            before.get(_TRANSITION_TIME),
-        ):
-            return
+        if status.get(_TRANSITION_TIME) not in (None, before.get(_TRANSITION_TIME)):
+            return  # the client has set a new time itself
         keep(status, before, _TRANSITION_TIME)
         if status.get("phase") != before.get("phase"):
             status[_TRANSITION_TIME] = timestamps.format(ctx.now)
@@ -114,7 +114,7 @@ class PersistentVolumes(Strategy):
         yield from validate_access_modes(spec, "spec")
         yield from _validate_capacity(trees.members(spec, "capacity"), "spec.capacity")
         policy = spec.get("persistentVolumeReclaimPolicy")
-        yield from checks.one_of("spec.persistentVolumeReclaimPolicy", policy, _POLICIES)
+        yield from checks.one_of("spec.persistentVolumeReclaimPolicy", policy, _RECLAIM_POLICIES)
         if (affinity := spec.get("nodeAffinity")) is not None:
             required = affinity.get("required")
             path = "spec.nodeAffinity.required"
@@ -128,13 +128,15 @@ class PersistentVolumes(Strategy):
             yield checks.forbidden("spec.persistentVolumeReclaimPolicy", text)
         yield from validate_class(spec, "spec.storageClassName")
         yield from validate_volume_mode(spec, "spec")
-        if (class_ := spec.get(_ATTRIBUTES)) is not None:
-            if not class_:
-                yield checks.required(f"spec.{_ATTRIBUTES}", "an empty string is disallowed")
+        if (class_name := spec.get(_ATTRIBUTES_CLASS)) is not None:
+            if not class_name:
+                yield checks.required(f"spec.{_ATTRIBUTES_CLASS}", "an empty string is disallowed")
             else:
-                yield from checks.named(f"spec.{_ATTRIBUTES}", class_, names.dns1123_subdomain)
+                yield from checks.named(
+                    f"spec.{_ATTRIBUTES_CLASS}", class_name, names.dns1123_subdomain
+                )
             if spec.get("csi") is None:
-                text = f"has to be specified when using {_ATTRIBUTES}"
+                text = f"has to be specified when using {_ATTRIBUTES_CLASS}"
                 yield checks.required("spec.csi", text)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -143,8 +145,8 @@ class PersistentVolumes(Strategy):
             return
         after = trees.members(new, "spec")
         before = trees.members(old, "spec")
-        source = _source(after, before)
-        old_source = _source(before, before)
+        source = _immutable_source(after, before)
+        old_source = _immutable_source(before, before)
         if source != old_source:
             text = "spec.persistentvolumesource is immutable after creation\n"
             text += diffs.unified(old_source, source)
@@ -159,9 +161,9 @@ class PersistentVolumes(Strategy):
         ):
             text = f"{checks.IMMUTABLE}, except for updating from beta label to GA"
             yield checks.invalid("nodeAffinity", affinity, text)
-        if before.get(_ATTRIBUTES) is not None and after.get(_ATTRIBUTES) is None:
+        if before.get(_ATTRIBUTES_CLASS) is not None and after.get(_ATTRIBUTES_CLASS) is None:
             text = "update from non-nil value to nil is forbidden"
-            yield checks.forbidden(f"spec.{_ATTRIBUTES}", text)
+            yield checks.forbidden(f"spec.{_ATTRIBUTES_CLASS}", text)
 
 
 def _validate_capacity(capacity: Json, field: str) -> Causes:
@@ -185,21 +187,22 @@ def validate_inline_spec(spec: Json, field: str) -> Causes:
     if not spec.get("accessModes"):
         yield checks.required(f"{field}.accessModes")
     yield from validate_access_modes(spec, field)
-    for key, only, text in (
+    for key, only_value, text in (
         ("persistentVolumeReclaimPolicy", "Retain", "may only be"),
         ("volumeMode", "Filesystem", "may not specify volumeMode other than"),
     ):
-        if spec.get(key, only) != only:
-            yield checks.forbidden(f"{field}.{key}", f"{text} {only} {context}")
+        if spec.get(key, only_value) != only_value:
+            yield checks.forbidden(f"{field}.{key}", f"{text} {only_value} {context}")
     yield from _validate_source(spec, field)
 
 
 def _validate_source(spec: Json, path: str) -> Causes:
     source_kinds = [kind for kind in KINDS if spec.get(kind) is not None]
     if not source_kinds:
-        yield checks.required(path, sources.NONE)
+        yield checks.required(path, sources.NO_SOURCE)
     for index, kind in enumerate(source_kinds):
-        if index and kind != "flexVolume":
+        # As in Kubernetes, a flexVolume is not reported as an additional source.
+        if index > 0 and kind != "flexVolume":
             name = "cephFS" if kind == "cephfs" else kind
             yield checks.forbidden(f"{path}.{name}", sources.MORE_THAN_ONE)
         else:
@@ -229,7 +232,7 @@ def _validate_csi(source: Json, field: str) -> Causes:
     yield from checks.driver(f"{field}.driver", source.get("driver") or "")
     if not source.get("volumeHandle"):
         yield checks.required(f"{field}.volumeHandle")
-    for key in _SECRETS:
+    for key in _CSI_SECRETS:
         secret = source.get(key)
         path = f"{field}.{key}"
         if secret is not None:
@@ -243,11 +246,11 @@ def _is_root(path: str) -> bool:
     return bool(path) and posixpath.normpath(path) in ("/", "//")
 
 
-def _source(spec: Json, before: Json) -> Json:
+def _immutable_source(spec: Json, old_spec: Json) -> Json:
     """Return the immutable volume source; controllerExpandSecretRef may be added later."""
     sources = {kind: spec[kind] for kind in KINDS if spec.get(kind) is not None}
     secret = "controllerExpandSecretRef"
-    if "csi" in sources and trees.at(before, f"csi.{secret}") is None:
+    if "csi" in sources and trees.at(old_spec, f"csi.{secret}") is None:
         sources["csi"] = trees.without(sources["csi"], secret)
     return sources
 
@@ -255,7 +258,7 @@ def _source(spec: Json, before: Json) -> Json:
 def _with_ga_labels(subtree: Any) -> Any:
     """Return a node affinity with beta labels replaced by their GA names."""
     if isinstance(subtree, list):
-        return [_with_ga_labels(each) for each in subtree]
+        return [_with_ga_labels(item) for item in subtree]
     if not isinstance(subtree, dict):
         return subtree
     renamed = {key: _with_ga_labels(value) for key, value in subtree.items()}

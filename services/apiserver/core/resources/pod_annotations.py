@@ -14,8 +14,9 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
+from .container_lists import containers, containers_with_paths
 from .scheduling import annotated_list, validate_toleration
-from .security import CONTAINER_LISTS, validate_app_armor
+from .security import validate_app_armor
 
 SECCOMP = "container.seccomp.security.alpha.kubernetes.io/"
 """The seccomp annotation prefix, followed by a container name."""
@@ -25,8 +26,8 @@ APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
 _TOLERATIONS = "scheduler.alpha.kubernetes.io/tolerations"
 _COST_FORM = re.compile(r"0|-\d+|[1-9]\d*")
 _COST_MAX = 2**31 - 1
-_LOCAL = "localhost/"
-_DEFAULTS = ("runtime/default", "docker/default")
+_LOCALHOST = "localhost/"
+_RUNTIME_DEFAULTS = ("runtime/default", "docker/default")
 _UNCONFINED = "unconfined"
 _APP_ARMOR_TYPES = {"runtime/default": "RuntimeDefault", _UNCONFINED: "Unconfined"}
 
@@ -42,8 +43,9 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
         )
     if text := annotations.get(_TOLERATIONS, ""):
         try:
-            for index, each in enumerate(annotated_list(text, "core.v1.PodSpec", "tolerations")):
-                yield from validate_toleration(each, f"{field}.{_TOLERATIONS}[{index}]")
+            tolerations = annotated_list(text, "core.v1.PodSpec", "tolerations")
+            for index, toleration in enumerate(tolerations):
+                yield from validate_toleration(toleration, f"{field}.{_TOLERATIONS}[{index}]")
         except ValueError as error:
             yield checks.invalid(field, _TOLERATIONS, str(error))
     cost = annotations.get(well_known.DELETION_COST, "0")
@@ -53,15 +55,15 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
         )
     for key, value in annotations.items():
         if key == well_known.POD_SECCOMP or key.startswith(SECCOMP):
-            if value.startswith(_LOCAL):
-                yield from checks.descending_path(f"{field}.{key}", value.removeprefix(_LOCAL))
-            elif value not in (*_DEFAULTS, _UNCONFINED):
+            if value.startswith(_LOCALHOST):
+                yield from checks.descending_path(f"{field}.{key}", value.removeprefix(_LOCALHOST))
+            elif value not in (*_RUNTIME_DEFAULTS, _UNCONFINED):
                 yield checks.invalid(f"{field}.{key}", value, "must be a valid seccomp profile")
         elif key.startswith(APP_ARMOR):
-            container = key.removeprefix(APP_ARMOR)
-            if all(each.get("name") != container for _, each in _containers(spec, "")):
-                yield checks.invalid(f"{field}[{key}]", container, "container not found")
-            if value not in ("", _DEFAULTS[0], _UNCONFINED) and not value.startswith(_LOCAL):
+            name = key.removeprefix(APP_ARMOR)
+            if all(container.get("name") != name for container in containers(spec)):
+                yield checks.invalid(f"{field}[{key}]", name, "container not found")
+            if value and value not in _APP_ARMOR_TYPES and not value.startswith(_LOCALHOST):
                 text = f'invalid AppArmor profile name: "{value}"'
                 yield checks.invalid(f"{field}[{key}]", value, text)
 
@@ -72,20 +74,31 @@ def has_profiles(annotations: Mapping[str, str]) -> bool:
 
 
 def app_armor_overrides(annotations: Mapping[str, str], spec: Json) -> Iterator[tuple[Json, Json]]:
-    """Yield each container that only an annotation gives its own AppArmor profile, with that.
+    """Yield (container, profile) where an AppArmor annotation overrides the pod's profile.
 
-    The profile is empty if the annotation is invalid.
+    Containers with an appArmorProfile of their own are skipped. The profile is the annotation
+    in the form of that field, or empty if the annotation is invalid.
     """
+    if not has_profiles(annotations):
+        return
     field = "securityContext.appArmorProfile"
-    for _, container in _containers(spec, "") if has_profiles(annotations) else ():
-        text = annotations.get(APP_ARMOR + trees.text(container, "name"))
-        if text is None or trees.at(container, field) is not None:
+    for container in containers(spec):
+        annotation = annotations.get(APP_ARMOR + trees.text(container, "name"))
+        if annotation is None or trees.at(container, field) is not None:
             continue
-        profile = {"type": _APP_ARMOR_TYPES[text]} if text in _APP_ARMOR_TYPES else {}
-        if text.startswith(_LOCAL):
-            profile = {"type": "Localhost", "localhostProfile": text.removeprefix(_LOCAL)}
+        profile = _parse_app_armor(annotation)
         if profile != trees.at(spec, field):
-            yield container, {} if any(validate_app_armor(profile, "")) else profile
+            is_valid = not any(validate_app_armor(profile, ""))
+            yield container, (profile if is_valid else {})
+
+
+def _parse_app_armor(annotation: str) -> Json:
+    """Return the appArmorProfile that an annotation names; empty if it names none."""
+    if annotation.startswith(_LOCALHOST):
+        return {"type": "Localhost", "localhostProfile": annotation.removeprefix(_LOCALHOST)}
+    if annotation in _APP_ARMOR_TYPES:
+        return {"type": _APP_ARMOR_TYPES[annotation]}
+    return {}
 
 
 def validate_annotations_match_fields(
@@ -99,7 +112,7 @@ def validate_annotations_match_fields(
         path = f"{field}.securityContext.seccompProfile"
         profile = trees.members(context, "seccompProfile")
         yield from _check_match(annotations[well_known.POD_SECCOMP], profile, path, "seccomp")
-    for path, container in _containers(spec, field):
+    for path, container in containers_with_paths(spec, field):
         container_context = trees.members(container, "securityContext")
         name = container.get("name") or ""
         path = f"{path}.securityContext"
@@ -109,9 +122,8 @@ def validate_annotations_match_fields(
                 profile_annotation, profile, f"{path}.seccompProfile", "seccomp"
             )
         if (profile_annotation := annotations.get(APP_ARMOR + name)) is not None:
-            profile = container_context.get("appArmorProfile") or trees.members(
-                context, "appArmorProfile"
-            )
+            pod_profile = trees.members(context, "appArmorProfile")
+            profile = container_context.get("appArmorProfile") or pod_profile
             yield from _check_match(
                 profile_annotation, profile, f"{path}.appArmorProfile", "apparmor"
             )
@@ -119,33 +131,34 @@ def validate_annotations_match_fields(
 
 def validate_annotation_update(new: Mapping[str, str], old: Mapping[str, str]) -> Causes:
     """Forbid adding, changing or removing the AppArmor and mirror pod annotations."""
-    for changed, verb in ((old, "remove or update"), (new, "add")):
-        for key, value in changed.items():
-            if new.get(key) == value if verb != "add" else key in old:
-                continue
-            path = f"metadata.annotations[{key}]"
-            if key.startswith(APP_ARMOR):
-                yield checks.forbidden(path, f"may not {verb} AppArmor annotations")
-            if key == well_known.MIRROR_POD:
-                yield checks.forbidden(path, f"may not {verb} mirror pod annotation")
+    for key, value in old.items():
+        if new.get(key) != value:
+            yield from _forbid_if_immutable(key, "remove or update")
+    for key in new:
+        if key not in old:
+            yield from _forbid_if_immutable(key, "add")
 
 
-def _containers(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
-    for list_name in CONTAINER_LISTS:
-        yield from trees.indexed(spec, list_name, f"{field}.")
+def _forbid_if_immutable(key: str, change: str) -> Causes:
+    path = f"metadata.annotations[{key}]"
+    if key.startswith(APP_ARMOR):
+        yield checks.forbidden(path, f"may not {change} AppArmor annotations")
+    if key == well_known.MIRROR_POD:
+        yield checks.forbidden(path, f"may not {change} mirror pod annotation")
 
 
 def _check_match(annotation: str, profile: Json, field: str, label: str) -> Causes:
+    """Require an annotation to agree with a profile, unless the profile's type is unknown."""
     kind = profile.get("type")
     name = profile.get("localhostProfile")
     is_same = {
         "Unconfined": annotation == _UNCONFINED,
-        "RuntimeDefault": annotation in _DEFAULTS,
-        "Localhost": annotation.startswith(_LOCAL),
+        "RuntimeDefault": annotation in _RUNTIME_DEFAULTS,
+        "Localhost": annotation.startswith(_LOCALHOST),
     }.get(kind or "", True)
     if not is_same:
         text = f"{label} type in annotation and field must match"
         yield checks.forbidden(f"{field}.type", text)
-    elif kind == "Localhost" and annotation.removeprefix(_LOCAL) != name:
+    elif kind == "Localhost" and annotation.removeprefix(_LOCALHOST) != name:
         text = f"{label} profile in annotation and field must match"
         yield checks.forbidden(f"{field}.localhostProfile", text)

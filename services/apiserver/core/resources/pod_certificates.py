@@ -66,18 +66,21 @@ class PodCertificateRequests(Strategy):
             _ANNOTATIONS, trees.members(obj, _ANNOTATIONS)
         )
         for kind in ("pod", "serviceAccount", "node"):
-            name = f"spec.{kind}Name"
-            uid = f"spec.{kind}UID"
-            yield from checks.named(name, trees.text(obj, name), names.dns1123_subdomain)
-            if not trees.text(obj, uid):
-                yield checks.invalid(uid, "", "must not be empty")
-            yield from checks.at_most_bytes(uid, trees.text(obj, uid), UID_BYTES_MAX)
+            name_field = f"spec.{kind}Name"
+            uid_field = f"spec.{kind}UID"
+            yield from checks.named(
+                name_field, trees.text(obj, name_field), names.dns1123_subdomain
+            )
+            if not trees.text(obj, uid_field):
+                yield checks.invalid(uid_field, "", "must not be empty")
+            yield from checks.at_most_bytes(uid_field, trees.text(obj, uid_field), UID_BYTES_MAX)
         field = "spec.maxExpirationSeconds"
         limit_s = certificate_rules.lifetime_s_max(signer)
-        if not LIFETIME_S_MIN <= (lifetime_s := trees.count(obj, field)) <= limit_s:
+        lifetime_s = trees.count(obj, field)
+        if not LIFETIME_S_MIN <= lifetime_s <= limit_s:
             detail = f"must be in the range [{LIFETIME_S_MIN}, {limit_s}]"
             yield checks.invalid(field, lifetime_s, detail)
-        yield from _stub(base64.b64decode(trees.text(obj, STUB)))
+        yield from _validate_stub_request(base64.b64decode(trees.text(obj, STUB)))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The status may only change from pending to issued, denied or failed."""
@@ -85,7 +88,7 @@ class PodCertificateRequests(Strategy):
         status = trees.members(new, "status")
         if status == trees.members(old, "status"):
             return
-        if errors := list(_conditions(trees.items(new, _CONDITIONS))):
+        if errors := list(_validate_conditions(trees.items(new, _CONDITIONS))):
             yield from errors
         elif _state(old):
             detail = "immutable after PodCertificateRequest is issued, denied, or failed"
@@ -93,21 +96,26 @@ class PodCertificateRequests(Strategy):
         elif _state(new) == "Issued":
             yield from issued_certificates.validate(new)
         elif any(trees.without(status, "conditions").values()):
-            yield checks.invalid_unshown(
-                "status",
-                "non-condition status fields must be empty when denying or failing the "
-                "PodCertificateRequest"
-                if _state(new)
-                else 'status is immutable unless transitioning to "Issued", "Denied", or "Failed"',
-            )
+            if _state(new):
+                detail = (
+                    "non-condition status fields must be empty when denying or failing the "
+                    "PodCertificateRequest"
+                )
+            else:
+                detail = (
+                    'status is immutable unless transitioning to "Issued", "Denied", or "Failed"'
+                )
+            yield checks.invalid_unshown("status", detail)
 
 
 def _state(obj: Json) -> str:
-    """Return the type of the only condition that a valid request can have, or ""."""
-    return next((each["type"] for each in trees.items(obj, _CONDITIONS)), "")
+    """Return Issued, Denied or Failed, from the request's only condition; "" while it is
+    pending.
+    """
+    return next((condition["type"] for condition in trees.items(obj, _CONDITIONS)), "")
 
 
-def _conditions(conditions: list[Json]) -> Causes:
+def _validate_conditions(conditions: list[Json]) -> Causes:
     has_state = False
     for index, condition in enumerate(conditions):
         path = f"{_CONDITIONS}.[{index}]"
@@ -123,7 +131,7 @@ def _conditions(conditions: list[Json]) -> Causes:
     yield from condition_rules.conditions(_CONDITIONS, conditions, is_declarative=True)
 
 
-def _stub(der: bytes) -> Causes:
+def _validate_stub_request(der: bytes) -> Causes:
     """Validate the key and the signature of a PKCS #10 request; its content is up to the signer."""
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
@@ -143,7 +151,8 @@ def _stub(der: bytes) -> Causes:
     key = issued_certificates.public_key(request)
     if isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name not in _CURVES:
         detail = "elliptic public keys must use curve P256, P384, or P521"
-        yield checks.invalid(STUB, f"curve {key.curve.name}".replace("secp224r1", "P-224"), detail)
+        curve = key.curve.name.replace("secp224r1", "P-224")  # Go's name for it
+        yield checks.invalid(STUB, f"curve {curve}", detail)
     elif isinstance(key, rsa.RSAPublicKey) and key.key_size not in RSA_BITS:
         detail = "RSA keys must have modulus size 3072 or 4096"
         yield checks.invalid(STUB, f"{key.key_size}-bit modulus", detail)

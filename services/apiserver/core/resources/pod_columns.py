@@ -28,7 +28,7 @@ def row_conditions(pod: Json) -> list[Json]:
 
 def ready(pod: Json) -> str:
     """Return `ready/total` over the containers and the sidecars."""
-    sidecars = _sidecars(pod)
+    sidecars = _sidecar_names(pod)
     total = len(trees.items(pod, "spec.containers")) + len(sidecars)
     count = sum(
         1
@@ -50,9 +50,9 @@ def status(pod: Json) -> str:
     scheduled = conditions.get(trees.items(pod, "status.conditions"), "PodScheduled")
     if scheduled and scheduled.get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
-    reason = _initializing(pod) or reason
+    reason = _init_status(pod) or reason
     if _is_initialized(pod):
-        reason = _running(pod, reason)
+        reason = _status_from_containers(pod, reason)
     if trees.text(pod, "metadata.deletionTimestamp"):
         if trees.text(pod, "status.reason") == "NodeLost":
             return "Unknown"
@@ -63,22 +63,20 @@ def status(pod: Json) -> str:
 
 def restarts(pod: Json, now: datetime) -> str:
     """Return the restart count and the time since the last restart: `3 (5m ago)`."""
-    sidecars = _sidecars(pod)
-    inits = trees.items(pod, "status.initContainerStatuses")
+    sidecars = _sidecar_names(pod)
+    init_statuses = trees.items(pod, "status.initContainerStatuses")
     if _is_initialized(pod):
-        sidecar_statuses = [status for status in inits if status.get("name") in sidecars]
-        sidecar_statuses += trees.items(pod, "status.containerStatuses")
+        statuses = [status for status in init_statuses if status.get("name") in sidecars]
+        statuses += trees.items(pod, "status.containerStatuses")
     else:
-        sidecar_statuses = inits
-    total = sum(trees.count(status, "restartCount") for status in sidecar_statuses)
-    finished = [
-        trees.text(status, "lastState.terminated.finishedAt") for status in sidecar_statuses
-    ]
-    last = max(finished, default="")
+        statuses = init_statuses
+    total = sum(trees.count(status, "restartCount") for status in statuses)
+    finish_times = [trees.text(status, "lastState.terminated.finishedAt") for status in statuses]
+    last = max(finish_times, default="")
     return f"{total} ({cols.age(last, now)} ago)" if total and last else str(total)
 
 
-def _sidecars(pod: Json) -> set[str]:
+def _sidecar_names(pod: Json) -> set[str]:
     return {
         container.get("name") or ""
         for container in trees.items(pod, "spec.initContainers")
@@ -90,10 +88,10 @@ def _is_running_and_ready(status: Json) -> bool:
     return bool(status.get("ready")) and trees.at(status, "state.running") is not None
 
 
-def _initializing(pod: Json) -> str:
+def _init_status(pod: Json) -> str:
     """Return the status of the first unfinished init container, or "" if all are done."""
     statuses = trees.items(pod, "status.initContainerStatuses")
-    sidecars = _sidecars(pod) if statuses else ()
+    sidecars = _sidecar_names(pod) if statuses else ()
     for index, status in enumerate(statuses):
         terminated = trees.at(status, "state.terminated")
         waiting = trees.text(status, "state.waiting.reason")
@@ -112,7 +110,7 @@ def _initializing(pod: Json) -> str:
 def _is_initialized(pod: Json) -> bool:
     """Return whether the pod has been initialized, even if init containers restart later."""
     pod_conditions = trees.items(pod, "status.conditions")
-    return not _initializing(pod) or conditions.is_true(pod_conditions, "Initialized")
+    return not _init_status(pod) or conditions.is_true(pod_conditions, "Initialized")
 
 
 def _termination_reason(terminated: Json) -> str:
@@ -123,7 +121,7 @@ def _termination_reason(terminated: Json) -> str:
     return f"ExitCode:{terminated.get('exitCode', 0)}"
 
 
-def _running(pod: Json, reason: str) -> str:
+def _status_from_containers(pod: Json, reason: str) -> str:
     """Derive STATUS from the container statuses; the first container takes precedence."""
     is_any_ready = False
     error = ""
@@ -145,12 +143,12 @@ def _running(pod: Json, reason: str) -> str:
     return error or ("NotReady" if is_any_ready else reason)
 
 
-def _ip(pod: Json) -> str:
+def _ip_cell(pod: Json) -> str:
     addresses = trees.items(pod, "status.podIPs")
     return (addresses[0].get("ip") or cols.NONE) if addresses else cols.NONE
 
 
-def _gates(pod: Json) -> str:
+def _readiness_gates_cell(pod: Json) -> str:
     gates = trees.items(pod, "spec.readinessGates")
     if not gates:
         return cols.NONE
@@ -167,10 +165,13 @@ COLUMNS = (
     cols.computed("Status", status, "The pod's phase, or the reason why it is not running."),
     Column("Restarts", restarts, description="Container restarts, and time since the last one."),
     cols.AGE,
-    cols.computed("IP", _ip, "IP address of the pod.", wide=True),
+    cols.computed("IP", _ip_cell, "IP address of the pod.", wide=True),
     cols.at("Node", "spec.nodeName", cols.NONE, wide=True),
     cols.at("Nominated Node", "status.nominatedNodeName", cols.NONE, wide=True),
     cols.computed(
-        "Readiness Gates", _gates, "Satisfied readiness gates out of all gates.", wide=True
+        "Readiness Gates",
+        _readiness_gates_cell,
+        "Satisfied readiness gates out of all gates.",
+        wide=True,
     ),
 )

@@ -13,16 +13,19 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from ..rules import checks, ips
 from ..rules.checks import Causes
+from .container_lists import containers
 from .pod_annotations import validate_annotation_update
 from .security import validate_reported_user
 
 _BUILT_IN_CONDITIONS = ("PodScheduled", "Ready", "Initialized")
 _RESTARTS_ALWAYS = "Always"
+_EPHEMERAL = "ephemeralContainers"
 _STATUS_LISTS = {
     "containerStatuses": "containers",
     "initContainerStatuses": "initContainers",
-    "ephemeralContainerStatuses": "",
+    "ephemeralContainerStatuses": _EPHEMERAL,
 }
+"""Each list of container statuses, and the list in the spec that it describes."""
 _NOT_REQUESTED = "must match one of the container's resource requests"
 _HEALTH = ("Healthy", "Unhealthy", "Unknown")
 _HEALTH_MESSAGE_BYTES_MAX = 1024
@@ -45,27 +48,33 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
             yield checks.forbidden("status.nominatedNodeName", text)
     yield from checks.immutable("status.qosClass", status.get("qosClass"), before.get("qosClass"))
     spec = trees.members(old, "spec")
-    for statuses, list_name in _STATUS_LISTS.items():
-        final = _finished_containers(trees.items(before, statuses), spec, list_name)
-        if final:
-            yield from _validate_stay_terminated(status, statuses, final)
+    for status_list, list_name in _STATUS_LISTS.items():
+        finished = _finished_containers(trees.items(before, status_list), spec, list_name)
+        if finished:
+            yield from _validate_stay_terminated(status, status_list, finished)
     for key in ("podIPs", "hostIPs"):
-        yield from _address_faults(status, key)
-    yield from checks.introduced(_status_faults, new, old)
+        yield from _validate_addresses(status, key)
+    yield from checks.newly_invalid(_validate_status, new, old)
 
 
-def _status_faults(pod: Json) -> Causes:
+def _validate_status(pod: Json) -> Causes:
+    """Validate what the status must satisfy regardless of its previous value."""
     status = trees.members(pod, "status")
     for path, part in (("status", status), *trees.indexed(pod, "status.conditions")):
         if (generation := part.get("observedGeneration") or 0) < 0:
             text = "must be a non-negative integer"
             yield checks.invalid(f"{path}.observedGeneration", generation, text)
-    if (hosts := status.get("hostIPs")) and (first := hosts[0].get("ip")) != status.get("hostIP"):
-        yield checks.invalid("status.hostIPs[0].ip", first or "", "must be equal to `hostIP`")
+    if host_ips := status.get("hostIPs"):
+        first_ip = host_ips[0].get("ip")
+        if first_ip != status.get("hostIP"):
+            yield checks.invalid(
+                "status.hostIPs[0].ip", first_ip or "", "must be equal to `hostIP`"
+            )
     seen = set()
     for path, claim in trees.indexed(status, "resourceClaimStatuses", "status."):
         name = claim.get("name") or ""
-        if all(name != each.get("name") for each in trees.items(pod, "spec.resourceClaims")):
+        spec_claims = trees.items(pod, "spec.resourceClaims")
+        if all(name != spec_claim.get("name") for spec_claim in spec_claims):
             text = "must match the name of an entry in `spec.resourceClaims`"
             yield checks.invalid(f"{path}.name", name, text)
         if name in seen:
@@ -75,19 +84,20 @@ def _status_faults(pod: Json) -> Causes:
             yield from checks.named(f"{path}.resourceClaimName", generated, names.dns1123_subdomain)
     spec = trees.members(pod, "spec")
     if (claim := status.get("extendedResourceClaimStatus")) is not None:
-        yield from _extended_claim_faults(claim, spec)
+        yield from _validate_extended_claim(claim, spec)
     for statuses, list_name in _STATUS_LISTS.items():
         for path, container in trees.indexed(status, statuses, "status."):
             yield from validate_reported_user(trees.members(container, "user.linux"), path)
             if container.get("allocatedResourcesStatus"):
-                yield from _health_faults(container, path, spec, list_name)
+                yield from _validate_device_health(container, path, spec, list_name)
 
 
-def _extended_claim_faults(claim: Json, spec: Json) -> Causes:
+def _validate_extended_claim(claim: Json, spec: Json) -> Causes:
+    """Validate the status of the ResourceClaim that provides a pod's extended resources."""
     field = "status.extendedResourceClaimStatus"
     requests = {
-        each.get("name"): trees.members(each, "resources.requests")
-        for each in (*trees.items(spec, "initContainers"), *trees.items(spec, "containers"))
+        container.get("name"): trees.members(container, "resources.requests")
+        for container in containers(spec, "initContainers", "containers")
     }
     if not claim.get("requestMappings"):
         text = "at least one request mapping is required"
@@ -95,7 +105,8 @@ def _extended_claim_faults(claim: Json, spec: Json) -> Causes:
     seen = set()
     keys = ("containerName", "resourceName", "requestName")
     for path, mapping in trees.indexed(claim, "requestMappings", f"{field}."):
-        container, resource, request = values = tuple(trees.text(mapping, key) for key in keys)
+        values = tuple(trees.text(mapping, key) for key in keys)
+        container, resource, request = values
         if container not in requests:
             text = "must match the name of an entry in spec.initContainers or spec.containers"
             yield checks.invalid(f"{path}.containerName", container, text)
@@ -103,7 +114,8 @@ def _extended_claim_faults(claim: Json, spec: Json) -> Causes:
             yield checks.invalid(f"{path}.resourceName", resource, _NOT_REQUESTED)
         yield from checks.named(f"{field}.requestName", request, names.dns1123_label)
         if values in seen:
-            yield from map(checks.duplicate, (f"{path}.{key}" for key in keys), values)
+            for key, value in zip(keys, values, strict=True):
+                yield checks.duplicate(f"{path}.{key}", value)
         seen.add(values)
     if name := claim.get("resourceClaimName"):
         yield from checks.named(f"{field}.resourceClaimName", name, names.dns1123_subdomain)
@@ -111,30 +123,47 @@ def _extended_claim_faults(claim: Json, spec: Json) -> Causes:
         yield checks.required(f"{field}.resourceClaimName")
 
 
-def _health_faults(status: Json, field: str, spec: Json, list_name: str) -> Causes:
+def _validate_device_health(status: Json, field: str, spec: Json, list_name: str) -> Causes:
     """Validate the health of a container's devices."""
-    if not list_name:
+    if list_name == _EPHEMERAL:
         text = "must not be specified in container status"
         yield checks.forbidden(f"{field}.allocatedResourcesStatus", text)
         return
-    found = [each for each in trees.items(spec, list_name) if each["name"] == status.get("name")]
-    requested = {name for each in found for name in trees.members(each, "resources.requests")}
-    for claim in (claim for each in found for claim in trees.items(each, "resources.claims")):
-        requested.add(f"claim:{claim['name']}/{claim.get('request', '')}".removesuffix("/"))
+    matching = [
+        container
+        for container in containers(spec, list_name)
+        if container["name"] == status.get("name")
+    ]
+    requested = {name for container in matching for name in _requested_resources(container)}
     for path, resource in trees.indexed(status, "allocatedResourcesStatus", f"{field}."):
-        if found and (name := trees.text(resource, "name")) not in requested:
+        name = trees.text(resource, "name")
+        if matching and name not in requested:
             yield checks.invalid(f"{path}.name", name, f"{_NOT_REQUESTED} or claims")
-        seen = set()
-        for at, device in trees.indexed(resource, "resources", f"{path}."):
-            if (health := trees.text(device, "health")) not in _HEALTH:
-                yield checks.not_supported(f"{at}.health", health, _HEALTH)
-            if device.get("message") == "":
-                yield checks.required(f"{at}.message", "must be non-empty if specified")
-            elif len(trees.text(device, "message").encode()) > _HEALTH_MESSAGE_BYTES_MAX:
-                yield checks.too_long(f"{at}.message", _HEALTH_MESSAGE_BYTES_MAX)
-            if (id_ := trees.text(device, "resourceID")) in seen:
-                yield checks.duplicate(f"{at}.resourceID", id_)
-            seen.add(id_)
+        yield from _validate_devices(resource, path)
+
+
+def _requested_resources(container: Json) -> list[str]:
+    """Return a container's requests and claims, named as in allocatedResourcesStatus."""
+    requested = list(trees.members(container, "resources.requests"))
+    for claim in trees.items(container, "resources.claims"):
+        requested.append(f"claim:{claim['name']}/{claim.get('request', '')}".removesuffix("/"))
+    return requested
+
+
+def _validate_devices(resource_status: Json, field: str) -> Causes:
+    seen_ids = set()
+    for path, device in trees.indexed(resource_status, "resources", f"{field}."):
+        health = trees.text(device, "health")
+        if health not in _HEALTH:
+            yield checks.not_supported(f"{path}.health", health, _HEALTH)
+        if device.get("message") == "":
+            yield checks.required(f"{path}.message", "must be non-empty if specified")
+        elif len(trees.text(device, "message").encode()) > _HEALTH_MESSAGE_BYTES_MAX:
+            yield checks.too_long(f"{path}.message", _HEALTH_MESSAGE_BYTES_MAX)
+        resource_id = trees.text(device, "resourceID")
+        if resource_id in seen_ids:
+            yield checks.duplicate(f"{path}.resourceID", resource_id)
+        seen_ids.add(resource_id)
 
 
 def _finished_containers(statuses: Iterable[Json], spec: Json, list_name: str) -> set[Any]:
@@ -144,13 +173,13 @@ def _finished_containers(statuses: Iterable[Json], spec: Json, list_name: str) -
         for status in statuses
         if trees.at(status, "state.terminated") is not None
     }
-    if not exit_codes or not list_name:
+    if not exit_codes or list_name == _EPHEMERAL:  # ephemeral containers never restart
         return set(exit_codes)
     if _can_restart_all(spec):
         return set()
-    containers = {each.get("name"): each for each in trees.items(spec, list_name)}
+    by_name = {container.get("name"): container for container in trees.items(spec, list_name)}
     return {
-        name for name, code in exit_codes.items() if not _restarts(containers.get(name), spec, code)
+        name for name, code in exit_codes.items() if not _may_restart(by_name.get(name), spec, code)
     }
 
 
@@ -158,13 +187,12 @@ def _can_restart_all(spec: Json) -> bool:
     """Return whether any container has a RestartAllContainers rule."""
     return any(
         rule.get("action") == "RestartAllContainers"
-        for list_name in ("initContainers", "containers")
-        for container in trees.items(spec, list_name)
+        for container in containers(spec, "initContainers", "containers")
         for rule in trees.items(container, "restartPolicyRules")
     )
 
 
-def _restarts(container: Json | None, spec: Json, exit_code: int) -> bool:
+def _may_restart(container: Json | None, spec: Json, exit_code: int) -> bool:
     settings = container or {}
     policy = settings.get("restartPolicy") or spec.get("restartPolicy")
     if settings.get("restartPolicyRules") or policy == _RESTARTS_ALWAYS:
@@ -172,22 +200,22 @@ def _restarts(container: Json | None, spec: Json, exit_code: int) -> bool:
     return policy == "OnFailure" and exit_code != 0
 
 
-def _validate_stay_terminated(status: Json, statuses: str, final: set[Any]) -> Causes:
-    for path, container_status in trees.indexed(status, statuses, "status."):
+def _validate_stay_terminated(status: Json, status_list: str, finished: set[Any]) -> Causes:
+    for path, container_status in trees.indexed(status, status_list, "status."):
         if (
-            container_status.get("name") in final
+            container_status.get("name") in finished
             and trees.at(container_status, "state.terminated") is None
         ):
             text = "may not be transitioned to non-terminated state"
             yield checks.forbidden(f"{path}.state", text)
 
 
-def _address_faults(status: Json, key: str) -> Causes:
+def _validate_addresses(status: Json, key: str) -> Causes:
     addresses = trees.items(status, key)
-    for index, each in enumerate(addresses):
-        yield from ips.address(f"status.{key}[{index}]", each.get("ip") or "")
-    if len(addresses) > 1 and not ips.are_dual(each.get("ip") or "" for each in addresses):
-        if not all(ips.family(each.get("ip") or "") for each in addresses):
+    for index, entry in enumerate(addresses):
+        yield from ips.address(f"status.{key}[{index}]", entry.get("ip") or "")
+    if len(addresses) > 1 and not ips.are_dual(entry.get("ip") or "" for entry in addresses):
+        if not all(ips.family(entry.get("ip") or "") for entry in addresses):
             text = "Internal error: failed to check for dual stack with error:invalid IP address"
             yield Cause(f"status.{key}", "InternalError", text)
         text = "may specify no more than one IP for each IP family"

@@ -15,7 +15,7 @@ from ..rules import checks
 from ..rules.checks import Causes
 
 _RESIZABLE = ("cpu", "memory")
-_LISTS = ("containers", "initContainers")
+_RESIZABLE_LISTS = ("containers", "initContainers")
 
 
 def keep_all_but_ephemeral(new: Json, old: Json) -> None:
@@ -27,20 +27,27 @@ def keep_all_but_ephemeral(new: Json, old: Json) -> None:
 
 
 def keep_all_but_resources(new: Json, old: Json, release: Release) -> None:
-    """Drop, in place, every change but a resize. Reordered containers are kept, to be rejected."""
+    """Drop, in place, every change but a resize.
+
+    Added, removed or reordered containers stay as they are, so that validation rejects them.
+    """
     after = trees.members(new, "spec")
     before = trees.members(old, "spec")
-    if any(len(trees.items(after, key)) != len(trees.items(before, key)) for key in _LISTS):
+    if any(
+        len(trees.items(after, key)) != len(trees.items(before, key)) for key in _RESIZABLE_LISTS
+    ):
         return
     spec = dict(before)
-    for list_name in _LISTS:
+    for list_name in _RESIZABLE_LISTS:
         requested = trees.items(after, list_name)
         previous = trees.items(before, list_name)
-        if [each.get("name") for each in requested] != [each["name"] for each in previous]:
+        if [container.get("name") for container in requested] != [
+            container["name"] for container in previous
+        ]:
             spec[list_name] = requested
         elif previous:
             spec[list_name] = [
-                _resized(container, update)
+                _with_resources_of(container, update)
                 for container, update in zip(previous, requested, strict=True)
             ]
     if not release.disables("InPlacePodLevelResourcesVerticalScaling"):
@@ -54,27 +61,33 @@ def validate_ephemeral_update(new: Json, old: Json) -> Causes:
     if well_known.MIRROR_POD in trees.annotations_of(old):
         yield checks.forbidden(checks.WHOLE, "static pods do not support ephemeral containers")
         return
-    by_name = {each.get("name"): each for each in trees.items(new, "spec.ephemeralContainers")}
-    for each in trees.items(old, "spec.ephemeralContainers"):
-        name = each["name"]
-        if by_name.get(name) != each:
+    by_name = {
+        container.get("name"): container
+        for container in trees.items(new, "spec.ephemeralContainers")
+    }
+    for container in trees.items(old, "spec.ephemeralContainers"):
+        name = container["name"]
+        if by_name.get(name) != container:
             verb = "changed" if name in by_name else "removed"
             text = f'existing ephemeral containers "{name}" may not be {verb}'
             yield checks.forbidden("spec.ephemeralContainers", text)
 
 
-def validate_resize(new: Json, old: Json, qos: tuple[str, str]) -> Causes:
-    """Validate a resize; `qos` is the new and the old QoS class."""
+def validate_resize(new: Json, old: Json, *, new_qos: str, old_qos: str) -> Causes:
+    """Validate a resize, given the pod's QoS class after and before it."""
     if well_known.MIRROR_POD in trees.annotations_of(old):
         yield checks.forbidden(checks.WHOLE, "static pods cannot be resized")
         return
     if trees.text(old, "spec.os.name") == "windows":
         yield checks.forbidden(checks.WHOLE, "windows pods cannot be resized")
         return
-    if qos[0] != qos[1]:
-        yield checks.invalid("spec", qos[1], "Pod QOS Class may not change as a result of resizing")
+    if new_qos != old_qos:
+        yield checks.invalid(
+            "spec", old_qos, "Pod QOS Class may not change as a result of resizing"
+        )
     statuses = trees.items(old, "status.containerStatuses")
-    running = [each for each in statuses if trees.at(each, "state.running") is not None]
+    running = [status for status in statuses if trees.at(status, "state.running") is not None]
+    # A node that can resize reports the resources of its running containers.
     if running and "resources" not in running[0]:
         yield checks.forbidden("spec", "Pod running on node without support for resize")
     yield from _validate_pod_level(trees.members(new, "spec"), trees.members(old, "spec"))
@@ -83,7 +96,7 @@ def validate_resize(new: Json, old: Json, qos: tuple[str, str]) -> Causes:
     if not reorder_errors:
         for list_name in ("initContainers", "containers"):
             yield from _validate_not_removed(new, old, list_name)
-        for list_name in _LISTS:
+        for list_name in _RESIZABLE_LISTS:
             yield from _validate_only_resized(new, old, list_name)
 
 
@@ -104,7 +117,7 @@ def _validate_pod_level(new: Json, old: Json) -> Causes:
 
 
 def _validate_order(new: Json, old: Json) -> Causes:
-    for list_name in _LISTS:
+    for list_name in _RESIZABLE_LISTS:
         path = f"spec.{list_name}"
         after = trees.items(new, path)
         before = trees.items(old, path)
@@ -151,7 +164,7 @@ def _immutable_part(container: Json) -> Json:
     return {**container, "resources": {**resources, **kinds}}
 
 
-def _resized(container: Json, update: Json) -> Json:
+def _with_resources_of(container: Json, update: Json) -> Json:
     changed = dict(container)
     for key in ("resources", "resizePolicy"):
         keep(changed, update, key)

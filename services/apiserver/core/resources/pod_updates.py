@@ -31,21 +31,21 @@ def validate_pod_update(new: Json, old: Json) -> Causes:
             text = "pod updates may not add or remove containers"
             yield checks.forbidden(f"spec.{list_name}", text)
             return
-    errors = list(_deadline_faults(after, before))
+    errors = list(_validate_deadline(after, before))
     yield from errors
     if errors and after.get("activeDeadlineSeconds") is not None:
         return
-    yield from _toleration_faults(after, before)
-    yield from _gate_faults(after, before)
-    new_spec = _comparable(after)
-    old_spec = _comparable(before)
+    yield from _validate_tolerations(after, before)
+    yield from _validate_gates(after, before)
+    new_spec = _immutable_part(after)
+    old_spec = _immutable_part(before)
     if before.get("schedulingGates"):
-        yield from _selection_faults(new_spec, old_spec)
+        yield from _validate_node_selection(new_spec, old_spec)
     if new_spec != old_spec:
         yield checks.forbidden("spec", f"{_IMMUTABLE_SPEC}\n{diffs.unified(old_spec, new_spec)}")
 
 
-def _comparable(spec: Json) -> Json:
+def _immutable_part(spec: Json) -> Json:
     """Return the spec without its mutable fields, which are validated separately."""
     rest = trees.without(spec, "activeDeadlineSeconds", "tolerations", "schedulingGates")
     if rest.get("terminationGracePeriodSeconds", 0) < 0:
@@ -56,7 +56,7 @@ def _comparable(spec: Json) -> Json:
     return rest
 
 
-def _deadline_faults(after: Json, before: Json) -> Causes:
+def _validate_deadline(after: Json, before: Json) -> Causes:
     field = "spec.activeDeadlineSeconds"
     key = "activeDeadlineSeconds"
     new = after.get(key)
@@ -67,7 +67,7 @@ def _deadline_faults(after: Json, before: Json) -> Causes:
         yield checks.invalid(field, new, "must be less than or equal to previous value")
 
 
-def _toleration_faults(after: Json, before: Json) -> Causes:
+def _validate_tolerations(after: Json, before: Json) -> Causes:
     new_tolerations = [
         trees.without(new_toleration, "tolerationSeconds")
         for new_toleration in after.get("tolerations") or ()
@@ -81,7 +81,7 @@ def _toleration_faults(after: Json, before: Json) -> Causes:
             return
 
 
-def _gate_faults(after: Json, before: Json) -> Causes:
+def _validate_gates(after: Json, before: Json) -> Causes:
     old_gates = {gate.get("name") for gate in trees.items(before, "schedulingGates")}
     for path, gate in trees.indexed(after, "schedulingGates", "spec."):
         name = gate.get("name") or ""
@@ -90,43 +90,45 @@ def _gate_faults(after: Json, before: Json) -> Causes:
             yield checks.forbidden(f"{path}.name", text)
 
 
-def _selection_faults(after: Json, before: Json) -> Causes:
-    """While a pod is gated, allow nodeSelector and nodeAffinity only to become stricter.
+def _validate_node_selection(after: Json, before: Json) -> Causes:
+    """While a pod has scheduling gates, allow nodeSelector and nodeAffinity to become stricter.
 
-    Removes these fields from both specs, in place.
+    Removes their differences from both specs, in place, so that the caller can compare the rest.
     """
-    new = after.pop("nodeSelector", None) or {}
-    old = before.pop("nodeSelector", None) or {}
-    if not old.items() <= new.items():
+    new_selector = after.pop("nodeSelector", None) or {}
+    old_selector = before.pop("nodeSelector", None) or {}
+    if not old_selector.items() <= new_selector.items():
         text = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
-        yield checks.invalid("spec.nodeSelector", new, text)
-    new_affinity, old_affinity = (dict(trees.members(spec, "affinity")) for spec in (after, before))
-    new_node_affinity, old_node_affinity = (
-        affinity.pop("nodeAffinity", None) for affinity in (new_affinity, old_affinity)
-    )
+        yield checks.invalid("spec.nodeSelector", new_selector, text)
+    new_affinity = dict(trees.members(after, "affinity"))
+    old_affinity = dict(trees.members(before, "affinity"))
+    new_node_affinity = new_affinity.pop("nodeAffinity", None)
+    old_node_affinity = old_affinity.pop("nodeAffinity", None)
     if new_node_affinity == old_node_affinity:
         return
-    for spec, rest in ((after, new_affinity), (before, old_affinity)):
-        spec["affinity"] = rest
+    after["affinity"] = new_affinity
+    before["affinity"] = old_affinity
     field = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms"
-    new_terms, terms = (
-        trees.items(affinity, f"{REQUIRED}.nodeSelectorTerms")
-        for affinity in (new_node_affinity, old_node_affinity)
-    )
-    if terms and len(terms) != len(new_terms):
+    new_terms = trees.items(new_node_affinity, f"{REQUIRED}.nodeSelectorTerms")
+    old_terms = trees.items(old_node_affinity, f"{REQUIRED}.nodeSelectorTerms")
+    if old_terms and len(old_terms) != len(new_terms):
         text = "no additions/deletions to non-empty NodeSelectorTerms list are allowed"
         yield checks.invalid(field, new_terms, text)
         return
-    for index, term in enumerate(terms):
-        if not _only_adds(new_terms[index], term):
+    for index, term in enumerate(old_terms):
+        if not _has_only_additions(new_terms[index], term):
             text = "only additions are allowed (no mutations or deletions)"
             yield checks.invalid(f"{field}[{index}]", new_terms[index], text)
 
 
-def _only_adds(new: Json, old: Json) -> bool:
+def _has_only_additions(new: Json, old: Json) -> bool:
+    """Return whether a node selector term only has requirements appended to it."""
     keys = ("matchExpressions", "matchFields")
     if not any(old.get(key) for key in keys):
+        # An empty term matches no node, so any requirement would make it less strict.
         return not any(new.get(key) for key in keys)
-    return all(
-        trees.items(new, key)[: len(trees.items(old, key))] == trees.items(old, key) for key in keys
-    )
+    for key in keys:
+        old_requirements = trees.items(old, key)
+        if trees.items(new, key)[: len(old_requirements)] != old_requirements:
+            return False
+    return True

@@ -1,4 +1,11 @@
-"""v1 Pod. Source: Kubernetes pkg/registry/core/pod/strategy.go."""
+"""The strategy for v1 Pods, and the binding of a pod to a node.
+
+`podspec` has the defaults and rules that pods share with pod templates. A `Release` is the
+Kubernetes release that the server emulates: `disables` says that a feature gate is off in it, or
+that it is older than the release named.
+
+Source: Kubernetes pkg/registry/core/pod/strategy.go.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -13,6 +20,7 @@ from ..resource import Context, Strategy, keep, selectable
 from ..rules import checks
 from ..rules.checks import Causes
 from . import pod_columns, scheduling
+from .container_lists import containers
 from .containers import validate_images
 from .pod_annotations import (
     app_armor_overrides,
@@ -27,20 +35,21 @@ from .pod_subresources import (
     validate_resize,
 )
 from .pod_updates import validate_pod_update
-from .podspec import containers, default_pod_spec, validate_pod_spec
+from .podspec import default_pod_spec, validate_pod_spec
 from .requirements import pod_resources
 from .volumes import validate_ephemeral_pvc_names
 
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 
 _BINDING = replace(PODS, plural="pods/binding")
+_DEFAULT_GRACE_S = 30
 _QOS_RESOURCES = ("cpu", "memory")
 _CLAIM_STATUSES = (
     "resourceClaimStatuses",
     "extendedResourceClaimStatus",
     "nodeAllocatableResourceClaimStatuses",
 )
-_GATED = {
+_GATED_CONDITION = {
     "type": "PodScheduled",
     "status": "False",
     "reason": "SchedulingGated",
@@ -101,7 +110,8 @@ class Pods(Strategy):
     def prepare_pod_level(self, spec: Json, before: Json, ctx: Context) -> None:
         """Default the pod-level resources of a new or resized pod, after mutating admission.
 
-        `before` is the stored spec, whose resources an update keeps if it has none.
+        `before` is the stored spec, and empty on create. An update without resources keeps the
+        stored ones.
         """
         if "resources" not in spec:
             keep(spec, before, "resources")
@@ -119,9 +129,11 @@ class Pods(Strategy):
         obj["status"] = {"phase": "Pending", "qosClass": qos}
         if spec.get("schedulingGates"):
             obj["status"]["conditions"] = [
-                {**_GATED, "lastTransitionTime": timestamps.format(ctx.now)}
+                {**_GATED_CONDITION, "lastTransitionTime": timestamps.format(ctx.now)}
             ]
         scheduling.merge_label_keys(spec, trees.labels_of(obj), ctx.release)
+        # Copy the deprecated AppArmor annotations into the fields that replace them.
+        # `validate_create` reads the annotations again, to find fields that contradict them.
         for container, profile in app_armor_overrides(trees.annotations_of(obj), spec):
             if profile and trees.text(spec, "os.name") != "windows":
                 trees.ensure(container, "securityContext")["appArmorProfile"] = profile
@@ -145,10 +157,12 @@ class Pods(Strategy):
             status = new["status"]
             if old_class := trees.text(old, "status.qosClass"):
                 status.setdefault("qosClass", old_class)
-            _keep_observed(status, stored := trees.members(old, "status"))
-            for key in () if ctx.release.disables("1.37") else _CLAIM_STATUSES:
-                if key not in status:  # an old client may not know it
-                    keep(status, stored, key)
+            old_status = trees.members(old, "status")
+            _keep_observed_generations(status, old_status)
+            if not ctx.release.disables("1.37"):
+                for key in _CLAIM_STATUSES:
+                    if key not in status:  # an old client may not know it
+                        keep(status, old_status, key)
             _sync_ips(status)
 
     def validate_metadata(self, obj: Json) -> Causes:
@@ -181,8 +195,8 @@ class Pods(Strategy):
         if subresource == "status":
             yield from validate_pod_status(new, old)
         elif subresource == "resize":
-            before = trees.text(old, "status.qosClass") or qos_class(old)
-            yield from validate_resize(new, old, (qos_class(new), before))
+            old_qos = trees.text(old, "status.qosClass") or qos_class(old)
+            yield from validate_resize(new, old, new_qos=qos_class(new), old_qos=old_qos)
         elif subresource == "ephemeralcontainers":
             yield from validate_ephemeral_update(new, old)
         else:
@@ -203,7 +217,7 @@ class Pods(Strategy):
         requested = options.get("gracePeriodSeconds")
         if requested is None:
             requested = trees.at(obj, "spec.terminationGracePeriodSeconds")
-        grace_s = 30 if requested is None else int(requested)
+        grace_s = _DEFAULT_GRACE_S if requested is None else int(requested)
         if not trees.text(obj, "spec.nodeName"):
             return 0
         if trees.text(obj, "status.phase") in ("Succeeded", "Failed"):
@@ -245,8 +259,9 @@ def bind(pod: Json, binding: Json, now: datetime, release: Release = DEFAULT) ->
     if trees.items(pod, "spec.schedulingGates"):
         raise errors.conflict(_BINDING, name, f"pod {name} has non-empty .spec.schedulingGates")
     metadata = {**trees.members(pod, "metadata")}
-    has_labels = not release.disables("PodTopologyLabelsAdmission")
-    for key in ("annotations", "labels") if has_labels else ("annotations",):
+    copies_labels = not release.disables("PodTopologyLabelsAdmission")
+    copied_metadata = ("annotations", "labels") if copies_labels else ("annotations",)
+    for key in copied_metadata:
         if entries := trees.members(binding, f"metadata.{key}"):
             metadata[key] = {**trees.members(metadata, key), **entries}
     status = {**trees.members(pod, "status")}
@@ -260,44 +275,58 @@ def bind(pod: Json, binding: Json, now: datetime, release: Release = DEFAULT) ->
 
 
 def qos_class(pod: Json) -> str:
-    """Return Guaranteed, Burstable or BestEffort."""
-    requests: dict[str, set[str]] = {}
-    limited = True
+    """Return Guaranteed, Burstable or BestEffort. Kubernetes: `ComputePodQOS`."""
     spec = trees.members(pod, "spec")
-    is_pod_level = _has_pod_level(pod)
-    for container in [spec] if is_pod_level else containers(spec, "initContainers", "containers"):
-        resources = container.get("resources") or {}
+    # Pod-level resources, if there are any, decide alone.
+    parts = (
+        [spec]
+        if _has_pod_level_resources(pod)
+        else containers(spec, "initContainers", "containers")
+    )
+    is_best_effort = True
+    is_guaranteed = True
+    for part in parts:
+        resources = part.get("resources") or {}
         limits = resources.get("limits") or {}
-        container_requests = resources.get("requests") or {}
+        requests = resources.get("requests") or {}
         for name in _QOS_RESOURCES:
-            for amount in (limits.get(name), container_requests.get(name, limits.get(name))):
-                if amount is not None and amount != "0":
-                    requests.setdefault(name, set()).add(amount)
-            has_limit = limits.get(name) not in (None, "0")
-            limited &= has_limit and container_requests.get(name, limits[name]) == limits[name]
-    if not requests:
+            limit = limits.get(name)
+            request = requests.get(name, limit)
+            has_limit = limit not in (None, "0")
+            has_request = request not in (None, "0")
+            if has_limit or has_request:
+                is_best_effort = False
+            if not has_limit or request != limit:
+                is_guaranteed = False
+    if is_best_effort:
         return "BestEffort"
-    return "Guaranteed" if limited else "Burstable"
+    return "Guaranteed" if is_guaranteed else "Burstable"
 
 
-def _has_pod_level(pod: Json) -> bool:
+def _has_pod_level_resources(pod: Json) -> bool:
     return any(trees.at(pod, f"spec.resources.{kind}") for kind in ("requests", "limits"))
 
 
 def _check_pod_level_resize(pod: Json, release: Release) -> None:
     """Raise Invalid, with no other cause, if the release cannot resize such a pod."""
-    if release.disables("InPlacePodLevelResourcesVerticalScaling") and _has_pod_level(pod):
+    if release.disables("InPlacePodLevelResourcesVerticalScaling") and _has_pod_level_resources(
+        pod
+    ):
         cause = checks.forbidden(checks.WHOLE, "pods with pod-level resources cannot be resized")
         raise errors.invalid(PODS, trees.name_of(pod), [cause])
 
 
 def _drop_gated_sources(spec: Json, before: Json, release: Release) -> None:
-    """Drop gated volume sources, unless the stored spec has some, where the table does not."""
-    if (
-        release.keeps_gated_fields
-        and (gated := _gated_sources(spec))
-        and not _gated_sources(before)
-    ):
+    """Drop projected sources whose feature gate is off, unless the stored spec has some.
+
+    In other releases, `emulation.writes` does this, from the `drops` in `releases.toml`. A release
+    that `keeps_gated_fields` skips those. This rule is narrower: it spares pod templates and
+    optional sources.
+    """
+    if not release.keeps_gated_fields:
+        return
+    gated = _gated_sources(spec)
+    if gated and not _gated_sources(before):
         for source, key in gated:
             del source[key]
 
@@ -329,7 +358,7 @@ def _keep_priority(spec: Json, before: Json) -> None:
             keep(spec, before, key)
 
 
-def _keep_observed(status: Json, before: Json) -> None:
+def _keep_observed_generations(status: Json, before: Json) -> None:
     """Keep the old observedGeneration values where a status update omits them."""
     key = "observedGeneration"
     if not status.get(key):
@@ -337,7 +366,7 @@ def _keep_observed(status: Json, before: Json) -> None:
     unmatched = list(trees.items(before, "conditions"))
     for condition in trees.items(status, "conditions"):
         previous = next(
-            (each for each in unmatched if each.get("type") == condition.get("type")), None
+            (old for old in unmatched if old.get("type") == condition.get("type")), None
         )
         if previous is not None:
             unmatched.remove(previous)  # there may be several of one type

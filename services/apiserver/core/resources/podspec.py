@@ -4,7 +4,6 @@ Source: Kubernetes pkg/apis/core/v1/defaults.go and pkg/apis/core/validation/val
 """
 
 from collections.abc import Mapping
-from typing import Any
 
 from pybernetes.machinery import names, quantity
 from pybernetes.machinery.resource import Json
@@ -13,12 +12,13 @@ from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
 from . import dns, scheduling, security
+from .container_lists import containers
 from .containers import validate_containers, validate_files
 from .pod_annotations import validate_annotations, validate_annotations_match_fields
 from .requirements import validate_pod_resources, validate_resources
 from .volumes import validate_volumes
 
-_VOLUME_MEMBERS = frozenset({"name"})
+_NAME_ONLY = frozenset({"name"})
 _SECONDS_MAX = 2**31 - 1
 _RESTARTS = ("Always", "OnFailure", "Never")
 _PREEMPTIONS = ("PreemptLowerPriority", "Never")
@@ -31,11 +31,6 @@ _HOSTNAMES = {"hostname": names.dns1123_label, "subdomain": names.dns1123_label}
 _PRIORITY_CLASS = {"priorityClassName": names.dns1123_subdomain}
 
 
-def containers(spec: Any, *lists: str) -> list[Json]:
-    """Return the containers of a pod spec, of all lists or of those named."""
-    return [each for name in lists or security.CONTAINER_LISTS for each in trees.items(spec, name)]
-
-
 def default_pod_spec(spec: Json) -> None:
     """Apply the conditional defaults that pods and pod templates share."""
     for container in containers(spec):
@@ -45,7 +40,7 @@ def default_pod_spec(spec: Json) -> None:
         if resources:
             round_resources(resources)
     for volume in trees.items(spec, "volumes"):
-        if volume.keys() <= _VOLUME_MEMBERS:
+        if volume.keys() <= _NAME_ONLY:  # no source
             volume["emptyDir"] = {}
         image = volume.get("image")
         if image is not None and not image.get("pullPolicy"):
@@ -65,9 +60,10 @@ def default_template(obj: Json, path: str = "spec.template.spec") -> None:
 def pull_policy(image: str) -> str:
     """Return the default imagePullPolicy: Always for an explicit or implied `latest` tag."""
     name, _, digest = image.partition("@")
-    _, _, last = name.rpartition("/")
-    _, colon, tag = last.partition(":")
-    is_latest = tag == "latest" or (name and not (colon or digest))
+    _, _, last_segment = name.rpartition("/")  # a registry's host may have a colon too
+    _, colon, tag = last_segment.partition(":")
+    implies_latest = name and not colon and not digest
+    is_latest = tag == "latest" or implies_latest
     return "Always" if is_latest else "IfNotPresent"
 
 
@@ -121,7 +117,7 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
     if (policy := spec.get("preemptionPolicy")) is not None:
         yield from checks.required_one_of(f"{field}.preemptionPolicy", policy, _PREEMPTIONS)
     if overhead := spec.get("overhead"):
-        yield from validate_resources({"limits": overhead}, f"{field}.overhead", ())
+        yield from validate_resources({"limits": overhead}, f"{field}.overhead", claims=())
     yield from security.validate_os(spec, field)
     yield from validate_files(spec, field)
 
@@ -152,10 +148,10 @@ def _validate_host_ports(spec: Json, field: str, *, is_pod: bool) -> Causes:
         return
     for path, container in trees.indexed(spec, "containers", f"{field}."):
         for port_path, port in trees.indexed(container, "ports", f"{path}."):
-            host = port.get("hostPort") or 0
-            if (is_pod or host) and host != (port.get("containerPort") or 0):
+            host_port = port.get("hostPort") or 0
+            if (is_pod or host_port) and host_port != (port.get("containerPort") or 0):
                 text = "must match `containerPort` when `hostNetwork` is true"
-                yield checks.invalid(f"{port_path}.hostPort", host, text)
+                yield checks.invalid(f"{port_path}.hostPort", host_port, text)
 
 
 def _validate_claims(spec: Json, field: str) -> Causes:
@@ -181,5 +177,8 @@ def _validate_claims(spec: Json, field: str) -> Causes:
 
 def _internal_claim(claim: Json) -> Json:
     """Return a PodResourceClaim in Kubernetes' internal form, for error messages."""
-    value: Json = {"Name": claim.get("name") or ""}
-    return value | {key[:1].upper() + key[1:]: claim.get(key) for key in _CLAIM_SOURCES}
+    return {
+        "Name": claim.get("name") or "",
+        "ResourceClaimName": claim.get("resourceClaimName"),
+        "ResourceClaimTemplateName": claim.get("resourceClaimTemplateName"),
+    }

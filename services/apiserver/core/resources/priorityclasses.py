@@ -32,7 +32,7 @@ class PriorityClasses(Strategy):
     columns = (
         cols.NAME,
         cols.number("Value", "value"),
-        cols.at("Global-Default", "globalDefault", False, type="boolean"),
+        cols.at("Global-Default", "globalDefault", default=False, type="boolean"),
         cols.AGE,
         cols.at("PreemptionPolicy", "preemptionPolicy"),
     )
@@ -46,7 +46,7 @@ class PriorityClasses(Strategy):
         name = trees.name_of(obj)
         value = trees.count(obj, "value")
         if name.startswith(_SYSTEM_PREFIX):
-            if fault := _system_fault(name, value, is_default=bool(obj.get("globalDefault"))):
+            if fault := _system_class_error(name, value, is_default=bool(obj.get("globalDefault"))):
                 detail = (
                     f"priority class names with '{_SYSTEM_PREFIX}' prefix are reserved for system "
                     f"use only. error: {fault}"
@@ -67,7 +67,8 @@ class PriorityClasses(Strategy):
         yield from checks.immutable(key, new.get(key), old.get(key))
 
 
-def _system_fault(name: str, value: int, *, is_default: bool) -> str:
+def _system_class_error(name: str, value: int, *, is_default: bool) -> str:
+    """Return why a PriorityClass is not one of the system classes, or "" if it is."""
     expected = SYSTEM_PRIORITIES.get(name)
     if expected is None:
         return f"{name} is not a known system priority class"

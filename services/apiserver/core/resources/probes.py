@@ -17,7 +17,7 @@ PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
 
 _PROBE_HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc")
 _HOOK_HANDLERS = ("exec", "httpGet", "tcpSocket", "sleep")
-_NUMBERS = (
+_NON_NEGATIVE_FIELDS = (
     "initialDelaySeconds",
     "timeoutSeconds",
     "periodSeconds",
@@ -47,8 +47,8 @@ def validate_probe(probe: Any, field: str, kind: str) -> Causes:
     """Validate a liveness, readiness or startup probe, if set."""
     if not isinstance(probe, dict):
         return
-    yield from _validate_handler(probe, field, _PROBE_HANDLERS, None)
-    for key in _NUMBERS:
+    yield from _validate_handler(probe, field, _PROBE_HANDLERS, grace_s=None)
+    for key in _NON_NEGATIVE_FIELDS:
         if (probe.get(key) or 0) < 0:
             yield from checks.at_least(f"{field}.{key}", probe[key], 0)
     grace_s = probe.get("terminationGracePeriodSeconds")
@@ -78,7 +78,7 @@ def validate_lifecycle(
         yield from _validate_stop_signal(signal, f"{field}.stopSignal", operating_system)
 
 
-def validate_port_reference(port: Any, field: str) -> checks.Found:
+def validate_port_reference(port: Any, field: str) -> checks.CauseList:
     """Validate a port number or port name."""
     if isinstance(port, str):
         return checks.named(field, port, names.port_name)
@@ -98,6 +98,7 @@ def _validate_stop_signal(signal: str, field: str, operating_system: str | None)
 def _validate_handler(
     handler: Json, field: str, kinds: tuple[str, ...], grace_s: int | None
 ) -> Causes:
+    """Require exactly one valid action of these `kinds`. `grace_s` limits a sleep action."""
     handler_kinds = [kind for kind in kinds if handler.get(kind) is not None]
     if not handler_kinds:
         yield checks.required(field, "must specify a handler type")

@@ -19,11 +19,11 @@ from .requirements import (
     validate_resource_name,
 )
 
-_COMPUTE = frozenset(
+_COMPUTE_RESOURCES = frozenset(
     f"{prefix}{name}" for prefix in ("", "requests.", "limits.") for name in ("cpu", "memory")
 )
-_STANDARD = (
-    _COMPUTE
+_STANDARD_RESOURCES = (
+    _COMPUTE_RESOURCES
     | COUNTED
     | {
         "ephemeral-storage",
@@ -32,20 +32,18 @@ _STANDARD = (
         "requests.storage",
     }
 )
-_PODS = _COMPUTE | {"pods"}
+_POD_RESOURCES = _COMPUTE_RESOURCES | {"pods"}
 _SCOPES = {
     "BestEffort": frozenset({"pods"}),
-    "NotBestEffort": _PODS,
-    "Terminating": _PODS,
-    "NotTerminating": _PODS,
-    "PriorityClass": _PODS,
-    "CrossNamespacePodAffinity": _PODS,
+    "NotBestEffort": _POD_RESOURCES,
+    "Terminating": _POD_RESOURCES,
+    "NotTerminating": _POD_RESOURCES,
+    "PriorityClass": _POD_RESOURCES,
+    "CrossNamespacePodAffinity": _POD_RESOURCES,
     "VolumeAttributesClass": frozenset({"persistentvolumeclaims", "requests.storage"}),
 }
 """The resources that each scope can track."""
 _CONFLICTING_SCOPES = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
-_MIN_VALUE = "min value {} is greater than "
-_DEFAULT_REQUEST = "default request value {} is greater than "
 _HUGE_PAGES = ("hugepages-", "requests.hugepages-")
 _EXISTS_ONLY_SCOPES = (
     "BestEffort",
@@ -59,6 +57,12 @@ _EXISTS_ONLY = (
     "ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, "
     "ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity"
 )
+
+# The parts of an item in a LimitRange, each of which maps resources to quantities.
+_BOUNDS = ("max", "min")
+_DEFAULTS = ("default", "defaultRequest")
+_RATIO = "maxLimitRequestRatio"
+_LIMIT_TYPES = ("Container", "PersistentVolumeClaim", "Pod")
 
 
 class LimitRanges(Strategy):
@@ -89,39 +93,25 @@ class LimitRanges(Strategy):
             if type_ in types:
                 yield checks.duplicate(f"{field}.type", type_)
             types.add(type_)
-            yield from _validate_parts(limit, type_, field)
+            yield from _validate_resource_names(limit, type_, field)
             is_pvc = type_ == "PersistentVolumeClaim"
             if is_pvc and all(trees.at(limit, f"{part}.storage") is None for part in _BOUNDS):
                 text = "either minimum or maximum storage value is required, but neither was "
                 yield checks.required(f"{field}.limits", f"{text}provided")
-            yield from _validate_order(field, limit)
-
-
-_BOUNDS = ("max", "min")
-_DEFAULTS = ("default", "defaultRequest")
-_RATIO = "maxLimitRequestRatio"
-_LIMITED = ("Container", "PersistentVolumeClaim", "Pod")
-_ORDER = (
-    ("min", "min", "max", "min value {} is greater than max value {}"),
-    ("defaultRequest", "min", "defaultRequest", _MIN_VALUE + "default request value {}"),
-    ("defaultRequest", "defaultRequest", "max", _DEFAULT_REQUEST + "max value {}"),
-    ("defaultRequest", "defaultRequest", "default", _DEFAULT_REQUEST + "default limit value {}"),
-    ("default", "min", "default", _MIN_VALUE + "default value {}"),
-    ("default", "default", "max", "default value {} is greater than max value {}"),
-)
-"""(field to report, lower field, upper field, message)"""
+            yield from _validate_quantities(field, limit)
 
 
 def _validate_type(type_: str, field: str) -> Causes:
     problems = names.qualified_name(type_)
     for problem in problems:
         yield checks.invalid(field, type_, problem)
-    if not problems and "/" not in type_ and type_ not in _LIMITED:
+    if not problems and "/" not in type_ and type_ not in _LIMIT_TYPES:
         text = "must be a standard limit type or fully qualified"
         yield checks.invalid(field, type_, text)
 
 
-def _validate_parts(limit: Json, type_: str, field: str) -> Causes:
+def _validate_resource_names(limit: Json, type_: str, field: str) -> Causes:
+    """Validate the resource names in an item of a LimitRange."""
     rule = (
         validate_container_resource_name
         if type_ in ("Container", "Pod")
@@ -137,20 +127,14 @@ def _validate_parts(limit: Json, type_: str, field: str) -> Causes:
             yield from rule(name, f"{field}.{part}[{name}]")
 
 
-def _validate_order(field: str, limit: Json) -> Causes:
+def _validate_quantities(field: str, limit: Json) -> Causes:
+    """Require the quantities of each resource in an item of a LimitRange to be consistent."""
     amounts = {part: trees.members(limit, part) for part in (*_BOUNDS, *_DEFAULTS, _RATIO)}
     if limit.get("type") == "Pod":
         amounts |= {part: {} for part in _DEFAULTS}
     for name in sorted({name for quantities in amounts.values() for name in quantities}):
-        for reported, lower, upper, text in _ORDER:
-            low = amounts[lower].get(name)
-            high = amounts[upper].get(name)
-            if low is not None and high is not None and quantity.parse(low) > quantity.parse(high):
-                # For `default`, the error shows the violated bound.
-                value = amounts[reported][name]
-                if reported == "default":
-                    value = low if lower == "min" else high
-                yield checks.invalid(f"{field}.{reported}[{name}]", value, text.format(low, high))
+        values = {part: quantities.get(name) for part, quantities in amounts.items()}
+        yield from _validate_ascending(field, name, values)
         if (ratio := amounts[_RATIO].get(name)) is not None:
             minimum = amounts["min"].get(name)
             maximum = amounts["max"].get(name)
@@ -164,6 +148,41 @@ def _validate_order(field: str, limit: Json) -> Causes:
             yield checks.invalid(f"{field}.defaultRequest[{name}]", request, text)
 
 
+def _validate_ascending(field: str, name: str, values: Json) -> Causes:
+    """Require min <= defaultRequest <= default <= max for a resource. Unset values are None."""
+    minimum = values["min"]
+    request = values["defaultRequest"]
+    default = values["default"]
+    maximum = values["max"]
+    if _exceeds(minimum, maximum):
+        text = f"min value {minimum} is greater than max value {maximum}"
+        yield checks.invalid(f"{field}.min[{name}]", minimum, text)
+    request_field = f"{field}.defaultRequest[{name}]"
+    if _exceeds(minimum, request):
+        text = f"min value {minimum} is greater than default request value {request}"
+        yield checks.invalid(request_field, request, text)
+    if _exceeds(request, maximum):
+        text = f"default request value {request} is greater than max value {maximum}"
+        yield checks.invalid(request_field, request, text)
+    if _exceeds(request, default):
+        text = f"default request value {request} is greater than default limit value {default}"
+        yield checks.invalid(request_field, request, text)
+    # For `default`, the error shows the violated bound.
+    default_field = f"{field}.default[{name}]"
+    if _exceeds(minimum, default):
+        text = f"min value {minimum} is greater than default value {default}"
+        yield checks.invalid(default_field, minimum, text)
+    if _exceeds(default, maximum):
+        text = f"default value {default} is greater than max value {maximum}"
+        yield checks.invalid(default_field, maximum, text)
+
+
+def _exceeds(amount: str | None, bound: str | None) -> bool:
+    if amount is None or bound is None:
+        return False
+    return quantity.parse(amount) > quantity.parse(bound)
+
+
 def _validate_ratio(field: str, ratio: str, minimum: str | None, maximum: str | None) -> Causes:
     if quantity.parse(ratio) < 1:
         yield checks.invalid(field, ratio, f"ratio {ratio} is less than 1")
@@ -175,7 +194,7 @@ def _validate_ratio(field: str, ratio: str, minimum: str | None, maximum: str | 
         yield checks.invalid(field, ratio, text)
 
 
-def _usage(obj: Json, *, is_limits: bool) -> str:
+def _usage_cell(obj: Json, *, is_limits: bool) -> str:
     hard = trees.members(obj, "status.hard")
     used = trees.members(obj, "status.used")
     return ", ".join(
@@ -194,32 +213,32 @@ class ResourceQuotas(Strategy):
         cols.NAME,
         cols.computed(
             "Request",
-            lambda obj: _usage(obj, is_limits=False),
+            lambda obj: _usage_cell(obj, is_limits=False),
             "Usage and hard limit of each request quota.",
         ),
         cols.computed(
             "Limit",
-            lambda obj: _usage(obj, is_limits=True),
+            lambda obj: _usage_cell(obj, is_limits=True),
             "Usage and hard limit of each limit quota.",
         ),
         cols.AGE,
     )
 
     def validate(self, obj: Json) -> Causes:
-        """Validate the resource names and quantities, and that the scopes are compatible
-        with them.
-        """
+        """Validate the resources and quantities, and require scopes that can track them."""
         hard = trees.members(obj, "spec.hard")
-        yield from _amounts("spec.hard", hard)
+        yield from _validate_amounts("spec.hard", hard)
         scopes = trees.items(obj, "spec.scopes")
-        yield from _scopes(scopes, sorted(hard))
-        yield from _selector(trees.members(obj, "spec.scopeSelector"), scopes, sorted(hard))
+        yield from _validate_scopes(scopes, sorted(hard))
+        yield from _validate_scope_selector(
+            trees.members(obj, "spec.scopeSelector"), scopes, sorted(hard)
+        )
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The scopes are immutable, apart from their order."""
         if subresource == "status":
             for part in ("hard", "used"):
-                yield from _amounts(f"status.{part}", trees.members(new, f"status.{part}"))
+                yield from _validate_amounts(f"status.{part}", trees.members(new, f"status.{part}"))
             return
         after = trees.items(new, "spec.scopes")
         before = trees.items(old, "spec.scopes")
@@ -227,7 +246,7 @@ class ResourceQuotas(Strategy):
             yield checks.invalid("spec.scopes", after, checks.IMMUTABLE)
 
 
-def _amounts(path: str, hard: Json) -> Causes:
+def _validate_amounts(path: str, hard: Json) -> Causes:
     for name, amount in sorted(hard.items()):
         field = f"{path}[{name}]"
         yield from validate_resource_name(name, field)
@@ -237,25 +256,25 @@ def _amounts(path: str, hard: Json) -> Causes:
 
 
 def _is_standard(name: str) -> bool:
-    return name in _STANDARD or name.startswith(_HUGE_PAGES)
+    return name in _STANDARD_RESOURCES or name.startswith(_HUGE_PAGES)
 
 
-def _scope_tracks(scope: Any, resources: Iterable[str]) -> bool:
+def _can_track(scope: Any, resources: Iterable[str]) -> bool:
     tracked = _SCOPES.get(scope)
     return tracked is None or all(name in tracked for name in resources if _is_standard(name))
 
 
-def _scopes(scopes: list[Any], resources: Iterable[str]) -> Causes:
+def _validate_scopes(scopes: list[Any], resources: Iterable[str]) -> Causes:
     for scope in scopes:
         if scope not in _SCOPES:
             yield checks.invalid("spec.scopes", scopes, "unsupported scope")
-        if not _scope_tracks(scope, resources):
+        if not _can_track(scope, resources):
             yield checks.invalid("spec.scopes", scopes, "unsupported scope applied to resource")
     if any(pair <= set(scopes) for pair in _CONFLICTING_SCOPES):
         yield checks.invalid("spec.scopes", scopes, "conflicting scopes")
 
 
-def _selector(selector: Json, scopes: list[Any], resources: Iterable[str]) -> Causes:
+def _validate_scope_selector(selector: Json, scopes: list[Any], resources: Iterable[str]) -> Causes:
     field = "spec.scopeSelector.matchExpressions"
     expressions = trees.items(selector, "matchExpressions")
     for expression in expressions:
@@ -264,7 +283,7 @@ def _selector(selector: Json, scopes: list[Any], resources: Iterable[str]) -> Ca
         values = trees.items(expression, "values")
         if scope not in _SCOPES:
             yield checks.invalid(f"{field}.scopeName", scope, "unsupported scope")
-        if not _scope_tracks(scope, resources):
+        if not _can_track(scope, resources):
             yield checks.invalid(field, selector, "unsupported scope applied to resource")
         if scope in _EXISTS_ONLY_SCOPES and operator != "Exists":
             yield checks.invalid(f"{field}.operator", operator, _EXISTS_ONLY)

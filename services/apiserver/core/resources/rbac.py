@@ -41,7 +41,7 @@ class Roles(Strategy):
             if not rule.get("verbs"):
                 yield checks.required(f"{path}.verbs", "verbs must contain at least one value")
             if rule.get("nonResourceURLs"):
-                yield from self._urls(path, rule)
+                yield from self._validate_urls(path, rule)
                 continue
             if not rule.get("apiGroups"):
                 yield checks.required(
@@ -52,7 +52,7 @@ class Roles(Strategy):
                     f"{path}.resources", "resource rules must supply at least one resource"
                 )
 
-    def _urls(self, path: str, rule: Json) -> Causes:
+    def _validate_urls(self, path: str, rule: Json) -> Causes:
         field = f"{path}.nonResourceURLs"
         urls = rule["nonResourceURLs"]
         if not self.allows_non_resource_urls:
@@ -77,21 +77,22 @@ class ClusterRoles(Roles):
             yield checks.required(field, detail)
         for path, selector in trees.indexed(obj, field):
             if causes := list(checks.label_selector(path, selector)):
-                yield from (*causes, checks.invalid(path, None, "invalid label selector."))
+                yield from causes
+                yield checks.invalid(path, None, "invalid label selector.")
 
 
-def _subjects(kind: str) -> cols.Column:
-    def listed(binding: Json) -> str:
+def _subjects_column(kind: str) -> cols.Column:
+    def cell(binding: Json) -> str:
         matching = [
             subject for subject in trees.items(binding, "subjects") if subject.get("kind") == kind
         ]
         if kind == "ServiceAccount":
             return ", ".join(
-                f"{one.get('namespace', '')}/{one.get('name', '')}" for one in matching
+                f"{subject.get('namespace', '')}/{subject.get('name', '')}" for subject in matching
             )
-        return ", ".join(one.get("name", "") for one in matching)
+        return ", ".join(subject.get("name", "") for subject in matching)
 
-    return cols.computed(f"{kind}s", listed, f"{kind}s that get the role.", wide=True)
+    return cols.computed(f"{kind}s", cell, f"{kind}s that get the role.", wide=True)
 
 
 class Bindings(Strategy):
@@ -108,9 +109,9 @@ class Bindings(Strategy):
             "The role that the binding grants.",
         ),
         cols.AGE,
-        _subjects("User"),
-        _subjects("Group"),
-        _subjects("ServiceAccount"),
+        _subjects_column("User"),
+        _subjects_column("Group"),
+        _subjects_column("ServiceAccount"),
     )
 
     def default(self, obj: Json) -> None:
@@ -135,18 +136,20 @@ class Bindings(Strategy):
             yield checks.not_supported("roleRef.kind", reference.get("kind") or "", kinds)
         yield from checks.required_name("roleRef.name", reference.get("name"), names.path_segment)
         for path, subject in trees.indexed(obj, "subjects"):
-            yield from _subject(path, subject, is_namespaced=is_namespaced)
+            yield from _validate_subject(path, subject, is_namespaced=is_namespaced)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The roleRef is immutable."""
         reference = trees.members(new, "roleRef")
         if reference != old.get("roleRef"):
-            value = checks.internal(reference, APIGroup="apiGroup", Kind="kind", Name="name")
+            value = checks.with_go_names(reference, APIGroup="apiGroup", Kind="kind", Name="name")
             yield checks.invalid("roleRef", value, "cannot change roleRef")
 
 
-def _subject(path: str, subject: Json, *, is_namespaced: bool) -> Causes:
-    kind, name, group = (subject.get(key) or "" for key in ("kind", "name", "apiGroup"))
+def _validate_subject(path: str, subject: Json, *, is_namespaced: bool) -> Causes:
+    kind = subject.get("kind") or ""
+    name = subject.get("name") or ""
+    group = subject.get("apiGroup") or ""
     if not name:
         yield checks.required(f"{path}.name")
     if kind == "ServiceAccount":

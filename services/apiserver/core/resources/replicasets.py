@@ -38,6 +38,7 @@ class ReplicaSets(Strategy):
 
     def validate(self, obj: Json) -> Causes:
         yield from workloads.validate_counts(obj, "replicas", "minReadySeconds")
+        # Kubernetes' error message says "deployment" for a ReplicaSet too.
         yield from workloads.validate_selector(obj, "deployment")
         yield from workloads.validate_pods(obj, "ReplicaSet")
 
@@ -107,6 +108,6 @@ class ReplicationControllers(Strategy):
 
 
 def _validate_status(obj: Json) -> Causes:
-    numbers = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
+    counts = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
     status = trees.members(obj, "status")
-    yield from workloads.validate_status_counts(status, *numbers, ready_at_most="readyReplicas")
+    yield from workloads.validate_status_counts(status, *counts, ready_field="readyReplicas")

@@ -4,7 +4,6 @@ Source: Kubernetes pkg/apis/core/validation/validation.go (validateResourceRequi
 validatePodResources, validateResizePolicy) and pkg/apis/core/helper/helpers.go.
 """
 
-from collections import ChainMap
 from collections.abc import Collection, Mapping
 from decimal import Decimal
 from typing import Any
@@ -16,7 +15,7 @@ from pybernetes.primitives.memo import memoized
 from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
-from .security import CONTAINER_LISTS
+from .container_lists import containers
 
 HUGEPAGES = "hugepages-"
 COUNTED = frozenset(
@@ -35,14 +34,14 @@ COUNTED = frozenset(
 """Object count resources, whose quantities must be integers."""
 
 _COMPUTE = ("cpu", "memory")
-_OF_CONTAINERS = frozenset({"cpu", "memory", "ephemeral-storage"})
+_CONTAINER_RESOURCES = frozenset({"cpu", "memory", "ephemeral-storage"})
 _STANDARD = (
-    _OF_CONTAINERS
+    _CONTAINER_RESOURCES
     | COUNTED
     | {"storage", "requests.storage"}
-    | {f"{kind}.{name}" for kind in ("requests", "limits") for name in sorted(_OF_CONTAINERS)}
+    | {f"{kind}.{name}" for kind in ("requests", "limits") for name in sorted(_CONTAINER_RESOURCES)}
 )
-_OF_PODS = ("cpu", HUGEPAGES, "memory")
+_POD_RESOURCES = ("cpu", HUGEPAGES, "memory")
 _RESTARTS = ("NotRequired", "RestartContainer")
 
 
@@ -55,38 +54,62 @@ def validate_resources(resources: Any, field: str, claims: Collection[str]) -> C
 
 
 def pod_resources(spec: Json, *, derives_limits: bool = False) -> Any:
-    """Return the pod-level resources with their defaults.
+    """Return the pod-level resources with their defaults. The spec is not changed.
 
-    `derives_limits`: requests alone get defaults too, and a limit that all containers have.
+    - A hugepages limit defaults to the containers' total, unless the pod requests these pages.
+    - If the pod has limits, a CPU or memory request defaults to the containers' total. Failing
+      that, and for hugepages, it defaults to the pod's limit.
+
+    With `derives_limits`, requests also get defaults in a pod that has only requests. And a
+    requested resource gets a limit if every container has one.
     """
     resources = spec.get("resources")
     if not resources:
         return resources
-    limits, requests = (trees.members(resources, kind) for kind in ("limits", "requests"))
-    totals = _totals(spec, "limits") if limits or requests else {}
-    huge = {name: totals[name] for name in totals.keys() - requests.keys() if _is_hugepages(name)}
-    limits = huge | limits
+    limits = trees.members(resources, "limits")
+    requests = trees.members(resources, "requests")
+    total_limits = _total_quantities(spec, "limits") if limits or requests else {}
+    unrequested = total_limits.keys() - requests.keys()
+    hugepage_limits = {name: total_limits[name] for name in unrequested if _is_hugepages(name)}
+    limits = hugepage_limits | limits
     if not limits and not (derives_limits and requests):
         return resources
-    defaults = {
+
+    default_requests = {
         name: limit for name, limit in limits.items() if name in _COMPUTE or _is_hugepages(name)
     }
-    defaults |= {name: sum_ for name, sum_ in _totals(spec, "requests").items() if name in _COMPUTE}
-    requests = defaults | requests
-    for name in requests.keys() - limits.keys() if derives_limits else ():
-        members = (each for key in CONTAINER_LISTS for each in trees.items(spec, key))
-        if name in totals and all(name in trees.members(c, "resources.limits") for c in members):
-            limits[name] = max(requests[name], totals[name], key=quantity.parse)
-    amounts = {"limits": limits, "requests": requests}
-    return {**resources, **{kind: each for kind, each in amounts.items() if each}}
+    for name, total in _total_quantities(spec, "requests").items():
+        if name in _COMPUTE:
+            default_requests[name] = total
+    requests = default_requests | requests
+
+    if derives_limits:
+        for name in requests.keys() - limits.keys():
+            if name in total_limits and _is_limited_in_all_containers(spec, name):
+                limits[name] = max(requests[name], total_limits[name], key=quantity.parse)
+
+    defaulted = dict(resources)
+    if limits:
+        defaulted["limits"] = limits
+    if requests:
+        defaulted["requests"] = requests
+    return defaulted
 
 
-def _totals(spec: Json, kind: str) -> dict[str, str]:
-    """Return `_total` as quantities, each in the notation of the first container that has it."""
-    containers = (*trees.items(spec, "containers"), *trees.items(spec, "initContainers"))
-    first = ChainMap(*(trees.members(each, f"resources.{kind}") for each in containers))
-    amounts = _total(spec, kind).items()
-    return {name: quantity.format_like(amount, first[name]) for name, amount in amounts}
+def _is_limited_in_all_containers(spec: Json, name: str) -> bool:
+    return all(
+        name in trees.members(container, "resources.limits") for container in containers(spec)
+    )
+
+
+def _total_quantities(spec: Json, kind: str) -> dict[str, str]:
+    """Return the containers' totals, each in the notation of the first container that has it."""
+    notations: Json = {}
+    for container in containers(spec, "containers", "initContainers"):
+        for name, amount in trees.members(container, f"resources.{kind}").items():
+            notations.setdefault(name, amount)
+    totals = _total_amounts(spec, kind)
+    return {name: quantity.format_like(total, notations[name]) for name, total in totals.items()}
 
 
 def validate_pod_resources(spec: Json, field: str) -> Causes:
@@ -102,11 +125,15 @@ def validate_pod_resources(spec: Json, field: str) -> Causes:
         text = "claims may not be set for Resources at pod-level"
         yield checks.forbidden(f"{field}.claims", text)
     yield from _validate_amounts(resources, field, is_pod=True)
-    claims = {name for each in trees.items(spec, "resourceClaims") if (name := each.get("name"))}
+    claims = {claim["name"] for claim in trees.items(spec, "resourceClaims") if claim.get("name")}
     yield from _validate_claims(resources, f"{field}.claims", claims)
-    yield from _validate_total(resources, "requests", _total(spec, "requests"), field)
-    huge = {name: amount for name, amount in _total(spec, "limits").items() if _is_hugepages(name)}
-    yield from _validate_total(resources, "limits", huge, field)
+    yield from _validate_total(resources, "requests", _total_amounts(spec, "requests"), field)
+    hugepage_limits = {
+        name: amount
+        for name, amount in _total_amounts(spec, "limits").items()
+        if _is_hugepages(name)
+    }
+    yield from _validate_total(resources, "limits", hugepage_limits, field)
     limits = trees.members(resources, "limits")
     for path, container in trees.indexed(spec, "containers", f"{field}."):
         for name, limit in trees.members(container, "resources.limits").items():
@@ -125,11 +152,8 @@ def validate_resize_policy(container: Json, field: str, restart_policy: str) -> 
         if name in seen:
             yield checks.duplicate(f"{field}[{index}]", name)
         seen.add(name)
-        for value, supported in ((name, _COMPUTE), (restart, _RESTARTS)):
-            if not value:
-                yield checks.required(field)
-            elif value not in supported:
-                yield checks.not_supported(field, value, supported)
+        yield from checks.required_one_of(field, name, _COMPUTE)
+        yield from checks.required_one_of(field, restart, _RESTARTS)
         if restart_policy == "Never" and restart != "NotRequired":
             text = "must be 'NotRequired' when pod `restartPolicy` is 'Never'"
             yield checks.invalid(field, restart, text)
@@ -180,7 +204,7 @@ def is_extended(name: str) -> bool:
 def _validate_amounts(resources: Json, field: str, *, is_pod: bool) -> Causes:
     limits = trees.members(resources, "limits")
     requests = trees.members(resources, "requests")
-    if _is_plainly_valid(limits, requests):
+    if _is_plainly_valid(limits, requests):  # a fast path for the usual case
         return
     for name, amount in limits.items():
         yield from _validate_amount(name, str(amount), f"{field}.limits[{name}]", is_pod=is_pod)
@@ -224,7 +248,7 @@ def _validate_against_limit(
 def _validate_amount(name: str, amount: str, field: str, *, is_pod: bool) -> Causes:
     yield from _validate_name(name, field, is_pod=is_pod)
     yield from validate_quantity(name, amount, field)
-    if _is_hugepages(name) and not _is_divisible(name, quantity.parse(amount)):
+    if _is_hugepages(name) and not _is_whole_pages(name, quantity.parse(amount)):
         text = f"{amount} is not positive integer multiple of {name}"
         yield checks.invalid(field, amount, text)
 
@@ -241,9 +265,9 @@ def _validate_name(name: str, field: str, *, is_pod: bool) -> Causes:
     problems = _name_problems(name)
     if is_pod:
         if not problems and not (name in _COMPUTE or _is_hugepages(name)):
-            yield checks.not_supported(field, name, _OF_PODS)
+            yield checks.not_supported(field, name, _POD_RESOURCES)
     elif "/" not in name:
-        if name not in _OF_CONTAINERS and not _is_hugepages(name):
+        if name not in _CONTAINER_RESOURCES and not _is_hugepages(name):
             problems.append("must be a standard resource for containers")
     elif not is_native(name) and not is_extended(name):
         problems.append("doesn't follow extended resource name standard")
@@ -251,12 +275,14 @@ def _validate_name(name: str, field: str, *, is_pod: bool) -> Causes:
         yield checks.invalid(field, name, problem)
 
 
-def _is_divisible(name: str, amount: Decimal) -> bool:
+def _is_whole_pages(name: str, amount: Decimal) -> bool:
+    """Return whether an amount of `hugepages-SIZE` is a whole number of pages."""
     try:
         size = quantity.parse(name.removeprefix(HUGEPAGES))
     except ValueError:
         return False
-    return size > 0 and not size % 1 and not quantity.value(str(amount)) % size
+    is_valid_size = size > 0 and size % 1 == 0
+    return is_valid_size and quantity.value(str(amount)) % size == 0
 
 
 def _validate_claims(resources: Json, field: str, claims: Collection[str]) -> Causes:
@@ -276,7 +302,7 @@ def _validate_claims(resources: Json, field: str, claims: Collection[str]) -> Ca
                 yield from checks.named(f"{path}.request", request, names.dns1123_label)
             if key in seen:
                 yield checks.duplicate(path, key)
-            elif not request and any(each.startswith(f"{name}/") for each in seen):
+            elif not request and any(seen_key.startswith(f"{name}/") for seen_key in seen):
                 yield checks.duplicate(path, name)
             seen.add(key)
         if name not in claims:
@@ -296,21 +322,25 @@ def _validate_total(
             yield checks.invalid(f"{field}.{kind}[{name}]", str(pod_level[name]), text)
 
 
-def _total(spec: Json, kind: str) -> dict[str, Decimal]:
-    """Return the aggregate of the containers' resources: the peak over those that run together."""
+def _total_amounts(spec: Json, kind: str) -> dict[str, Decimal]:
+    """Return the containers' total requests or limits: the peak over those that run together.
+
+    Init containers run one by one, each beside the sidecars that started before it. Then the
+    regular containers run beside all sidecars.
+    """
     running: dict[str, Decimal] = {}
     peak: dict[str, Decimal] = {}
     for container in trees.items(spec, "initContainers"):
         amounts = _amounts_of(container, kind)
         if container.get("restartPolicy") == "Always":
-            _add(running, amounts)
+            _add_amounts(running, amounts)
             amounts = {}
         concurrent = dict(running)
-        _add(concurrent, amounts)
+        _add_amounts(concurrent, amounts)
         for name, amount in concurrent.items():
             peak[name] = max(peak.get(name, amount), amount)
     for container in trees.items(spec, "containers"):
-        _add(running, _amounts_of(container, kind))
+        _add_amounts(running, _amounts_of(container, kind))
     for name, amount in running.items():
         peak[name] = max(peak.get(name, amount), amount)
     return peak
@@ -321,6 +351,6 @@ def _amounts_of(container: Json, kind: str) -> dict[str, Decimal]:
     return {name: quantity.parse(amount) for name, amount in quantities.items()}
 
 
-def _add(total: dict[str, Decimal], amounts: Mapping[str, Decimal]) -> None:
+def _add_amounts(total: dict[str, Decimal], amounts: Mapping[str, Decimal]) -> None:
     for name, amount in amounts.items():
         total[name] = total.get(name, Decimal(0)) + amount

@@ -28,7 +28,7 @@ TAINTS_MAX: Final = 16
 
 _NODE_SELECTIONS: Final = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
 _DEVICE_NODE_SELECTIONS: Final = ("nodeName", "nodeSelector", "allNodes")
-_VERSION: Final = re.compile(
+_SEMVER: Final = re.compile(
     r"(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?"
     r"(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?"
 )
@@ -74,39 +74,41 @@ class ResourceSlices(Strategy):
         if generation < 0:
             detail = "must be greater than or equal to zero"
             yield checks.invalid("spec.pool.generation", generation, detail)
-        yield from _node_selection(spec)
+        yield from _validate_node_selection(spec)
         devices = trees.items(spec, "devices")
         yield from device_amounts.counter_sets(
             "spec.sharedCounters", trees.items(spec, "sharedCounters")
         )
         if devices and spec.get("sharedCounters"):
             yield checks.invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed")
-        is_special = any(each.get("taints") or each.get("consumesCounters") for each in devices)
-        yield from device_rules.each(
+        has_lower_limit = any(
+            device.get("taints") or device.get("consumesCounters") for device in devices
+        )
+        yield from device_rules.validate_list(
             "spec.devices",
             devices,
-            partial(_device, per_device=bool(spec.get("perDeviceNodeSelection"))),
+            partial(_validate_device, per_device=bool(spec.get("perDeviceNodeSelection"))),
             key="name",
-            items_max=SPECIAL_DEVICES_MAX if is_special else DEVICES_MAX,
+            items_max=SPECIAL_DEVICES_MAX if has_lower_limit else DEVICES_MAX,
         )
 
     def validate_create(self, obj: Json) -> Causes:
-        yield from _node_selectors(obj)
+        yield from _validate_node_selectors(obj)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The pool name, driver and nodeName are immutable."""
         for path in ("spec.pool.name", "spec.driver", "spec.nodeName"):
             yield from checks.immutable(path, trees.at(new, path), trees.at(old, path))
-        yield from checks.introduced(_node_selectors, new, old)
+        yield from checks.newly_invalid(_validate_node_selectors, new, old)
 
 
-def _node_selectors(obj: Json) -> Causes:
+def _validate_node_selectors(obj: Json) -> Causes:
     for path, part in (("spec", obj.get("spec")), *trees.indexed(obj, "spec.devices")):
         if (selector := trees.at(part, "nodeSelector")) is not None:
             yield from validate_node_selector(selector, f"{path}.nodeSelector")
 
 
-def _node_selection(spec: Json) -> Causes:
+def _validate_node_selection(spec: Json) -> Causes:
     if spec.get("nodeName"):
         yield from checks.named("spec.nodeName", spec["nodeName"], names.dns1123_subdomain)
     elif spec.get("nodeName") == "":
@@ -119,8 +121,9 @@ def _node_selection(spec: Json) -> Causes:
     if spec.get("nodeSelector") is not None and len(terms) != 1:
         field = "spec.nodeSelector.nodeSelectorTerms"
         yield checks.invalid(field, terms, "must have exactly one node selector term")
-    set_fields = [f"`{key}`" for key in _NODE_SELECTIONS if spec.get(key) or spec.get(key) == {}]
-    detail = f"exactly one of {', '.join(f'`{key}`' for key in _NODE_SELECTIONS)} is required"
+    set_fields = _fields_that_are_set(spec, _NODE_SELECTIONS)
+    choices = ", ".join(f"`{key}`" for key in _NODE_SELECTIONS)
+    detail = f"exactly one of {choices} is required"
     if not set_fields:
         yield checks.required("spec", detail)
     elif len(set_fields) > 1:
@@ -128,7 +131,13 @@ def _node_selection(spec: Json) -> Causes:
         yield checks.invalid("spec", value, f"{detail}, but multiple fields are set")
 
 
-def _device(path: str, device: Json, *, per_device: bool) -> Causes:
+def _fields_that_are_set(part: Json, keys: tuple[str, ...]) -> list[str]:
+    """Return the keys that are set, in backticks for messages. An empty object counts as set."""
+    return [f"`{key}`" for key in keys if part.get(key) or part.get(key) == {}]
+
+
+def _validate_device(path: str, device: Json, *, per_device: bool) -> Causes:
+    """Validate a device. `per_device` is the ResourceSlice's perDeviceNodeSelection."""
     yield from checks.named(f"{path}.name", device.get("name"), names.dns1123_label)
     attributes = trees.members(device, "attributes")
     capacity = trees.members(device, "capacity")
@@ -137,31 +146,29 @@ def _device(path: str, device: Json, *, per_device: bool) -> Causes:
         detail = f"the total number of attributes and capacities must not exceed {ATTRIBUTES_MAX}"
         yield checks.invalid(path, total, detail)
     for name, value in attributes.items():
-        yield from device_rules.qualified(f"{path}.attributes", name)
-        yield from _attribute(f"{path}.attributes[{name}]", value)
+        yield from device_rules.qualified_name(f"{path}.attributes", name)
+        yield from _validate_attribute(f"{path}.attributes[{name}]", value)
     is_shared = bool(device.get("allowMultipleAllocations"))
     for name, value in capacity.items():
-        yield from device_rules.qualified(f"{path}.capacity", name)
+        yield from device_rules.qualified_name(f"{path}.capacity", name)
         yield from device_amounts.capacity(f"{path}.capacity[{name}]", value, is_shared=is_shared)
     taints = trees.items(device, "taints")
-    yield from device_rules.each(f"{path}.taints", taints, device_rules.taint, items_max=TAINTS_MAX)
+    yield from device_rules.validate_list(
+        f"{path}.taints", taints, device_rules.taint, items_max=TAINTS_MAX
+    )
     consumed = trees.items(device, "consumesCounters")
     yield from device_amounts.consumptions(f"{path}.consumesCounters", consumed)
-    yield from device_rules.bindings(path, device)
-    set_fields = [
-        f"`{key}`" for key in _DEVICE_NODE_SELECTIONS if device.get(key) or device.get(key) == {}
-    ]
+    yield from device_rules.binding_conditions(path, device)
+    set_fields = _fields_that_are_set(device, _DEVICE_NODE_SELECTIONS)
     if per_device and len(set_fields) != 1:
         detail = (
             "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when "
             "`perDeviceNodeSelection` is set to true in the ResourceSlice spec"
         )
-        fields_text = f"{{{', '.join(set_fields)}}}"
-        yield (
-            checks.invalid(path, fields_text, detail)
-            if set_fields
-            else checks.required(path, detail)
-        )
+        if set_fields:
+            yield checks.invalid(path, f"{{{', '.join(set_fields)}}}", detail)
+        else:
+            yield checks.required(path, detail)
     elif not per_device and device.keys() & _DEVICE_NODE_SELECTIONS:
         yield checks.invalid(
             path,
@@ -171,12 +178,12 @@ def _device(path: str, device: Json, *, per_device: bool) -> Causes:
         )
 
 
-def _attribute(field: str, value: Mapping[str, Any]) -> Causes:
+def _validate_attribute(field: str, value: Mapping[str, Any]) -> Causes:
     for key in ("string", "version"):
         text = value.get(key)
         if text is None:
             continue
-        if key == "version" and not _VERSION.fullmatch(text):
+        if key == "version" and not _SEMVER.fullmatch(text):
             detail = "must be a string compatible with semver.org spec 2.0.0"
             yield checks.invalid(f"{field}.version", text, detail)
         yield from checks.at_most_bytes(f"{field}.{key}", text, ATTRIBUTE_BYTES_MAX)

@@ -1,6 +1,12 @@
-"""The API server's part in automatic rollback: it validates the settings and guards the state.
+"""The API server's part in automatic rollback, a feature that Kubernetes does not have.
 
-It also tells the controller what clients mean by their writes, which may change nothing.
+When a rollout fails, the controller rejects its pod template and restores the last good one. It
+keeps its record, "the state", in an annotation of the workload;
+`pybernetes.contracts.auto_rollback` defines it.
+
+The API server validates the annotations that configure the feature, and keeps clients from
+overwriting the state. It also records clients' writes in the state, because the controller could
+not otherwise see a write that changes nothing.
 """
 
 from collections.abc import Iterator
@@ -52,14 +58,15 @@ class Workloads(Strategy):
         return rollback_ownership.without_unnamed(type_, merged, old, patch, manager)
 
     def after_update(self, type_: Type, new: Json, old: Json, writer: Manager) -> None:
-        """Hand a rollback's fields over to the user; note a client's write in the state."""
+        """After a rollback, return its fields to the user's manager. Record any other write."""
         if writer.subresource == "status" or STATE not in trees.annotations_of(old):
             return
         if writer.name == auto_rollback.MANAGER:
             rollback_ownership.hand_over(type_, new, old, writer)
             return
-        before = auto_rollback.state_of(trees.annotations_of(old))
-        if (state := _after_client_write(before, new, old, writer)) != before:
+        old_state = auto_rollback.state_of(trees.annotations_of(old))
+        state = _after_client_write(old_state, new, old, writer)
+        if state != old_state:
             new["metadata"]["annotations"][STATE] = state.encode()
             new["metadata"]["generation"] = trees.count(old, "metadata.generation") + 1
 
@@ -86,7 +93,9 @@ def warnings(obj: Json) -> Iterator[str]:
         return
     state = auto_rollback.state_of(annotations)
     last = state.last
-    if last and last.at and state.backoff and not state.candidate and _is_rejected(state, obj):
+    if not last or not last.at:
+        return
+    if state.backoff and not state.candidate and _is_rejected(state, obj):
         yield (
             "spec.template: this template was rolled back more than once, and is not tried before "
             f"{timestamps.format(last.at + state.backoff)}; `kubectl rollout restart` does not wait"
@@ -94,28 +103,29 @@ def warnings(obj: Json) -> Iterator[str]:
 
 
 def _after_client_write(state: State, new: Json, old: Json, writer: Manager) -> State:
-    """Return the state after a client's write. A change of it starts a new generation.
-
-    `helm rollback` and a reverted commit apply the template that is already restored. That ends the
-    rejection, and they must not be told that they have failed. An HPA may scale at any time.
-    """
-    if (last := state.last) is None:
+    """Return the state after a client's write, which usually acknowledges the last rollback."""
+    last = state.last
+    if last is None:
         return state
-    before = trees.members(old, "spec")
-    after = trees.members(new, "spec")
-    is_changed = before.get("template") != after.get("template")
-    is_named = is_changed or rollback_ownership.names_containers(new, writer)
-    if is_named and not _is_rejected(state, new):
+    old_spec = trees.members(old, "spec")
+    new_spec = trees.members(new, "spec")
+    changes_template = old_spec.get("template") != new_spec.get("template")
+    writes_template = changes_template or rollback_ownership.names_containers(new, writer)
+    if writes_template and not _is_rejected(state, new):
+        # Asking for another template ends the rejection, even if it is the one that is already
+        # restored: `helm rollback` and a reverted commit must not be told that they have failed.
         return replace(state, rejected=(), last=replace(last, acknowledged=True, generation=0))
-    if last.generation == trees.count(old, "metadata.generation") and not is_changed:
-        generation = trees.count(new, "metadata.generation")  # the rewrite of the spec is still due
+    if last.generation == trees.count(old, "metadata.generation") and not changes_template:
+        # The controller has yet to rewrite the spec, which it may only do in `last.generation`.
+        generation = trees.count(new, "metadata.generation")
         return replace(state, last=replace(last, generation=generation))
-    if not is_changed and before.get("replicas") != after.get("replicas"):
-        return state
+    if not changes_template and old_spec.get("replicas") != new_spec.get("replicas"):
+        return state  # an HPA may scale at any time, so this acknowledges nothing
     return replace(state, last=replace(last, acknowledged=True))
 
 
 def _is_rejected(state: State, obj: Json) -> bool:
+    """Return whether a workload has the pod template that was rolled back."""
     from pybernetes.api.core_v1 import PodTemplateSpec  # nothing else here needs the types
 
     return state.rejects(msgspec.convert(trees.members(obj, "spec.template"), PodTemplateSpec))

@@ -29,7 +29,7 @@ class RuntimeClasses(Strategy):
         yield from checks.named("handler", obj.get("handler"), names.dns1123_label)
         if obj.get("overhead") is not None:
             limits = trees.members(obj, "overhead.podFixed")
-            yield from validate_resources({"limits": limits}, "overhead", ())
+            yield from validate_resources({"limits": limits}, "overhead", claims=())
         yield from checks.labels(
             "scheduling.nodeSelector", trees.members(obj, "scheduling.nodeSelector")
         )
@@ -38,7 +38,7 @@ class RuntimeClasses(Strategy):
             yield from validate_toleration(toleration, path)
         seen: list[Json] = []
         for index, toleration in enumerate(tolerations):
-            value = checks.internal(
+            value = checks.with_go_names(
                 toleration, Key="key", Operator="operator", Value="value", Effect="effect"
             )
             if value in seen:

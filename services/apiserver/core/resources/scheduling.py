@@ -66,7 +66,10 @@ def validate_node_selector(selector: Json, field: str) -> Causes:
 def validate_topology_spread(spec: Json, field: str) -> Causes:
     """Validate a pod's topologySpreadConstraints."""
     constraints = trees.items(spec, "topologySpreadConstraints")
-    kinds = [(each.get("topologyKey"), each.get("whenUnsatisfiable")) for each in constraints]
+    identities = [
+        (constraint.get("topologyKey"), constraint.get("whenUnsatisfiable"))
+        for constraint in constraints
+    ]
     for index, constraint in enumerate(constraints):
         path = f"{field}.topologySpreadConstraints[{index}]"
         yield from checks.positive(f"{path}.maxSkew", constraint.get("maxSkew", 0))
@@ -75,13 +78,13 @@ def validate_topology_spread(spec: Json, field: str) -> Causes:
         action = constraint.get("whenUnsatisfiable") or ""
         if action not in _ACTIONS:
             yield checks.not_supported(f"{path}.whenUnsatisfiable", action, _ACTIONS)
-        if kinds[index] in kinds[index + 1 :]:
+        if identities[index] in identities[index + 1 :]:
             value = f"{{{constraint.get('topologyKey') or ''}, {action}}}"
             yield checks.duplicate(f"{path}.{{topologyKey, whenUnsatisfiable}}", value)
         if (min_domains := constraint.get("minDomains")) is not None:
             yield from checks.positive(f"{path}.minDomains", min_domains)
-            if action != _ACTIONS[0]:
-                text = f"can only use minDomains if whenUnsatisfiable={_ACTIONS[0]}, not {action}"
+            if action != "DoNotSchedule":
+                text = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}"
                 yield checks.invalid(f"{path}.minDomains", min_domains, text)
         for key in ("nodeAffinityPolicy", "nodeTaintsPolicy"):
             if constraint.get(key) is not None and constraint[key] not in _INCLUSIONS:
@@ -124,7 +127,8 @@ def validate_toleration(toleration: Mapping[str, Any], field: str) -> Causes:
             text = "value must be empty when `operator` is 'Exists'"
             yield checks.invalid(f"{field}.operator", value, text)
     else:
-        # behind an alpha feature gate
+        # Lt and Gt are behind an alpha feature gate. They are rejected, and yet the error lists
+        # them as supported.
         comparisons = _COMPARISONS if operator in _COMPARISONS else ()
         yield checks.not_supported(f"{field}.operator", operator, ("Equal", "Exists", *comparisons))
     yield from checks.one_of(f"{field}.effect", effect, TAINT_EFFECTS)
@@ -146,7 +150,9 @@ def merge_label_keys(spec: Json, labels: Mapping[str, str], release: Release) ->
     for constraint in trees.items(spec, "topologySpreadConstraints"):
         if not release.disables("MatchLabelKeysInPodTopologySpreadSelectorMerge"):
             _merge_keys(constraint, labels)
-    for kind in ("podAffinity", "podAntiAffinity") if spec.get("affinity") else ():
+    if not spec.get("affinity"):
+        return
+    for kind in ("podAffinity", "podAntiAffinity"):
         pod_affinity = trees.members(spec, f"affinity.{kind}")
         for term in trees.items(pod_affinity, REQUIRED):
             _merge_keys(term, labels)
@@ -185,8 +191,9 @@ def _validate_node_term(term: Json, field: str, *, is_strict: bool) -> Causes:
         else:
             yield from checks.label_operator(path, expression)
         yield from checks.named(f"{path}.key", expression.get("key"), names.qualified_name)
-        for index, value in enumerate(values if is_strict else ()):
-            yield from checks.named(f"{path}.values[{index}]", value, names.label_value)
+        if is_strict:
+            for index, value in enumerate(values):
+                yield from checks.named(f"{path}.values[{index}]", value, names.label_value)
     for path, expression in trees.indexed(term, "matchFields", f"{field}."):
         yield from _validate_node_field(expression, path)
 
@@ -220,19 +227,23 @@ def _validate_pod_term(term: Json, field: str) -> Causes:
 def _validate_label_keys(term: Json, field: str) -> Causes:
     """Validate matchLabelKeys and mismatchLabelKeys, which must not overlap with the selector."""
     selector = term.get("labelSelector")
-    match, mismatch = (trees.items(term, key) for key in ("matchLabelKeys", "mismatchLabelKeys"))
-    for list_name, keys in (("matchLabelKeys", match), ("mismatchLabelKeys", mismatch)):
+    match_keys = trees.items(term, "matchLabelKeys")
+    mismatch_keys = trees.items(term, "mismatchLabelKeys")
+    for list_name, keys in (("matchLabelKeys", match_keys), ("mismatchLabelKeys", mismatch_keys)):
         if keys and selector is None:
             yield checks.forbidden(f"{field}.{list_name}", _NO_SELECTOR)
             continue
         for index, key in enumerate(keys):
             yield from checks.named(f"{field}.{list_name}[{index}]", key, names.qualified_name)
-    for key in _repeated_keys(selector) if match else ():
-        if key in match:
+    if not match_keys:
+        return
+    # `merge_label_keys` itself adds each key to a pod's selector, so only a repetition is an error.
+    for key in _repeated_keys(selector):
+        if key in match_keys:
             text = "exists in both matchLabelKeys and labelSelector"
-            yield checks.invalid(f"{field}[{match.index(key)}]", key, text)
-    for index, key in enumerate(match):
-        if key in mismatch:
+            yield checks.invalid(f"{field}[{match_keys.index(key)}]", key, text)
+    for index, key in enumerate(match_keys):
+        if key in mismatch_keys:
             text = "exists in both matchLabelKeys and mismatchLabelKeys"
             yield checks.invalid(f"{field}.matchLabelKeys[{index}]", key, text)
 

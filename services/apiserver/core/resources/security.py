@@ -13,10 +13,8 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from ..rules import checks
 from ..rules.checks import Causes
+from .container_lists import CONTAINER_LISTS, containers_with_paths
 from .windows import validate_windows_options
-
-CONTAINER_LISTS = ("initContainers", "containers", "ephemeralContainers")
-"""A pod's container lists, in validation order."""
 
 _ID_MAX = 2**31 - 1
 _PROFILE_LENGTH_MAX = 4095  # PATH_MAX without the terminating NUL
@@ -30,7 +28,7 @@ _HOST_USERS_FALSE = "when `hostUsers` is false"
 _NOT_WINDOWS = "cannot be set for a windows pod"
 _NOT_LINUX = "windows options cannot be set for a linux pod"
 
-_POD_NOT_WINDOWS = (
+_LINUX_ONLY_POD_FIELDS = (
     "securityContext.appArmorProfile",
     "securityContext.seLinuxOptions",
     "hostUsers",
@@ -48,7 +46,8 @@ _POD_NOT_WINDOWS = (
     "securityContext.seLinuxChangePolicy",
 )
 _SET_IF_TRUE = frozenset({"hostPID", "hostIPC", "securityContext.sysctls"})
-_CONTAINER_NOT_WINDOWS = (
+"""Fields that only count as set if they are true or not empty."""
+_LINUX_ONLY_CONTAINER_FIELDS = (
     "appArmorProfile",
     "seLinuxOptions",
     "seccompProfile",
@@ -114,8 +113,8 @@ def validate_pod_security(spec: Json, field: str) -> Causes:
 
 def validate_isolation(spec: Json, field: str) -> Causes:
     """Validate the constraints of HostProcess containers and of `hostUsers: false`."""
-    holders = (spec, *(each for name in CONTAINER_LISTS for each in spec.get(name) or ()))
-    if any("windowsOptions" in (each.get("securityContext") or ()) for each in holders):
+    containers = (container for name in CONTAINER_LISTS for container in spec.get(name) or ())
+    if any("windowsOptions" in (part.get("securityContext") or ()) for part in (spec, *containers)):
         yield from _validate_host_process(spec, field)
     if has_host_users(spec):
         return
@@ -126,10 +125,9 @@ def validate_isolation(spec: Json, field: str) -> Causes:
     ):
         if spec.get(key):
             yield checks.forbidden(f"{field}.{field_name}", _HOST_USERS_FALSE)
-    for list_name in CONTAINER_LISTS:
-        for path, container in trees.indexed(spec, list_name, f"{field}."):
-            if container.get("volumeDevices"):
-                yield checks.forbidden(f"{path}.volumeDevices", _HOST_USERS_FALSE)
+    for path, container in containers_with_paths(spec, field):
+        if container.get("volumeDevices"):
+            yield checks.forbidden(f"{path}.volumeDevices", _HOST_USERS_FALSE)
 
 
 def validate_os(spec: Json, field: str) -> Causes:
@@ -144,16 +142,17 @@ def validate_os(spec: Json, field: str) -> Causes:
     elif system == "linux":
         if trees.at(spec, "securityContext.windowsOptions") is not None:
             yield checks.forbidden(f"{field}.securityContext.windowsOptions", _NOT_LINUX)
-        for path, context in _contexts(spec, field):
+        for path, context in _container_contexts(spec, field):
             if context.get("windowsOptions") is not None:
                 yield checks.forbidden(f"{path}.windowsOptions", _NOT_LINUX)
     else:
-        for key in _POD_NOT_WINDOWS:
+        for key in _LINUX_ONLY_POD_FIELDS:
             value = trees.at(spec, key)
-            if value if key in _SET_IF_TRUE else value is not None:
+            is_set = bool(value) if key in _SET_IF_TRUE else value is not None
+            if is_set:
                 yield checks.forbidden(f"{field}.{key}", _NOT_WINDOWS)
-        for path, context in _contexts(spec, field):
-            for key in _CONTAINER_NOT_WINDOWS:
+        for path, context in _container_contexts(spec, field):
+            for key in _LINUX_ONLY_CONTAINER_FIELDS:
                 if context.get(key) is not None:
                     yield checks.forbidden(f"{path}.{key}", _NOT_WINDOWS)
 
@@ -169,10 +168,9 @@ def validate_reported_user(user: Json, field: str) -> Causes:
             yield from checks.within(f"{field}.user.linux.{path}", number, 0, _ID_MAX)
 
 
-def _contexts(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
-    for list_name in CONTAINER_LISTS:
-        for path, container in trees.indexed(spec, list_name, f"{field}."):
-            yield f"{path}.securityContext", trees.members(container, "securityContext")
+def _container_contexts(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
+    for path, container in containers_with_paths(spec, field):
+        yield f"{path}.securityContext", trees.members(container, "securityContext")
 
 
 def _validate_ids(context: Json, field: str, *keys: str) -> Causes:
@@ -249,11 +247,9 @@ def _validate_sysctls(spec: Json, context: Json, field: str) -> Causes:
 
 
 def _shared_namespace(spec: Json, sysctl: str) -> str:
-    """Return hostNetwork or hostIPC if the pod shares the sysctl's namespace with the host,
-    or "".
-    """
-    first = min((at for at in map(sysctl.find, "./") if at >= 0), default=-1)
-    if first >= 0 and sysctl[first] == "/":
+    """Return hostNetwork or hostIPC if that shares the sysctl's namespace with the host, or ""."""
+    # If the first separator is a slash, slashes and dots have swapped their roles.
+    if "/" in sysctl.partition(".")[0]:
         sysctl = sysctl.translate({ord("/"): ".", ord("."): "/"})
     if spec.get("hostNetwork") and sysctl.startswith("net."):
         return "hostNetwork"
@@ -264,18 +260,18 @@ def _shared_namespace(spec: Json, sysctl: str) -> str:
 def _validate_host_process(spec: Json, field: str) -> Causes:
     key = "windowsOptions.hostProcess"
     pod_value = trees.at(spec, f"securityContext.{key}")
-    are_host: list[bool] = []
-    for path, context in _contexts(spec, field):
+    are_host_processes: list[bool] = []
+    for path, context in _container_contexts(spec, field):
         container_value = trees.at(context, key)
         if None not in (pod_value, container_value) and pod_value != container_value:
             text = "pod hostProcess value must be identical if both are specified, was "
             yield checks.invalid(
                 f"{path}.{key}", container_value, text + ("true" if pod_value else "false")
             )
-        are_host.append(bool(pod_value if container_value is None else container_value))
-    if not any(are_host):
+        are_host_processes.append(bool(pod_value if container_value is None else container_value))
+    if not any(are_host_processes):
         return
-    if not all(are_host):
+    if not all(are_host_processes):
         text = "If pod contains any hostProcess containers then all containers must be HostProcess "
         yield checks.invalid(field, "", text + "containers")
     if not spec.get("hostNetwork"):

@@ -13,67 +13,83 @@ from ..rules.checks import Causes
 from .service_rules import FAMILIES, is_headless, type_of, validate_addresses
 
 _POLICY = "spec.ipFamilyPolicy"
-_LISTS = {"clusterIPs": ("cluster IP", "cluster IPs"), "ipFamilies": ("IP family", "IP families")}
+_DUAL_STACK_FIELDS = {
+    "clusterIPs": ("cluster IP", "cluster IPs"),
+    "ipFamilies": ("IP family", "IP families"),
+}
+"""The fields with a value for each IP family, and their singular and plural in error messages."""
 
 
 def default(service: Json, old: Json, configured: Sequence[str]) -> Causes:
-    """Default in place, and yield what the cluster cannot provide. `old` is empty for a create.
+    """Default a Service's IP families in place, and yield errors for what the cluster lacks.
 
-    An update that changes none of these fields passes, whatever the cluster's families are now.
+    `configured` are the cluster's families, the primary one first. `old` is empty for a create. An
+    update that changes none of these fields passes, even if the cluster's families have changed.
     """
     spec = trees.ensure(service, "spec")
     before = trees.members(old, "spec")
-    if type_of(service) == "ExternalName" or (old and _request(service) == _request(old)):
+    if type_of(service) == "ExternalName" or (
+        old and _family_settings(service) == _family_settings(old)
+    ):
         return
-    has_any_family = is_headless(service) and not spec.get("selector")
-    usual = "RequireDualStack" if has_any_family else "SingleStack"
-    policy = spec.setdefault("ipFamilyPolicy", usual)
-    if causes := [*validate_addresses(spec)] or [
-        *_apply_policy(spec, before),
-        *_infer(spec, configured),
-    ]:
+    # Such a Service gets no addresses from the cluster, so it is not bound to its families.
+    allows_any_family = is_headless(service) and not spec.get("selector")
+    default_policy = "RequireDualStack" if allows_any_family else "SingleStack"
+    policy = spec.setdefault("ipFamilyPolicy", default_policy)
+    causes = list(validate_addresses(spec))
+    if not causes:
+        causes += _apply_policy(spec, before)
+        causes += _infer_families(spec, configured)
+    if causes:
         yield from causes
         return
-    available = (*configured, *FAMILIES) if has_any_family else configured
+    available = (*configured, *FAMILIES) if allows_any_family else configured
     if policy == "RequireDualStack" and len(available) == 1:
         text = "this cluster is not configured for dual-stack services"
         yield checks.invalid(_POLICY, policy, text)
     for path, family in trees.indexed(spec, "ipFamilies", "spec."):
         if family not in available:
             yield checks.invalid(path, family, "not configured on this cluster")
+    # The requested families come first, then the other available ones.
     families = [*dict.fromkeys((*trees.items(spec, "ipFamilies"), *available))]
     spec["ipFamilies"] = families[:1] if policy == "SingleStack" else families
 
 
-def _request(service: Json) -> tuple[object, ...]:
+def _family_settings(service: Json) -> tuple[object, ...]:
+    """Return all that decides a Service's IP families, to tell whether an update changes it."""
     spec = trees.members(service, "spec")
-    values = map(spec.get, ("type", "ipFamilyPolicy", "clusterIP", *_LISTS))
-    is_preferred = spec.get("ipFamilyPolicy") == "PreferDualStack"
-    return (*values, is_preferred or not is_headless(service) or bool(spec.get("selector")))
+    values = map(spec.get, ("type", "ipFamilyPolicy", "clusterIP", *_DUAL_STACK_FIELDS))
+    prefers_dual_stack = spec.get("ipFamilyPolicy") == "PreferDualStack"
+    allows_any_family = is_headless(service) and not spec.get("selector")
+    return (*values, allows_any_family and not prefers_dual_stack)
 
 
 def _apply_policy(spec: Json, before: Json) -> Causes:
-    """SingleStack releases the secondary values, and nothing else does."""
+    """Make clusterIPs and ipFamilies fit the policy, in place, or yield an error.
+
+    Only a change to SingleStack releases the secondary cluster IP and IP family.
+    """
     policy = spec["ipFamilyPolicy"]
-    for key, (one, several) in _LISTS.items():
+    for key, (singular, plural) in _DUAL_STACK_FIELDS.items():
         values = trees.items(spec, key)
         old_values = trees.items(before, key)
         if policy != "SingleStack":
             if 0 < len(values) < len(old_values):
-                text = f"must be 'SingleStack' to release the secondary {one}"
+                text = f"must be 'SingleStack' to release the secondary {singular}"
                 yield checks.invalid(_POLICY, policy, text)
         elif values and values == old_values:
             spec[key] = values[:1]
         elif len(values) > 1:
-            text = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {several}"
+            text = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {plural}"
             yield checks.invalid(_POLICY, policy, f"{text} are specified")
 
 
-def _infer(spec: Json, configured: Sequence[str]) -> Causes:
-    """Add the families of the requested addresses."""
+def _infer_families(spec: Json, configured: Sequence[str]) -> Causes:
+    """Add the families of the requested cluster IPs to ipFamilies, if the cluster has them."""
     addresses = trees.items(spec, "clusterIPs")
     for index, family in enumerate(filter(None, map(ips.family, addresses))):
-        if index < len(families := trees.items(spec, "ipFamilies")):
+        families = trees.items(spec, "ipFamilies")
+        if index < len(families):
             continue
         if family in configured:
             spec["ipFamilies"] = [*families, family]

@@ -57,11 +57,11 @@ def has_health_port(service: Json) -> bool:
 def validate_hints(service: Json) -> Causes:
     """Require the old and new topology annotations to agree if both are set."""
     annotations = trees.annotations_of(service)
-    old = annotations.get(well_known.TOPOLOGY_HINTS)
-    new = annotations.get(well_known.TOPOLOGY_MODE)
-    if None not in (old, new) and old != new:
+    hints = annotations.get(well_known.TOPOLOGY_HINTS)
+    mode = annotations.get(well_known.TOPOLOGY_MODE)
+    if None not in (hints, mode) and hints != mode:
         text = f"must match annotations[{well_known.TOPOLOGY_HINTS}] when both are specified"
-        yield checks.invalid(f"metadata.annotations[{well_known.TOPOLOGY_MODE}]", new, text)
+        yield checks.invalid(f"metadata.annotations[{well_known.TOPOLOGY_MODE}]", mode, text)
 
 
 def validate_service(service: Json) -> Causes:
@@ -85,7 +85,7 @@ def validate_service(service: Json) -> Causes:
         yield from errors or ips.reachable(path, address)
     yield from checks.one_of("spec.type", kind, TYPES)
     yield from _validate_port_numbers(spec, kind)
-    yield from _validate_ranges(service, kind)
+    yield from _validate_source_ranges(service, kind)
     yield from _validate_balancer(spec, kind)
     yield from _validate_traffic(service)
 
@@ -95,17 +95,17 @@ def validate_service_update(new: Json, old: Json) -> Causes:
     kinds = (type_of(new), type_of(old))
     are_headless = (is_headless(new), is_headless(old))
     if "ExternalName" not in kinds and not any(validate_addresses(trees.members(new, "spec"))):
-        if are_headless != (True, True):
+        if not all(are_headless):
             yield from _validate_dual_stack_update(new, old, "clusterIPs")
         if not any(are_headless):
             yield from _validate_dual_stack_update(new, old, "ipFamilies")
     if kinds == ("LoadBalancer", "LoadBalancer"):
-        after, before = (trees.at(each, "spec.loadBalancerClass") for each in (new, old))
-        if after != before:
-            yield checks.invalid("spec.loadBalancerClass", after, _IMMUTABLE_ONCE_SET)
+        class_name = trees.at(new, "spec.loadBalancerClass")
+        if class_name != trees.at(old, "spec.loadBalancerClass"):
+            yield checks.invalid("spec.loadBalancerClass", class_name, _IMMUTABLE_ONCE_SET)
     if has_health_port(new) and has_health_port(old):
-        after, before = (trees.count(each, "spec.healthCheckNodePort") for each in (new, old))
-        if after != before:
+        port = trees.count(new, "spec.healthCheckNodePort")
+        if port != trees.count(old, "spec.healthCheckNodePort"):
             yield checks.forbidden("spec.healthCheckNodePort", checks.IMMUTABLE)
 
 
@@ -117,7 +117,9 @@ def validate_balancer_status(service: Json) -> Causes:
         yield checks.forbidden(path, "may only be used when `spec.type` is 'LoadBalancer'")
         return
     for field, entry in trees.indexed(service, path):
-        address, mode, host = (entry.get(key) for key in ("ip", "ipMode", "hostname"))
+        address = entry.get("ip")
+        mode = entry.get("ipMode")
+        host = entry.get("hostname")
         if address:
             yield from ips.address(f"{field}.ip", address)
         if address and mode is None:
@@ -150,7 +152,8 @@ def _validate_ports(spec: Json) -> Causes:
             yield from checks.required_name(f"{path}.name", name, names.dns1123_label)
         if name in seen:
             yield checks.duplicate(f"{path}.name", name)
-        seen |= {name} - {""}
+        if name:
+            seen.add(name)
         yield from checks.port(f"{path}.port", number)
         yield from checks.required_one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
         yield from validate_port_reference(port.get("targetPort"), f"{path}.targetPort")
@@ -172,14 +175,14 @@ def _validate_affinity(spec: Json) -> Causes:
 def validate_addresses(spec: Json) -> Causes:
     """Validate the cluster IPs and IP families against each other."""
     field = "spec.clusterIPs"
-    single = spec.get("clusterIP") or ""
+    cluster_ip = spec.get("clusterIP") or ""
     cluster_ips = trees.items(spec, "clusterIPs")
     families = trees.items(spec, "ipFamilies")
-    if single and not cluster_ips:
+    if cluster_ip and not cluster_ips:
         yield checks.required(field)
-    elif single and cluster_ips[0] != single:
+    elif cluster_ip and cluster_ips[0] != cluster_ip:
         yield checks.invalid(field, cluster_ips, "first value must match `clusterIP`")
-    elif cluster_ips and not single:
+    elif cluster_ips and not cluster_ip:
         yield checks.invalid(field, cluster_ips, "must be empty when `clusterIP` is not specified")
     for index, family in enumerate(families):
         if family not in FAMILIES:
@@ -189,7 +192,7 @@ def validate_addresses(spec: Json) -> Causes:
     yield from checks.unset_or_one_of(
         "spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), _FAMILY_POLICIES
     )
-    errors = list(_malformed(cluster_ips, field))
+    errors = list(_validate_cluster_ip_syntax(cluster_ips, field))
     yield from errors
     if len(cluster_ips) > _ADDRESSES_MAX:
         yield checks.invalid(field, cluster_ips, f"may only hold up to {_ADDRESSES_MAX} values")
@@ -204,7 +207,7 @@ def validate_addresses(spec: Json) -> Causes:
             yield checks.invalid(f"{field}[{index}]", address, text)
 
 
-def _malformed(addresses: Sequence[str], field: str) -> Causes:
+def _validate_cluster_ip_syntax(addresses: Sequence[str], field: str) -> Causes:
     for index, address in enumerate(addresses):
         if index or address != HEADLESS:
             yield from ips.address(f"{field}[{index}]", address)
@@ -213,27 +216,38 @@ def _malformed(addresses: Sequence[str], field: str) -> Causes:
 
 
 def _validate_port_numbers(spec: Json, kind: str) -> Causes:
-    seen: set[tuple[Any, Any]] = set()
-    ports = list(trees.indexed(spec, "ports", "spec."))
-    for path, port in ports if kind == "ClusterIP" else ():
-        if port.get("nodePort"):
+    """Forbid node ports in a ClusterIP Service, and duplicate ports or node ports."""
+    ports = trees.indexed(spec, "ports", "spec.")
+    for path, port in ports:
+        if kind == "ClusterIP" and port.get("nodePort"):
             yield checks.forbidden(f"{path}.nodePort", "may not be used when `type` is 'ClusterIP'")
+    seen_node_ports: set[tuple[Any, Any]] = set()
     for path, port in ports:
         key = port.get("protocol"), port.get("nodePort")
-        if key in seen:
+        if key in seen_node_ports:
             yield checks.duplicate(f"{path}.nodePort", port["nodePort"])
         if port.get("nodePort"):
-            seen.add(key)
-    seen.clear()
+            seen_node_ports.add(key)
+    seen_ports: set[tuple[Any, Any]] = set()
     for path, port in ports:
-        key = port.get("protocol"), port.get("port")
-        if key in seen:
-            value = {"Name": "", "Protocol": key[0], "AppProtocol": None, "Port": key[1]}
-            yield checks.duplicate(path, {**value, "TargetPort": 0, "NodePort": 0})
-        seen.add(key)
+        protocol = port.get("protocol")
+        number = port.get("port")
+        if (protocol, number) in seen_ports:
+            # Kubernetes' message shows a Go struct in which only these two fields are set.
+            value = {
+                "Name": "",
+                "Protocol": protocol,
+                "AppProtocol": None,
+                "Port": number,
+                "TargetPort": 0,
+                "NodePort": 0,
+            }
+            yield checks.duplicate(path, value)
+        seen_ports.add((protocol, number))
 
 
-def _validate_ranges(service: Json, kind: str) -> Causes:
+def _validate_source_ranges(service: Json, kind: str) -> Causes:
+    """Validate loadBalancerSourceRanges or, if there are none, the older annotation."""
     field = "spec.LoadBalancerSourceRanges"
     source_ranges = trees.items(service, "spec.loadBalancerSourceRanges")
     annotation = trees.annotations_of(service).get(well_known.SOURCE_RANGES)
@@ -245,21 +259,20 @@ def _validate_ranges(service: Json, kind: str) -> Causes:
         yield checks.forbidden(field, _LOAD_BALANCER_ONLY)
     for index, value in enumerate(source_ranges):
         yield from ips.cidr(f"{field}[{index}]", value.strip())
-    for value in (
-        (annotation or "").split(",") if not source_ranges and (annotation or "").strip() else ()
-    ):
-        yield from ips.cidr(field, value.strip())
+    if not source_ranges and annotation and annotation.strip():
+        for value in annotation.split(","):
+            yield from ips.cidr(field, value.strip())
 
 
 def _validate_balancer(spec: Json, kind: str) -> Causes:
-    class_ = spec.get("loadBalancerClass")
+    class_name = spec.get("loadBalancerClass")
     allocates = "allocateLoadBalancerNodePorts"
     if kind != "LoadBalancer":
         for key in (allocates, "loadBalancerClass"):
             if spec.get(key) is not None:
                 yield checks.forbidden(f"spec.{key}", _LOAD_BALANCER_ONLY)
-    elif class_ is not None:
-        yield from checks.named("spec.loadBalancerClass", class_, names.qualified_name)
+    elif class_name is not None:
+        yield from checks.named("spec.loadBalancerClass", class_name, names.qualified_name)
 
 
 def _validate_traffic(service: Json) -> Causes:
@@ -290,15 +303,15 @@ def _validate_dual_stack_update(
     old: Json,
     key: str,
 ) -> Causes:
-    """Values are immutable, but a secondary one may be added or released."""
+    """Forbid changing clusterIPs or ipFamilies, except to add or release the secondary value."""
     field = f"spec.{key}"
     after = trees.items(new, field)
     before = trees.items(old, field)
     if len(after) == len(before):
         for index, value in enumerate(before):
             if value != after[index]:
-                at = index if key == "clusterIPs" else 0
-                yield checks.invalid(f"{field}[{at}]", after, _IMMUTABLE_ONCE_SET)
+                reported_index = index if key == "clusterIPs" else 0
+                yield checks.invalid(f"{field}[{reported_index}]", after, _IMMUTABLE_ONCE_SET)
         return
     if before and not after and key == "clusterIPs":
         yield checks.invalid(f"{field}[0]", after, "primary clusterIP can not be unset")

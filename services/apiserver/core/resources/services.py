@@ -66,15 +66,15 @@ def health_port(service: Json | None) -> int:
 def external_ip(service: Json) -> str:
     """Return the EXTERNAL-IP column of `kubectl get services`."""
     kind = type_of(service)
-    extra = trees.items(service, "spec.externalIPs")
+    external_ips = trees.items(service, "spec.externalIPs")
     if kind in ("ClusterIP", "NodePort"):
-        return ",".join(extra) or cols.NONE
+        return ",".join(external_ips) or cols.NONE
     if kind == "ExternalName":
         return trees.text(service, "spec.externalName")
     if kind == "LoadBalancer":
         ingress = trees.items(service, "status.loadBalancer.ingress")
         ingress_addresses = {entry.get("ip") or entry.get("hostname") or "" for entry in ingress}
-        return ",".join([*sorted(ingress_addresses - {""}), *extra]) or "<pending>"
+        return ",".join([*sorted(ingress_addresses - {""}), *external_ips]) or "<pending>"
     return cols.UNKNOWN
 
 
@@ -87,7 +87,7 @@ def ports_text(service: Json) -> str:
     return ",".join(texts) or cols.NONE
 
 
-def _cluster_ip(service: Json) -> str:
+def _cluster_ip_cell(service: Json) -> str:
     addresses = trees.items(service, "spec.clusterIPs")
     return addresses[0] if addresses else trees.text(service, "spec.clusterIP") or cols.NONE
 
@@ -104,7 +104,7 @@ class Services(Strategy):
     columns = (
         cols.NAME,
         cols.at("Type", "spec.type"),
-        cols.computed("Cluster-IP", _cluster_ip, "Cluster IP of the Service."),
+        cols.computed("Cluster-IP", _cluster_ip_cell, "Cluster IP of the Service."),
         cols.computed("External-IP", external_ip, "External addresses of the Service."),
         cols.computed("Port(s)", ports_text, "Ports, with their node ports."),
         cols.AGE,
@@ -148,9 +148,7 @@ class Services(Strategy):
         _default_families(obj, {}, ctx)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
-        """Keep allocated values that the update omits; drop fields that the new type does
-        not use.
-        """
+        """Keep allocated values that the update omits; drop fields that the new type lacks."""
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource:
             return
@@ -192,20 +190,20 @@ def _drop_disabled_fields(new: Json, old: Json) -> None:
     """Drop the fields that only the old type used, unless the update changes them."""
     spec = trees.ensure(new, "spec")
     old_spec = trees.members(old, "spec")
-    after = type_of(new)
-    before = type_of(old)
+    new_type = type_of(new)
+    old_type = type_of(old)
     obsolete: list[str] = []
-    if after == "ExternalName" != before:
+    if new_type == "ExternalName" and old_type != "ExternalName":
         if all(spec.get(key) == old_spec.get(key) for key in ("clusterIP", "clusterIPs")):
             obsolete += ["clusterIP", "clusterIPs"]
         obsolete += ["ipFamilies", "ipFamilyPolicy"]
     has_no_new_ports = set(node_ports(new)) <= set(node_ports(old))
-    if before in WITH_NODE_PORTS and after not in WITH_NODE_PORTS and has_no_new_ports:
+    if old_type in WITH_NODE_PORTS and new_type not in WITH_NODE_PORTS and has_no_new_ports:
         for port in trees.items(new, "spec.ports"):
             port.pop("nodePort", None)
     if has_health_port(old) and not has_health_port(new):
         obsolete.append("healthCheckNodePort")
-    if before == "LoadBalancer" != after:
+    if old_type == "LoadBalancer" and new_type != "LoadBalancer":
         obsolete += ["allocateLoadBalancerNodePorts", "loadBalancerClass"]
     if is_externally_accessible(old) and not is_externally_accessible(new):
         obsolete.append("externalTrafficPolicy")
@@ -215,7 +213,10 @@ def _drop_disabled_fields(new: Json, old: Json) -> None:
 
 
 def _drop_internal_policy(service: Json) -> None:
-    """Differs: Kubernetes stores the field of an ExternalName Service, and hides it on reads."""
+    """Drop the internalTrafficPolicy of an ExternalName Service.
+
+    Differs: Kubernetes stores the field, and hides it on reads.
+    """
     spec = trees.members(service, "spec")
     if type_of(service) == "ExternalName" and spec.get("internalTrafficPolicy") in POLICIES:
         del spec["internalTrafficPolicy"]
@@ -223,25 +224,26 @@ def _drop_internal_policy(service: Json) -> None:
 
 def _sync_cluster_ips(spec: Json, old_spec: Json) -> None:
     """Sync clusterIPs with clusterIP, for clients that only know clusterIP."""
-    is_unchanged = spec.get("clusterIP") == old_spec.get("clusterIP")
-    if is_unchanged and not spec.get("clusterIPs"):
-        keep(spec, old_spec, "clusterIPs")
-    elif not is_unchanged and trees.items(spec, "clusterIPs") == trees.items(
-        old_spec, "clusterIPs"
-    ):
+    if spec.get("clusterIP") == old_spec.get("clusterIP"):
+        if not spec.get("clusterIPs"):
+            keep(spec, old_spec, "clusterIPs")
+    elif trees.items(spec, "clusterIPs") == trees.items(old_spec, "clusterIPs"):
         spec.pop("clusterIPs", None)
         if spec.get("clusterIP"):
             spec["clusterIPs"] = [spec["clusterIP"]]
 
 
 def _default_families(service: Json, old: Json, ctx: Context) -> None:
-    """Raises Invalid: as in Kubernetes, these errors come before those of validation."""
+    """Default the IP families, in place.
+
+    Raises Invalid: as in Kubernetes, these errors come before those of validation.
+    """
     if causes := list(service_families.default(service, old, ctx.ip_families)):
         raise errors.invalid(SERVICES, trees.name_of(service), causes)
 
 
 def _keep_node_ports(new: Json, old: Json) -> None:
-    """Give each port without a node port that of the old port with its name."""
+    """Fill in each missing node port from the old port of the same name."""
     allocated = {port.get("name"): port.get("nodePort") for port in trees.items(old, "spec.ports")}
     used_ports = set(node_ports(new))
     for port in ports_without_node_port(new):

@@ -12,7 +12,9 @@ from ..rules.checks import Causes
 from .podspec import default_template, validate_template
 
 
-def _health(member: str) -> Callable[[Json], str]:
+def _health_field(member: str) -> Callable[[Json], str]:
+    """Return a function that reads one field of a component's Healthy condition."""
+
     def cell(component: Json) -> str:
         condition = conditions.get(trees.items(component, "conditions"), "Healthy")
         return (condition or {}).get(member) or ""
@@ -20,8 +22,8 @@ def _health(member: str) -> Callable[[Json], str]:
     return cell
 
 
-def _is_healthy(component: Json) -> str:
-    status = _health("status")(component)
+def _status_cell(component: Json) -> str:
+    status = _health_field("status")(component)
     return {"True": "Healthy", "": "Unknown"}.get(status, "Unhealthy")
 
 
@@ -30,9 +32,9 @@ class ComponentStatuses(Strategy):
 
     columns = (
         cols.NAME,
-        cols.computed("Status", _is_healthy, "Whether the component is healthy."),
-        cols.computed("Message", _health("message"), "Message from the health check."),
-        cols.computed("Error", _health("error"), "Error from the health check."),
+        cols.computed("Status", _status_cell, "Whether the component is healthy."),
+        cols.computed("Message", _health_field("message"), "Message from the health check."),
+        cols.computed("Error", _health_field("error"), "Error from the health check."),
     )
 
 
@@ -43,9 +45,7 @@ class ServiceAccounts(Strategy):
     columns = (cols.NAME, cols.AGE)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Keep only the name of each Secret reference; they are in the ServiceAccount's
-        namespace.
-        """
+        """Keep only the name of each Secret reference, since the namespace is implied."""
         for secret in trees.items(obj, "secrets"):
             for key in [key for key in secret if key != "name"]:
                 del secret[key]
@@ -61,6 +61,7 @@ class PodTemplates(Strategy):
     has_generation = True
     columns = (
         cols.NAME,
+        # Containers and Images, shown here even without `-o wide`.
         *(
             cols.Column(column.name, column.value, description=column.description)
             for column in cols.of_template("template.spec")

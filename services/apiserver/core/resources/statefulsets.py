@@ -25,7 +25,7 @@ _STATEFUL_MUTABLE = (
     "persistentVolumeClaimRetentionPolicy",
     "minReadySeconds",
 )
-_MANAGEMENT = ("OrderedReady", "Parallel")
+_POD_MANAGEMENT_POLICIES = ("OrderedReady", "Parallel")
 _RETENTIONS = ("Retain", "Delete")
 _STRATEGY = "spec.updateStrategy"
 _DAEMON_STRATEGIES = ("RollingUpdate", "OnDelete")
@@ -76,8 +76,8 @@ class StatefulSets(Workloads):
     def validate(self, obj: Json) -> Causes:
         spec = trees.members(obj, "spec")
         policy = spec.get("podManagementPolicy") or ""
-        if policy not in _MANAGEMENT:
-            text = f"must be '{_MANAGEMENT[0]}' or '{_MANAGEMENT[1]}'"
+        if policy not in _POD_MANAGEMENT_POLICIES:
+            text = "must be 'OrderedReady' or 'Parallel'"
             yield checks.invalid("spec.podManagementPolicy", policy, text)
         yield from _validate_stateful_strategy(trees.members(spec, "updateStrategy"))
         retention = trees.members(spec, "persistentVolumeClaimRetentionPolicy")
@@ -88,9 +88,9 @@ class StatefulSets(Workloads):
         yield from workloads.validate_counts(obj, "replicas", "minReadySeconds", "ordinals.start")
         yield from workloads.validate_selector(obj, "statefulset")
         yield from workloads.validate_pods(
-            _with_effective_template(obj), "StatefulSet", unreadable=""
+            _with_effective_template(obj), "StatefulSet", invalid_selector_detail=""
         )
-        # reported even if the selector is invalid
+        # `validate_pods` skips this check if the selector is invalid, but it must run then too.
         yield from workloads.validate_long_running(trees.members(spec, "template"), "StatefulSet")
 
     def validate_create(self, obj: Json) -> Causes:
@@ -103,10 +103,10 @@ class StatefulSets(Workloads):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changes outside of the mutable spec fields; validate a status update's counts."""
         if subresource == "status":
-            numbers = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
+            counts = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
             status = trees.members(new, "status")
             ready_field = "status.readyReplicas"
-            yield from workloads.validate_status_counts(status, *numbers, ready_at_most=ready_field)
+            yield from workloads.validate_status_counts(status, *counts, ready_field=ready_field)
             yield from workloads.validate_collision_count(new, old)
             return
         after = trees.without(trees.members(new, "spec"), *_STATEFUL_MUTABLE)
@@ -158,7 +158,9 @@ def _with_effective_template(obj: Json) -> Json:
             for name in dict.fromkeys(pvc_names)
         ]
         others = [
-            each for each in trees.items(pod_spec, "volumes") if each.get("name") not in pvc_names
+            volume
+            for volume in trees.items(pod_spec, "volumes")
+            if volume.get("name") not in pvc_names
         ]
         pod_spec["volumes"] = [*pvc_volumes, *others]
     return {**obj, "spec": {**spec, "template": {**template, "spec": pod_spec}}}
@@ -190,14 +192,15 @@ class DaemonSets(Workloads):
     def default(self, obj: Json) -> None:
         """Default the pod template and the update strategy."""
         default_template(obj)
-        # As in Kubernetes, a client that omits it becomes its manager.
+        # As in Kubernetes, a client that omits this annotation becomes its field manager.
         annotations = trees.ensure(trees.ensure(obj, "metadata"), "annotations")
         annotations.setdefault(_TEMPLATE_GENERATION, "0")
         strategy = trees.ensure(trees.ensure(obj, "spec"), "updateStrategy")
         if strategy.setdefault("type", "RollingUpdate") == "RollingUpdate":
             trees.ensure(strategy, "rollingUpdate").setdefault("maxUnavailable", 1)
-        for key in ("maxUnavailable", "maxSurge") if "rollingUpdate" in strategy else ():
-            strategy["rollingUpdate"].setdefault(key, 0)
+        if "rollingUpdate" in strategy:
+            strategy["rollingUpdate"].setdefault("maxUnavailable", 0)
+            strategy["rollingUpdate"].setdefault("maxSurge", 0)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Initialize the server-owned template generation annotation."""
@@ -208,10 +211,10 @@ class DaemonSets(Workloads):
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Increment the template generation if the template changes."""
         super().prepare_for_update(new, old, ctx)
-        number = trees.annotations_of(old).get(_TEMPLATE_GENERATION, "1")
+        generation = trees.annotations_of(old).get(_TEMPLATE_GENERATION, "1")
         is_same = trees.at(new, "spec.template") == trees.at(old, "spec.template")
         annotations = trees.ensure(trees.ensure(new, "metadata"), "annotations")
-        annotations[_TEMPLATE_GENERATION] = number if is_same else str(int(number) + 1)
+        annotations[_TEMPLATE_GENERATION] = generation if is_same else str(int(generation) + 1)
 
     def validate(self, obj: Json) -> Causes:
         selector = trees.at(obj, "spec.selector")
@@ -219,7 +222,7 @@ class DaemonSets(Workloads):
         if workloads.matches(selector, workloads.template_labels(obj)) is False:
             yield workloads.selector_mismatch(obj)
         if selector is not None:
-            yield from workloads.not_empty(selector, "daemonset")
+            yield from workloads.forbid_empty_selector(selector, "daemonset")
         template = trees.members(obj, "spec.template")
         yield from validate_template(template, "spec.template")
         yield from workloads.validate_long_running(template, "DaemonSet")
@@ -247,21 +250,20 @@ def _validate_daemon_strategy(strategy: Json) -> Causes:
         yield checks.not_supported(_STRATEGY, value, _DAEMON_STRATEGIES)
     if kind != "RollingUpdate":
         return
-    amounts = {
-        f"{_STRATEGY}.rollingUpdate.{key}": trees.at(rolling, key) or 0
-        for key in ("maxUnavailable", "maxSurge")
-    }
+    unavailable_path = f"{_STRATEGY}.rollingUpdate.maxUnavailable"
+    unavailable = trees.at(rolling, "maxUnavailable") or 0
+    surge_path = f"{_STRATEGY}.rollingUpdate.maxSurge"
+    surge = trees.at(rolling, "maxSurge") or 0
     for rule in (workloads.validate_int_or_percent, workloads.at_most_100_percent):
-        for path, amount in amounts.items():
-            yield from rule(path, amount)
-    (unavailable_path, unavailable), (surge_path, surge) = amounts.items()
+        yield from rule(unavailable_path, unavailable)
+        yield from rule(surge_path, surge)
     if workloads.is_zero(unavailable) and workloads.is_zero(surge):
         yield checks.required(unavailable_path, "cannot be 0 when maxSurge is 0")
     elif not workloads.is_zero(unavailable) and not workloads.is_zero(surge):
         yield checks.invalid(surge_path, surge, "may not be set when maxUnavailable is non-zero")
 
 
-def _controller(obj: Json) -> str:
+def _controller_cell(obj: Json) -> str:
     owner_ref = owners.controller_of(obj)
     if owner_ref is None:
         return cols.NONE
@@ -276,7 +278,7 @@ class ControllerRevisions(Strategy):
     skips_schema_validation = True
     columns = (
         cols.NAME,
-        cols.computed("Controller", _controller, "The object that owns the revision."),
+        cols.computed("Controller", _controller_cell, "The object that owns the revision."),
         cols.number("Revision", "revision", type="string"),
         cols.AGE,
     )

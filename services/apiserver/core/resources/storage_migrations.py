@@ -40,7 +40,7 @@ class StorageVersionMigrations(Strategy):
         ),
         cols.computed(
             "Status",
-            lambda obj: ["Unknown", *_states(obj)][-1],
+            lambda obj: _status_cell(obj),
             "Whether the migration is running, has succeeded or has failed.",
         ),
     )
@@ -50,7 +50,8 @@ class StorageVersionMigrations(Strategy):
         if not trees.text(obj, _RESOURCE):
             yield checks.required(_RESOURCE, "resource is required to be set")
         for field, rule in ((_RESOURCE, names.dns1035_label), (_GROUP, names.dns1123_subdomain)):
-            if (name := trees.text(obj, field)) and (messages := rule(name)):
+            name = trees.text(obj, field)
+            if name and (messages := rule(name)):
                 yield checks.invalid(field, name, ",".join(messages))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -72,11 +73,17 @@ class StorageVersionMigrations(Strategy):
                 yield checks.invalid(_CONDITIONS, conditions or None, detail)
 
 
+def _status_cell(obj: Json) -> str:
+    states = _states(obj)
+    return states[-1] if states else "Unknown"
+
+
 def _states(obj: Json) -> list[str]:
+    """Return which of the conditions Running, Succeeded and Failed are true."""
     return [
-        each["type"]
-        for each in trees.items(obj, _CONDITIONS)
-        if each.get("status") == "True" and each.get("type") in ("Running", *_OUTCOMES)
+        condition["type"]
+        for condition in trees.items(obj, _CONDITIONS)
+        if condition.get("status") == "True" and condition.get("type") in ("Running", *_OUTCOMES)
     ]
 
 

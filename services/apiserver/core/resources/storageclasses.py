@@ -24,7 +24,7 @@ _DEFAULT_CLASS: Final = (
     well_known.DEFAULT_STORAGE_CLASS,
     well_known.BETA_DEFAULT_STORAGE_CLASS,
 )
-_MARK: Final = " (default)"
+_DEFAULT_SUFFIX: Final = " (default)"
 _RECLAIM_POLICIES: Final = ("Delete", "Retain")
 
 
@@ -40,39 +40,39 @@ class StorageClasses(Strategy):
     columns = (
         Column(
             "Name",
-            lambda obj, now: trees.name_of(obj) + (_MARK if _is_default(obj) else ""),
+            lambda obj, now: trees.name_of(obj) + (_DEFAULT_SUFFIX if _is_default(obj) else ""),
             format="name",
             description="Name, and whether this is the default StorageClass.",
         ),
         cols.at("Provisioner", "provisioner"),
         cols.at("ReclaimPolicy", "reclaimPolicy"),
         cols.at("VolumeBindingMode", "volumeBindingMode", "Immediate"),
-        cols.at("AllowVolumeExpansion", "allowVolumeExpansion", False),
+        cols.at("AllowVolumeExpansion", "allowVolumeExpansion", default=False),
         cols.AGE,
     )
 
     def arrange(self, rows: list[Json]) -> None:
         """Of several default classes, mark only the one that PVCs get: the newest."""
-        marked = [row for row in rows if row["cells"][0].endswith(_MARK)]
+        marked = [row for row in rows if row["cells"][0].endswith(_DEFAULT_SUFFIX)]
         marked.sort(
-            key=lambda it: trees.text(it, "object.metadata.creationTimestamp"), reverse=True
+            key=lambda row: trees.text(row, "object.metadata.creationTimestamp"), reverse=True
         )
         for row in marked[1:]:
-            row["cells"][0] = row["cells"][0].removesuffix(_MARK)
+            row["cells"][0] = row["cells"][0].removesuffix(_DEFAULT_SUFFIX)
 
     def validate(self, obj: Json) -> Causes:
         """Validate the provisioner, parameters, policies and allowedTopologies."""
-        yield from _driver("provisioner", obj.get("provisioner"))
-        yield from _parameters(trees.members(obj, "parameters"))
+        yield from _validate_driver("provisioner", obj.get("provisioner"))
+        yield from _validate_parameters(trees.members(obj, "parameters"))
         yield from checks.one_of("reclaimPolicy", obj.get("reclaimPolicy"), _RECLAIM_POLICIES)
         mode = obj.get("volumeBindingMode")
         if mode is None:
             yield checks.required("volumeBindingMode")
         elif mode not in _BINDING_MODES:
             yield checks.not_supported("volumeBindingMode", mode, _BINDING_MODES)
-        seen: list[Mapping[str, Any]] = [{}]
+        seen: list[Mapping[str, Any]] = [{}]  # so an empty term counts as a duplicate
         for path, term in trees.indexed(obj, "allowedTopologies"):
-            yield from _topology(path, term)
+            yield from _validate_topology(path, term)
             expressions = {
                 expression.get("key"): set(expression.get("values") or ())
                 for expression in trees.items(term, "matchLabelExpressions")
@@ -97,8 +97,8 @@ class VolumeAttributesClasses(Strategy):
     def validate(self, obj: Json) -> Causes:
         """Require a driverName and at least one parameter."""
         parameters = trees.members(obj, "parameters")
-        yield from _driver("driverName", obj.get("driverName"))
-        yield from _parameters(parameters)
+        yield from _validate_driver("driverName", obj.get("driverName"))
+        yield from _validate_parameters(parameters)
         if not parameters:
             yield checks.required("parameters", "must contain at least one key/value pair")
 
@@ -109,7 +109,7 @@ class VolumeAttributesClasses(Strategy):
                 yield checks.forbidden(key, f"updates to {key} are forbidden.")
 
 
-def _driver(field: str, name: str | None) -> Causes:
+def _validate_driver(field: str, name: str | None) -> Causes:
     if not name:
         yield checks.required(field)
         return
@@ -117,7 +117,7 @@ def _driver(field: str, name: str | None) -> Causes:
         yield checks.invalid(field, name.lower(), message)
 
 
-def _parameters(parameters: Mapping[str, str]) -> Causes:
+def _validate_parameters(parameters: Mapping[str, str]) -> Causes:
     if len(parameters) > PARAMETERS_MAX:
         yield checks.too_long("parameters", PARAMETERS_MAX)
         return
@@ -127,7 +127,7 @@ def _parameters(parameters: Mapping[str, str]) -> Causes:
         yield checks.too_long("parameters", PARAMETERS_BYTES_MAX)
 
 
-def _topology(field: str, term: Json) -> Causes:
+def _validate_topology(field: str, term: Json) -> Causes:
     seen: set[str] = set()
     for path, expression in trees.indexed(term, "matchLabelExpressions", f"{field}."):
         key = expression.get("key") or ""

@@ -26,12 +26,12 @@ class ClusterTrustBundles(Strategy):
 
     skips_schema_validation = True
     needs_resource_version = True
-    name_rule = staticmethod(lambda value: ())  # it depends on the signer
+    name_rule = staticmethod(lambda value: ())  # `validate_metadata` checks the name instead
     field_paths: ClassVar[Mapping[str, str]] = {path: path for path in ("metadata.name", _SIGNER)}
     columns = (cols.NAME, cols.at("SignerName", _SIGNER, cols.NONE))
 
     def validate_metadata(self, obj: Json) -> Causes:
-        """The name begins with the signer's."""
+        """Require the name to begin with the signer's name."""
         rule = certificate_rules.bundle_name(trees.text(obj, _SIGNER))
         return meta.validate_name(trees.members(obj, "metadata"), rule)
 
@@ -43,7 +43,7 @@ class ClusterTrustBundles(Strategy):
         if len(bundle.encode()) > BUNDLE_BYTES_MAX:
             yield checks.too_long(_BUNDLE, BUNDLE_BYTES_MAX)
             return
-        for fault in _faults(list(pem_blocks.blocks(bundle))):
+        for fault in _bundle_errors(list(pem_blocks.blocks(bundle))):
             yield checks.invalid(_BUNDLE, "<value omitted>", fault)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -51,20 +51,26 @@ class ClusterTrustBundles(Strategy):
         return checks.immutable(_SIGNER, trees.text(new, _SIGNER), trees.text(old, _SIGNER))
 
 
-def _faults(blocks: list[pem_blocks.Block]) -> Iterator[str]:
+def _bundle_errors(blocks: list[pem_blocks.Block]) -> Iterator[str]:
     if not blocks:
         yield "at least one trust anchor must be provided"
-    faults = [f"entry {index} {why}" for index, each in enumerate(blocks) if (why := _fault(each))]
-    yield from faults
+    errors = []
+    for index, block in enumerate(blocks):
+        if error := _block_error(block):
+            errors.append(f"entry {index} {error}")
+    if errors:
+        yield from errors
+        return
     positions: dict[bytes, list[str]] = defaultdict(list)
-    for index, block in enumerate(() if faults else blocks):
+    for index, block in enumerate(blocks):
         positions[block.der].append(str(index))
     for indices in positions.values():
         if len(indices) > 1:
             yield f"duplicate trust anchor (indices [{' '.join(indices)}])"
 
 
-def _fault(block: pem_blocks.Block) -> str:
+def _block_error(block: pem_blocks.Block) -> str:
+    """Return why a PEM block is not a CA certificate, or "" if it is one."""
     from cryptography.x509 import BasicConstraints
 
     if block.type != certificate_rules.CERTIFICATE:
@@ -74,7 +80,7 @@ def _fault(block: pem_blocks.Block) -> str:
     if (certificate := block.certificate()) is None:
         return "does not parse as X.509"
     extensions = (extension.value for extension in certificate.extensions)
-    if any(isinstance(each, BasicConstraints) and each.ca for each in extensions):
+    if any(isinstance(value, BasicConstraints) and value.ca for value in extensions):
         return ""
     return "does not have the CA bit set"
 

@@ -18,6 +18,7 @@ from ..rules.checks import Causes
 DEFAULT_MODE: Final = "Recreate"
 _RECOMMENDATIONS: Final = "status.recommendation.containerRecommendations"
 _RESOLUTIONS: Final = {"cpu": ("0.001", "CPU"), "memory": ("1", "memory")}
+"""For each resource, its smallest unit and its name in error messages."""
 
 
 class VerticalPodAutoscalers(Strategy):
@@ -33,9 +34,15 @@ class VerticalPodAutoscalers(Strategy):
             lambda obj: trees.text(obj, "spec.updatePolicy.updateMode"),
             "Update mode of the VPA.",
         ),
-        cols.computed("CPU", lambda obj: _target(obj, "cpu"), "Recommended CPU request."),
-        cols.computed("Mem", lambda obj: _target(obj, "memory"), "Recommended memory request."),
-        cols.computed("Provided", lambda obj: _provided(obj), "Whether there is a recommendation."),
+        cols.computed(
+            "CPU", lambda obj: _recommendation_cell(obj, "cpu"), "Recommended CPU request."
+        ),
+        cols.computed(
+            "Mem", lambda obj: _recommendation_cell(obj, "memory"), "Recommended memory request."
+        ),
+        cols.computed(
+            "Provided", lambda obj: _provided_cell(obj), "Whether there is a recommendation."
+        ),
         cols.AGE,
     )
 
@@ -94,15 +101,13 @@ def _validate_resolution(allowed: Mapping[str, Any], field: str) -> Causes:
             yield checks.invalid(f"{field}[{name}]", str(allowed[name]), text)
 
 
-def _target(obj: Json, resource: str) -> str:
+def _recommendation_cell(obj: Json, resource: str) -> str:
     recommendations = trees.items(obj, _RECOMMENDATIONS)
-    return (
-        str(trees.members(recommendations[0], "target").get(resource) or "")
-        if recommendations
-        else ""
-    )
+    if not recommendations:
+        return ""
+    return str(trees.members(recommendations[0], "target").get(resource) or "")
 
 
-def _provided(obj: Json) -> str:
+def _provided_cell(obj: Json) -> str:
     condition = conditions.get(trees.items(obj, "status.conditions"), "RecommendationProvided")
     return str((condition or {}).get("status") or "")

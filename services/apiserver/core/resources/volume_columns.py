@@ -31,9 +31,9 @@ def _phase(obj: Json) -> str:
     return trees.text(obj, "status.phase")
 
 
-def _class(obj: Json) -> str:
-    old = trees.annotations_of(obj).get(well_known.BETA_STORAGE_CLASS)
-    return old or trees.text(obj, "spec.storageClassName")
+def _storage_class(obj: Json) -> str:
+    annotation = trees.annotations_of(obj).get(well_known.BETA_STORAGE_CLASS)
+    return annotation or trees.text(obj, "spec.storageClassName")
 
 
 def _claim(volume: Json) -> str:
@@ -43,8 +43,8 @@ def _claim(volume: Json) -> str:
     return f"{claim_ref.get('namespace', '')}/{claim_ref.get('name', '')}"
 
 
-def _if_bound(claim_ref: Json, value: str) -> str:
-    return value if trees.text(claim_ref, "spec.volumeName") else ""
+def _if_bound(pvc: Json, value: str) -> str:
+    return value if trees.text(pvc, "spec.volumeName") else ""
 
 
 VOLUMES = (
@@ -58,7 +58,7 @@ VOLUMES = (
     cols.at("Reclaim Policy", "spec.persistentVolumeReclaimPolicy"),
     cols.computed("Status", _phase, "Phase of the PersistentVolume."),
     cols.computed("Claim", _claim, "The PVC that the volume is bound to."),
-    cols.computed("StorageClass", _class, "Name of the StorageClass."),
+    cols.computed("StorageClass", _storage_class, "Name of the StorageClass."),
     cols.at("VolumeAttributesClass", "spec.volumeAttributesClassName", cols.UNSET),
     cols.at("Reason", "status.reason"),
     cols.AGE,
@@ -79,7 +79,7 @@ CLAIMS = (
         lambda obj: _if_bound(obj, access_modes(trees.items(obj, "status.accessModes"))),
         "Access modes of the volume.",
     ),
-    cols.computed("StorageClass", _class, "Name of the StorageClass."),
+    cols.computed("StorageClass", _storage_class, "Name of the StorageClass."),
     cols.computed(
         "VolumeAttributesClass",
         lambda obj: trees.members(obj, "spec").get("volumeAttributesClassName", cols.UNSET),

@@ -16,7 +16,7 @@ from ..rules import checks
 from ..rules.checks import Causes
 
 MORE_THAN_ONE: Final = "may not specify more than 1 volume type"
-NONE: Final = "must specify a volume type"
+NO_SOURCE: Final = "must specify a volume type"
 REQUIRED_FIELDS: Final[Mapping[str, tuple[str, ...]]] = {
     "azureFile": ("secretName", "shareName"),
     "cephfs": ("monitors",),
@@ -34,22 +34,30 @@ REQUIRED_FIELDS: Final[Mapping[str, tuple[str, ...]]] = {
 }
 """The required fields of each volume source."""
 
-_HOST_PATHS = ("", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File")
-_HOST_PATH_TYPES = (*_HOST_PATHS, "FileOrCreate", "Socket")
+_HOST_PATH_TYPES = (
+    "",
+    "BlockDevice",
+    "CharDevice",
+    "Directory",
+    "DirectoryOrCreate",
+    "File",
+    "FileOrCreate",
+    "Socket",
+)
 _PORTAL_LENGTH_MAX = 64
 _TENANT_LENGTH_MAX = 64
 _BYTE_MAX = 255
-_INITIATORS = {
+_ISCSI_NAME_FORMS = {
     "iqn": re.compile(r"iqn\.\d{4}-\d{2}\.([A-Za-z0-9.-]+)(:[^,;*&$|\s]+)$"),
     "eui": re.compile(r"^eui.[A-Za-z0-9]{16}$"),
     "naa": re.compile(r"^naa.[A-Za-z0-9]{32}$"),
 }
 _INITIATOR_KINDS = "must be valid format starting with iqn, eui, or naa"
-_PORTAL = (
+_PORTAL_TOO_LONG = (
     "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if "
     "iscsi.initiatorName is specified."
 )
-_REGISTRY = "must be a host:port pair or multiple pairs separated by commas"
+_INVALID_REGISTRY = "must be a host:port pair or multiple pairs separated by commas"
 _RESERVED_DOMAINS = (".kubernetes.io", ".k8s.io")
 _AZURE_CACHES = ("None", "ReadOnly", "ReadWrite")
 _AZURE_KINDS = ("Dedicated", "Managed", "Shared")
@@ -65,16 +73,16 @@ def validate_source(kind: str, source: Json, field: str) -> Causes:
     for key in REQUIRED_FIELDS.get(kind, ()):
         if not source.get(key):
             yield checks.required(f"{field}.{key}")
-    rule = _RULES.get(kind)
+    rule = _VALIDATORS.get(kind)
     if rule is not None:
         yield from rule(source, field)
 
 
-def validate_portal(source: Json, volume: str, path: str, value: str) -> Causes:
+def validate_portal(source: Json, volume_name: str, path: str, reported_value: str) -> Causes:
     """Check the combined length of an iSCSI volume's name and portal."""
-    portal = f"{volume}:{source.get('targetPortal') or ''}"
+    portal = f"{volume_name}:{source.get('targetPortal') or ''}"
     if source.get("initiatorName") is not None and len(portal.encode()) > _PORTAL_LENGTH_MAX:
-        yield checks.invalid(path, value, _PORTAL)
+        yield checks.invalid(path, reported_value, _PORTAL_TOO_LONG)
 
 
 def validate_secret(source: Json, field: str, *keys: str) -> Causes:
@@ -86,7 +94,7 @@ def validate_secret(source: Json, field: str, *keys: str) -> Causes:
                 yield checks.required(f"{field}.secretRef.{key}")
 
 
-def _host_path(source: Json, field: str) -> Causes:
+def _validate_host_path(source: Json, field: str) -> Causes:
     path = source.get("path") or ""
     kind = source.get("type")
     if not path:
@@ -97,11 +105,13 @@ def _host_path(source: Json, field: str) -> Causes:
         yield checks.not_supported(f"{field}.type", kind, _HOST_PATH_TYPES)
 
 
-def _git(source: Json, field: str) -> Causes:
+def _validate_git(source: Json, field: str) -> Causes:
     yield from checks.descending_path(f"{field}.directory", source.get("directory") or "")
 
 
-def _disk(key: str) -> Callable[[Json, str], Causes]:
+def _disk_validator(key: str) -> Callable[[Json, str], Causes]:
+    """Return the validator for a cloud disk whose ID is in the field `key`."""
+
     def rule(source: Json, field: str) -> Causes:
         if not source.get(key):
             yield checks.required(f"{field}.{key}")
@@ -113,36 +123,36 @@ def _disk(key: str) -> Callable[[Json, str], Causes]:
     return rule
 
 
-def _nfs(source: Json, field: str) -> Causes:
+def _validate_nfs(source: Json, field: str) -> Causes:
     path = source.get("path") or ""
     if not path.startswith("/"):
         yield checks.invalid(f"{field}.path", path, "must be an absolute path")
 
 
-def _iscsi(source: Json, field: str) -> Causes:
+def _validate_iscsi(source: Json, field: str) -> Causes:
     if not source.get("targetPortal"):
         yield checks.required(f"{field}.targetPortal")
     if not source.get("iqn"):
         yield checks.required(f"{field}.iqn")
     else:
-        yield from _initiator(source["iqn"], f"{field}.iqn")
+        yield from _validate_iscsi_name(source["iqn"], f"{field}.iqn")
     yield from checks.within(f"{field}.lun", source.get("lun"), 0, _BYTE_MAX)
     needs_secret = source.get("chapAuthDiscovery") or source.get("chapAuthSession")
     if needs_secret and source.get("secretRef") is None:
         yield checks.required(f"{field}.secretRef")
     if (name := source.get("initiatorName")) is not None:
-        yield from _initiator(name, f"{field}.initiatorname")
+        yield from _validate_iscsi_name(name, f"{field}.initiatorname")
 
 
-def _initiator(name: str, field: str) -> Causes:
-    form = _INITIATORS.get(name[:3])
+def _validate_iscsi_name(name: str, field: str) -> Causes:
+    form = _ISCSI_NAME_FORMS.get(name[:3])
     if form is None:
         yield checks.invalid(field, name, _INITIATOR_KINDS)
     elif not form.search(name):
         yield checks.invalid(field, name, "must be valid format")
 
 
-def _fibre_channel(source: Json, field: str) -> Causes:
+def _validate_fibre_channel(source: Json, field: str) -> Causes:
     path = f"{field}.targetWWNs"
     targets = source.get("targetWWNs")
     ids = source.get("wwids")
@@ -157,7 +167,7 @@ def _fibre_channel(source: Json, field: str) -> Causes:
         yield from checks.within(f"{field}.lun", source["lun"], 0, _BYTE_MAX)
 
 
-def _flocker(source: Json, field: str) -> Causes:
+def _validate_flocker(source: Json, field: str) -> Causes:
     name = source.get("datasetName") or ""
     uid = source.get("datasetUUID")
     if not name and not uid:
@@ -169,29 +179,31 @@ def _flocker(source: Json, field: str) -> Causes:
         yield checks.invalid(f"{field}.datasetName", name, "must not contain '/'")
 
 
-def _quobyte(source: Json, field: str) -> Causes:
+def _validate_quobyte(source: Json, field: str) -> Causes:
     registry = source.get("registry") or ""
     if not registry:
-        yield checks.required(f"{field}.registry", _REGISTRY)
+        yield checks.required(f"{field}.registry", _INVALID_REGISTRY)
     elif len(source.get("tenant") or "") > _TENANT_LENGTH_MAX:
         text = f"must be a UUID and may not exceed a length of {_TENANT_LENGTH_MAX} characters"
         yield checks.required(f"{field}.tenant", text)
     else:
         for pair in registry.split(","):
-            if pair.rpartition("]")[2].count(":") != 1:
-                yield checks.invalid(f"{field}.registry", registry, _REGISTRY)
+            _, _, after_ipv6_address = pair.rpartition("]")
+            if after_ipv6_address.count(":") != 1:
+                yield checks.invalid(f"{field}.registry", registry, _INVALID_REGISTRY)
     if not source.get("volume"):
         yield checks.required(f"{field}.volume")
 
 
-def _flex(source: Json, field: str) -> Causes:
+def _validate_flex(source: Json, field: str) -> Causes:
     for key in trees.members(source, "options"):
-        if f".{key.partition('/')[0].lower()}".endswith(_RESERVED_DOMAINS):
+        domain, _, _ = key.partition("/")
+        if f".{domain.lower()}".endswith(_RESERVED_DOMAINS):
             text = "kubernetes.io and k8s.io namespaces are reserved"
             yield checks.invalid(f"{field}.options[{key}]", key, text)
 
 
-def _azure_disk(source: Json, field: str) -> Causes:
+def _validate_azure_disk(source: Json, field: str) -> Causes:
     uri = source.get("diskURI") or ""
     kind = source.get("kind")
     for key in ("diskName", "diskURI"):
@@ -209,7 +221,7 @@ def _azure_disk(source: Json, field: str) -> Causes:
         yield checks.not_supported(f"{field}.diskURI", uri, (form,))
 
 
-def _storage_os(source: Json, field: str) -> Causes:
+def _validate_storage_os(source: Json, field: str) -> Causes:
     yield from checks.required_name(
         f"{field}.volumeName", source.get("volumeName"), names.dns1123_label
     )
@@ -217,17 +229,17 @@ def _storage_os(source: Json, field: str) -> Causes:
         yield from checks.named(f"{field}.volumeNamespace", volume_namespace, names.dns1123_label)
 
 
-_RULES: Final[Mapping[str, Callable[[Json, str], Causes]]] = {
-    "awsElasticBlockStore": _disk("volumeID"),
-    "azureDisk": _azure_disk,
-    "fc": _fibre_channel,
-    "flexVolume": _flex,
-    "flocker": _flocker,
-    "gcePersistentDisk": _disk("pdName"),
-    "gitRepo": _git,
-    "hostPath": _host_path,
-    "iscsi": _iscsi,
-    "nfs": _nfs,
-    "quobyte": _quobyte,
-    "storageos": _storage_os,
+_VALIDATORS: Final[Mapping[str, Callable[[Json, str], Causes]]] = {
+    "awsElasticBlockStore": _disk_validator("volumeID"),
+    "azureDisk": _validate_azure_disk,
+    "fc": _validate_fibre_channel,
+    "flexVolume": _validate_flex,
+    "flocker": _validate_flocker,
+    "gcePersistentDisk": _disk_validator("pdName"),
+    "gitRepo": _validate_git,
+    "hostPath": _validate_host_path,
+    "iscsi": _validate_iscsi,
+    "nfs": _validate_nfs,
+    "quobyte": _validate_quobyte,
+    "storageos": _validate_storage_os,
 }

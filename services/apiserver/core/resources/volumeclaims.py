@@ -21,10 +21,11 @@ VOLUME_MODES = ("Block", "Filesystem")
 
 _SINGLE_POD = "ReadWriteOncePod"
 _PVC = "PersistentVolumeClaim"
-_OLD_SOURCES = (("", _PVC), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
+_DATA_SOURCE_KINDS = (("", _PVC), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
+"""The API groups and kinds that dataSource supports. dataSourceRef supports any."""
 _NOT_A_PVC = f"must be '{_PVC}' when referencing the default apiGroup"
 _SIZE = "spec.resources.requests.storage"
-_ATTRIBUTES = "volumeAttributesClassName"
+_ATTRIBUTES_CLASS = "volumeAttributesClassName"
 _RESIZES = "status.allocatedResourceStatuses"
 _RESIZE_STATES = (
     "ControllerResizeInProgress",
@@ -63,8 +64,9 @@ class PersistentVolumeClaims(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Allow only binding once and, when bound, changing the size or VolumeAttributesClass."""
         if subresource:
-            yield from checks.introduced(_validate_status, new, old)
+            yield from checks.newly_invalid(_validate_status, new, old)
             return
+        # Take the allowed changes out of copies of both specs, and compare what is left.
         after = dict(trees.members(new, "spec"))
         before = dict(trees.members(old, "spec"))
         mode = after.get("volumeMode")
@@ -72,11 +74,11 @@ class PersistentVolumeClaims(Strategy):
         if not before.get("volumeName"):
             before["volumeName"] = after.get("volumeName", "")
             after.setdefault("volumeName", "")
-        yield from _validate_class(new, old, after, before)
+        yield from _validate_class_update(new, old, after, before)
         if trees.text(new, "status.phase") == "Bound":
             for spec in (after, before):
                 spec["resources"] = _without_size(spec.get("resources") or {})
-                spec.pop(_ATTRIBUTES, None)
+                spec.pop(_ATTRIBUTES_CLASS, None)
         if after != before:
             yield checks.forbidden("spec", f"{_IMMUTABLE_SPEC}\n{diffs.unified(before, after)}")
         if quantity.parse(size) < quantity.parse(trees.text(old, _SIZE) or "0"):
@@ -84,12 +86,13 @@ class PersistentVolumeClaims(Strategy):
             if quantity.parse(size) <= quantity.parse(capacity):
                 yield checks.forbidden(_SIZE, "field can not be less than status.capacity")
         yield from checks.immutable("volumeMode", mode, trees.at(old, "spec.volumeMode"))
-        new_class, old_class = (trees.at(each, f"spec.{_ATTRIBUTES}") for each in (new, old))
+        new_class = trees.at(new, f"spec.{_ATTRIBUTES_CLASS}")
+        old_class = trees.at(old, f"spec.{_ATTRIBUTES_CLASS}")
         applied = "status.currentVolumeAttributesClassName"
         if trees.at(old, applied) is not None and new_class != old_class and not new_class:
             value_text = "nil" if new_class is None else "empty string"
             text = f"update to {value_text} is forbidden when {applied} is not nil"
-            yield checks.forbidden(f"spec.{_ATTRIBUTES}", text)
+            yield checks.forbidden(f"spec.{_ATTRIBUTES_CLASS}", text)
 
 
 def validate_claim_spec(spec: Json, field: str) -> Causes:
@@ -107,8 +110,8 @@ def validate_claim_spec(spec: Json, field: str) -> Causes:
     yield from validate_class(spec, f"{field}.storageClassName")
     yield from validate_volume_mode(spec, field)
     yield from _validate_sources(spec, field)
-    if class_name := spec.get(_ATTRIBUTES):
-        yield from checks.named(f"{field}.{_ATTRIBUTES}", class_name, names.dns1123_subdomain)
+    if class_name := spec.get(_ATTRIBUTES_CLASS):
+        yield from checks.named(f"{field}.{_ATTRIBUTES_CLASS}", class_name, names.dns1123_subdomain)
 
 
 def validate_access_modes(spec: Json, field: str) -> Causes:
@@ -152,9 +155,12 @@ def _validate_status(pvc: Json) -> Causes:
 
 
 def _validate_sources(spec: Json, field: str) -> Causes:
-    old = spec.get("dataSource")
-    new = spec.get("dataSourceRef")
-    for source, path in ((old, f"{field}.dataSource"), (new, f"{field}.dataSourceRef")):
+    data_source = spec.get("dataSource")
+    source_ref = spec.get("dataSourceRef")
+    for source, path in (
+        (data_source, f"{field}.dataSource"),
+        (source_ref, f"{field}.dataSourceRef"),
+    ):
         if source is None:
             continue
         for key in ("name", "kind"):
@@ -168,12 +174,12 @@ def _validate_sources(spec: Json, field: str) -> Causes:
             yield checks.invalid(path, kind, _NOT_A_PVC)
         if source_namespace := source.get("namespace"):
             yield from checks.named(f"{path}.namespace", source_namespace, names.dns1123_label)
-    if old is None or new is None:
+    if data_source is None or source_ref is None:
         return
-    if new.get("namespace"):
+    if source_ref.get("namespace"):
         text = "may not be specified when dataSourceRef.namespace is specified"
         yield checks.invalid(field, {}, text)
-    elif any(old.get(key) != new.get(key) for key in ("apiGroup", "kind", "name")):
+    elif any(data_source.get(key) != source_ref.get(key) for key in ("apiGroup", "kind", "name")):
         yield checks.invalid(field, {}, "must match dataSourceRef")
 
 
@@ -181,24 +187,24 @@ def is_dropped_source(source: Any) -> bool:
     """Whether a new PVC's dataSource is of a kind that only dataSourceRef supports."""
     return (
         source is not None
-        and (source.get("apiGroup") or "", source.get("kind")) not in _OLD_SOURCES
+        and (source.get("apiGroup") or "", source.get("kind")) not in _DATA_SOURCE_KINDS
     )
 
 
-def _sync_data_sources(spec: Json, before: Any) -> None:
+def _sync_data_sources(spec: Json, stored_data_source: Any) -> None:
     """Sync dataSource and dataSourceRef. dataSource only supports PVCs and VolumeSnapshots."""
-    old = spec.get("dataSource")
-    new = spec.get("dataSourceRef")
-    if before is None and new is None and is_dropped_source(old):
+    data_source = spec.get("dataSource")
+    source_ref = spec.get("dataSourceRef")
+    if stored_data_source is None and source_ref is None and is_dropped_source(data_source):
         spec.pop("dataSource")
-        old = None
-    if old and not new:
-        spec["dataSourceRef"] = dict(old)
-    elif new and not old and not new.get("namespace"):
-        spec["dataSource"] = trees.without(new, "namespace")
+        data_source = None
+    if data_source and not source_ref:
+        spec["dataSourceRef"] = dict(data_source)
+    elif source_ref and not data_source and not source_ref.get("namespace"):
+        spec["dataSource"] = trees.without(source_ref, "namespace")
 
 
-def _validate_class(new: Json, old: Json, after: Json, before: Json) -> Causes:
+def _validate_class_update(new: Json, old: Json, after: Json, before: Json) -> Causes:
     """Allow storageClassName to be set late, or migrated from the beta annotation.
 
     An allowed change is removed from `after`, so that it compares equal to `before`.
@@ -207,9 +213,10 @@ def _validate_class(new: Json, old: Json, after: Json, before: Json) -> Causes:
     old_annotation = trees.annotations_of(old).get(well_known.BETA_STORAGE_CLASS)
     class_name = after.get("storageClassName")
     is_newly_set = class_name is not None and before.get("storageClassName") is None
-    if not (
+    is_migrated = (
         is_newly_set and old_annotation == class_name and new_annotation in (None, old_annotation)
-    ):
+    )
+    if not is_migrated:
         path = f"metadata.annotations.{well_known.BETA_STORAGE_CLASS}"
         yield from checks.immutable(path, new_annotation or "", old_annotation or "")
     if is_newly_set and old_annotation in (None, class_name):

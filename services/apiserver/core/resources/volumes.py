@@ -60,6 +60,7 @@ KINDS: Final = (
 """Volume sources in validation order; the first one that is set is used."""
 
 _RANKS = {kind: rank for rank, kind in enumerate(KINDS)}
+# How Kubernetes spells some sources in error paths, typo included.
 _CONFLICT_FIELD_NAMES = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}
 _SOURCE_FIELD_NAMES = {"gcePersistentDisk": "persistentDisk"}
 _FILE_MODE_MAX = 0o777
@@ -98,26 +99,33 @@ def _validate_references(volume: Json, field: str) -> Causes:
 
     Releases before 1.37 ignore these errors, so they must not make the volume's mounts invalid.
     """
+    # Only a pod template gets here without a reference; `_validate_source` rejects a pod.
     if "image" in volume and not trees.text(volume, "image.reference"):
         yield checks.required(f"{field}.image.reference")
     for path, source in trees.indexed(volume, "projected.sources", f"{field}."):
         if name := trees.text(source, "clusterTrustBundle.name"):
-            for message in bundle_name(name.rpartition(":")[0].replace(":", "/"))(name):
+            # A bundle's name starts with its signer's, with colons in place of slashes.
+            implied_signer = name.rpartition(":")[0].replace(":", "/")
+            name_rule = bundle_name(implied_signer)
+            for message in name_rule(name):
                 text = f"not a valid clustertrustbundlename: {message}"
                 yield checks.invalid(f"{path}.clusterTrustBundle.name", name, text)
         if signer := trees.text(source, "clusterTrustBundle.signerName"):
             yield from signer_name(f"{path}.clusterTrustBundle.signerName", signer)
-        if (part := source.get("podCertificate")) is not None:
-            at = f"{path}.podCertificate"
-            signer = part.get("signerName") or ""
-            yield from signer_name(f"{at}.signerName", signer)
-            annotations = trees.members(part, "userAnnotations")
-            yield from user_annotations(f"{at}.userAnnotations", annotations)
-            if (seconds := trees.count(part, "maxExpirationSeconds")) > (
-                most := lifetime_s_max(signer)
-            ):
-                text = f"if provided, maxExpirationSeconds must be <= {most}"
-                yield checks.invalid(f"{at}.maxExpirationSeconds", seconds, text)
+        if (certificate := source.get("podCertificate")) is not None:
+            yield from _validate_signer_settings(certificate, f"{path}.podCertificate")
+
+
+def _validate_signer_settings(certificate: Json, field: str) -> Causes:
+    signer = certificate.get("signerName") or ""
+    yield from signer_name(f"{field}.signerName", signer)
+    annotations = trees.members(certificate, "userAnnotations")
+    yield from user_annotations(f"{field}.userAnnotations", annotations)
+    seconds = trees.count(certificate, "maxExpirationSeconds")
+    limit_s = lifetime_s_max(signer)
+    if seconds > limit_s:
+        text = f"if provided, maxExpirationSeconds must be <= {limit_s}"
+        yield checks.invalid(f"{field}.maxExpirationSeconds", seconds, text)
 
 
 def validate_ephemeral_pvc_names(pod: Json) -> Causes:
@@ -131,7 +139,9 @@ def validate_ephemeral_pvc_names(pod: Json) -> Causes:
             for message in names.dns1123_subdomain(pvc_name):
                 text = f'PVC name "{pvc_name}": {message}'
                 yield checks.invalid(f"{path}.name", volume.get("name") or "", text)
-    for path, volume in trees.indexed(pod, "spec.volumes") if pvc_names else ():
+    if not pvc_names:
+        return
+    for path, volume in trees.indexed(pod, "spec.volumes"):
         pvc_name = trees.text(volume, "persistentVolumeClaim.claimName")
         if pvc_name in pvc_names:
             text = "must not reference a PVC that gets created for an ephemeral volume"
@@ -142,13 +152,16 @@ def _validate_source(volume: Json, path: str, *, is_pod: bool) -> Causes:
     set_kinds = [kind for kind in volume if kind in _RANKS and volume[kind] is not None]
     set_kinds.sort(key=_RANKS.__getitem__)
     if not set_kinds:
-        yield checks.required(path, sources.NONE)
+        yield checks.required(path, sources.NO_SOURCE)
         return
     first = set_kinds[0]
     field = f"{path}.{_SOURCE_FIELD_NAMES.get(first, first)}"
     source = volume[first]
-    rule = _RULES.get(first)
-    yield from rule(source, field) if rule else sources.validate_source(first, source, field)
+    if rule := _VALIDATORS.get(first):
+        yield from rule(source, field)
+    else:
+        yield from sources.validate_source(first, source, field)
+    # Unlike the check in `_validate_references`, this one also makes the volume's mounts invalid.
     if first == "image" and is_pod and not source.get("reference"):
         yield checks.required(f"{field}.reference")
     if first == "iscsi":
@@ -160,48 +173,46 @@ def _validate_source(volume: Json, path: str, *, is_pod: bool) -> Causes:
         )
 
 
-def _empty(source: Json, field: str) -> Causes:
+def _validate_empty_dir(source: Json, field: str) -> Causes:
     limit = source.get("sizeLimit")
     if limit is not None and quantity.parse(limit) < 0:
         text = "SizeLimit field must be a valid resource quantity"
         yield checks.forbidden(f"{field}.sizeLimit", text)
 
 
-def _mode(value: Any, field: str) -> checks.Found:
+def _validate_file_mode(value: Any, field: str) -> checks.CauseList:
     is_valid = value is None or 0 <= value <= _FILE_MODE_MAX
     return () if is_valid else [checks.invalid(field, value, _FILE_MODE)]
 
 
-def _keys(key: str) -> Callable[[Json, str], Causes]:
+def _secret_or_config_map_validator(key: str) -> Callable[[Json, str], Causes]:
     """Return the validator for a Secret or ConfigMap source whose name is in the field `key`."""
 
     def rule(source: Json, field: str) -> Causes:
         if not source.get(key):
             yield checks.required(f"{field}.{key}")
-        yield from _mode(source.get("defaultMode"), f"{field}.defaultMode")
-        yield from _items(source, field)
+        yield from _validate_file_mode(source.get("defaultMode"), f"{field}.defaultMode")
+        yield from _validate_items(source, field)
 
     return rule
 
 
-def _items(source: Json, field: str) -> Causes:
+def _validate_items(source: Json, field: str) -> Causes:
     for path, item in trees.indexed(source, "items", f"{field}."):
         for key in ("key", "path"):
             if not item.get(key):
                 yield checks.required(f"{path}.{key}")
         yield from checks.local_path(f"{path}.path", item.get("path") or "")
-        yield from _mode(item.get("mode"), f"{path}.mode")
+        yield from _validate_file_mode(item.get("mode"), f"{path}.mode")
 
 
-def _downward(source: Json, field: str) -> Causes:
+def _validate_downward_api(source: Json, field: str) -> Causes:
     """Validate a downwardAPI source. Item errors are reported at the source's path."""
-    yield from _mode(source.get("defaultMode"), f"{field}.defaultMode")
+    yield from _validate_file_mode(source.get("defaultMode"), f"{field}.defaultMode")
     for item in trees.items(source, "items"):
         field_ref = item.get("fieldRef")
         resource_ref = item.get("resourceFieldRef")
-        if not item.get("path"):
-            yield checks.required(f"{field}.path")
-        yield from checks.local_path(f"{field}.path", item.get("path") or "")
+        yield from _validate_file_path(item, field)
         if field_ref is not None:
             yield from validate_field_reference(field_ref, f"{field}.fieldRef", _DOWNWARD_FIELDS)
             if resource_ref is not None:
@@ -212,22 +223,22 @@ def _downward(source: Json, field: str) -> Causes:
             yield from validate_resource_reference(resource_ref, path, is_file=True)
         else:
             yield checks.required(field, "one of fieldRef and resourceFieldRef is required")
-        yield from _mode(item.get("mode"), f"{field}.mode")
+        yield from _validate_file_mode(item.get("mode"), f"{field}.mode")
 
 
-def _projected(source: Json, field: str) -> Causes:
+def _validate_projected(source: Json, field: str) -> Causes:
     if source == account_volumes.PROJECTED:
         return
-    yield from _mode(source.get("defaultMode"), f"{field}.defaultMode")
+    yield from _validate_file_mode(source.get("defaultMode"), f"{field}.defaultMode")
     used_paths: set[str] = set()
-    for path, each in trees.indexed(source, "sources", f"{field}."):
-        set_kinds = [kind for kind in _PROJECTIONS if each.get(kind) is not None]
+    for path, projection in trees.indexed(source, "sources", f"{field}."):
+        set_kinds = [kind for kind in _PROJECTIONS if projection.get(kind) is not None]
         for kind in set_kinds:
-            part = each[kind]
-            at = f"{path}.{kind}"
-            # Errors in a token's path are reported at the volume.
-            yield from _PROJECTIONS[kind](part, field if kind == "serviceAccountToken" else at, at)
-            for value, file_path in _paths(kind, part):
+            part = projection[kind]
+            yield from _PROJECTIONS[kind](part, f"{path}.{kind}")
+            if kind == "serviceAccountToken":
+                yield from _validate_file_path(part, field)  # reported at the volume
+            for value, file_path in _projected_paths(kind, part):
                 if file_path and file_path in used_paths:
                     yield checks.invalid(field, value, _SAME_PATH)
                 used_paths.add(file_path)
@@ -236,7 +247,7 @@ def _projected(source: Json, field: str) -> Causes:
             yield checks.forbidden(path, text)
 
 
-def _paths(kind: str, part: Json) -> list[tuple[str, str]]:
+def _projected_paths(kind: str, part: Json) -> list[tuple[str, str]]:
     """Return (value to report, path) for each file of a projection, to detect duplicates."""
     if kind == "podCertificate":
         file_paths = [(part.get(key) or "", part.get(key) or "") for key in _KEY_PATHS]
@@ -249,22 +260,27 @@ def _paths(kind: str, part: Json) -> list[tuple[str, str]]:
     return file_paths
 
 
-def _named(part: Json, _: str, field: str) -> Causes:
+def _validate_file_path(part: Json, field: str) -> Causes:
+    path = part.get("path") or ""
+    if not path:
+        yield checks.required(f"{field}.path")
+    yield from checks.local_path(f"{field}.path", path)
+
+
+def _validate_secret_or_config_map(part: Json, field: str) -> Causes:
     if not part.get("name"):
         yield checks.required(f"{field}.name")
-    yield from _items(part, field)
+    yield from _validate_items(part, field)
 
 
-def _token(part: Json, volume: str, field: str) -> Causes:
-    path = part.get("path") or ""
+def _validate_token(part: Json, field: str) -> Causes:
     yield from checks.token_lifetime(f"{field}.expirationSeconds", part.get("expirationSeconds", 0))
-    if not path:
-        yield checks.required(f"{volume}.path")
-    yield from checks.local_path(f"{volume}.path", path)
 
 
-def _bundle(part: Json, _: str, field: str) -> Causes:
-    name, signer, selector = (part.get(key) for key in ("name", "signerName", "labelSelector"))
+def _validate_trust_bundle(part: Json, field: str) -> Causes:
+    name = part.get("name")
+    signer = part.get("signerName")
+    selector = part.get("labelSelector")
     if name is not None and signer is not None:
         yield checks.invalid(field, part, "only one of name and signerName may be used")
     elif name is not None:
@@ -279,12 +295,10 @@ def _bundle(part: Json, _: str, field: str) -> Causes:
         yield from checks.label_selector(f"{field}.labelSelector", selector)
     else:
         yield checks.required(field, "either name or signerName must be specified")
-    if not part.get("path"):
-        yield checks.required(f"{field}.path")
-    yield from checks.local_path(f"{field}.path", part.get("path") or "")
+    yield from _validate_file_path(part, field)
 
 
-def _certificate(part: Json, _: str, field: str) -> Causes:
+def _validate_certificate(part: Json, field: str) -> Causes:
     key_type = part.get("keyType") or ""
     seconds = part.get("maxExpirationSeconds")
     if key_type not in _KEY_TYPES:
@@ -295,11 +309,11 @@ def _certificate(part: Json, _: str, field: str) -> Causes:
     for key in _KEY_PATHS:
         yield from checks.local_path(f"{field}.{key}", part.get(key) or "")
     if not any(part.get(key) for key in _KEY_PATHS):
-        text = f"specify at least one of {_KEY_PATHS[0]}, {_KEY_PATHS[1]}, and {_KEY_PATHS[2]}"
+        text = "specify at least one of credentialBundlePath, keyPath, and certificateChainPath"
         yield checks.required(field, text)
 
 
-def _csi(source: Json, field: str) -> Causes:
+def _validate_csi(source: Json, field: str) -> Causes:
     yield from checks.driver(f"{field}.driver", source.get("driver") or "")
     secret = source.get("nodePublishSecretRef")
     if secret is not None and not secret.get("name"):
@@ -308,7 +322,7 @@ def _csi(source: Json, field: str) -> Causes:
         yield from checks.named(f"{field}.name", secret["name"], names.dns1123_subdomain)
 
 
-def _ephemeral(source: Json, field: str) -> Causes:
+def _validate_ephemeral(source: Json, field: str) -> Causes:
     template = source.get("volumeClaimTemplate")
     field = f"{field}.volumeClaimTemplate"
     if template is None:
@@ -324,39 +338,41 @@ def _ephemeral(source: Json, field: str) -> Causes:
     yield from validate_claim_spec(trees.members(template, "spec"), f"{field}.spec")
 
 
-def _cinder(source: Json, field: str) -> Causes:
+def _validate_cinder(source: Json, field: str) -> Causes:
     yield from sources.validate_source("cinder", source, field)
     yield from sources.validate_secret(source, field, "name")
 
 
-def _storage_os(source: Json, field: str) -> Causes:
+def _validate_storage_os(source: Json, field: str) -> Causes:
     yield from sources.validate_source("storageos", source, field)
     yield from sources.validate_secret(source, field, "name")
 
 
-def _image(source: Json, field: str) -> Causes:
+def _validate_image(source: Json, field: str) -> Causes:
     yield from checks.required_one_of(
         f"{field}.pullPolicy", source.get("pullPolicy"), _PULL_POLICIES
     )
 
 
-_RULES: Final[Mapping[str, Callable[[Json, str], Causes]]] = {
-    "cinder": _cinder,
-    "configMap": _keys("name"),
-    "csi": _csi,
-    "downwardAPI": _downward,
-    "emptyDir": _empty,
-    "ephemeral": _ephemeral,
-    "image": _image,
-    "projected": _projected,
-    "secret": _keys("secretName"),
-    "storageos": _storage_os,
+_VALIDATORS: Final[Mapping[str, Callable[[Json, str], Causes]]] = {
+    "cinder": _validate_cinder,
+    "configMap": _secret_or_config_map_validator("name"),
+    "csi": _validate_csi,
+    "downwardAPI": _validate_downward_api,
+    "emptyDir": _validate_empty_dir,
+    "ephemeral": _validate_ephemeral,
+    "image": _validate_image,
+    "projected": _validate_projected,
+    "secret": _secret_or_config_map_validator("secretName"),
+    "storageos": _validate_storage_os,
 }
-_PROJECTIONS: Final[Mapping[str, Callable[[Json, str, str], Causes]]] = {
-    "secret": _named,
-    "configMap": _named,
-    "downwardAPI": lambda part, _, field: _downward(part, field),
-    "serviceAccountToken": _token,
-    "clusterTrustBundle": _bundle,
-    "podCertificate": _certificate,
+"""Validators of the sources with rules specific to pods. `volume_sources` has the others."""
+_PROJECTIONS: Final[Mapping[str, Callable[[Json, str], Causes]]] = {
+    "secret": _validate_secret_or_config_map,
+    "configMap": _validate_secret_or_config_map,
+    "downwardAPI": _validate_downward_api,
+    "serviceAccountToken": _validate_token,
+    "clusterTrustBundle": _validate_trust_bundle,
+    "podCertificate": _validate_certificate,
 }
+"""Validators of the sources in a projected volume."""

@@ -4,6 +4,7 @@ Source: Kubernetes pkg/apis/core/validation/validation.go (validateWindowsSecuri
 """
 
 import re
+from collections.abc import Iterator
 from typing import Any
 
 from pybernetes.machinery import names
@@ -41,33 +42,30 @@ def validate_windows_options(options: Any, field: str) -> Causes:
     user = options.get("runAsUserName")
     if user is not None:
         for problem in _user_problems(user):
-            yield checks.invalid(f"{field}.runAsUserName", user, f"runAsUserName{problem}")
+            yield checks.invalid(f"{field}.runAsUserName", user, problem)
 
 
-def _user_problems(name: str) -> tuple[str, ...]:
+def _user_problems(name: str) -> Iterator[str]:
+    """Yield the errors in a runAsUserName: a user, optionally after a domain and a backslash."""
     if not name:
-        return (" cannot be an empty string",)
+        yield "runAsUserName cannot be an empty string"
+        return
     if _CONTROL.search(name):
-        return (" cannot contain control characters",)
+        yield "runAsUserName cannot contain control characters"
+        return
     if name.count("\\") > 1:
-        return (" cannot contain more than one backslash",)
-    domain, slash, user = name.rpartition("\\")
-    is_domain = not slash or _NETBIOS.fullmatch(domain) or _DNS.fullmatch(domain)
-    conditions = (
-        (
-            len(domain) >= _DOMAIN_LENGTH_MAX,
-            f"'s Domain length must be under {_DOMAIN_LENGTH_MAX} characters",
-        ),
-        (not is_domain, "'s Domain doesn't match the NetBios nor the DNS format"),
-        (not user, "'s User cannot be empty"),
-        (
-            len(user) > _USER_LENGTH_MAX,
-            f"'s User length must not be longer than {_USER_LENGTH_MAX} characters",
-        ),
-        (_DOTS_AND_SPACES.fullmatch(user), "'s User cannot contain only periods or spaces"),
-        (
-            _NOT_IN_USER.search(user),
-            "'s User cannot contain the following characters: \"/\\:;|=,+*?<>@[]",
-        ),
-    )
-    return tuple(text for is_wrong, text in conditions if is_wrong)
+        yield "runAsUserName cannot contain more than one backslash"
+        return
+    domain, backslash, user = name.rpartition("\\")
+    if len(domain) >= _DOMAIN_LENGTH_MAX:
+        yield f"runAsUserName's Domain length must be under {_DOMAIN_LENGTH_MAX} characters"
+    if backslash and not _NETBIOS.fullmatch(domain) and not _DNS.fullmatch(domain):
+        yield "runAsUserName's Domain doesn't match the NetBios nor the DNS format"
+    if not user:
+        yield "runAsUserName's User cannot be empty"
+    if len(user) > _USER_LENGTH_MAX:
+        yield f"runAsUserName's User length must not be longer than {_USER_LENGTH_MAX} characters"
+    if _DOTS_AND_SPACES.fullmatch(user):
+        yield "runAsUserName's User cannot contain only periods or spaces"
+    if _NOT_IN_USER.search(user):
+        yield "runAsUserName's User cannot contain the following characters: \"/\\:;|=,+*?<>@[]"

@@ -34,24 +34,26 @@ def validate_selector(obj: Json, kind: str) -> Causes:
         yield checks.required("spec.selector")
     else:
         yield from checks.label_selector("spec.selector", selector)
-        yield from not_empty(selector, kind)
+        yield from forbid_empty_selector(selector, kind)
 
 
-def not_empty(selector: Json, kind: str) -> Causes:
+def forbid_empty_selector(selector: Json, kind: str) -> Causes:
     """Reject an empty selector."""
     if not selector.get("matchLabels") and not selector.get("matchExpressions"):
         yield checks.invalid("spec.selector", selector, f"empty selector is invalid for {kind}")
 
 
-def validate_pods(obj: Json, kind: str, *, unreadable: str = "invalid label selector") -> Causes:
+def validate_pods(
+    obj: Json, kind: str, *, invalid_selector_detail: str = "invalid label selector"
+) -> Causes:
     """Require a valid pod template that matches the selector and has restartPolicy Always.
 
-    If the selector is invalid, only that is reported, with the message `unreadable`.
+    If the selector is invalid, only that is reported, with `invalid_selector_detail`.
     """
     selector = trees.at(obj, "spec.selector")
     is_match = matches(selector, template_labels(obj))
     if is_match is None:
-        yield checks.invalid("spec.selector", selector, unreadable)
+        yield checks.invalid("spec.selector", selector, invalid_selector_detail)
         return
     if not is_match:
         yield selector_mismatch(obj)
@@ -86,17 +88,20 @@ def template_labels(obj: Json) -> dict[str, str]:
 def default_labels(obj: Json) -> None:
     """Give an object without labels those of its pod template.
 
-    As in Kubernetes, the two share them unless the name is generated, so that a Job also gets the
-    labels that are generated for its pods.
+    As in Kubernetes, both then share one dictionary, unless the name is generated. A Job thus also
+    gets the labels that are generated for its pods later.
     """
-    if (given := template_labels(obj)) and not trees.labels_of(obj):
-        trees.ensure(obj, "metadata")["labels"] = given if trees.name_of(obj) else dict(given)
+    pod_labels = template_labels(obj)
+    if pod_labels and not trees.labels_of(obj):
+        metadata = trees.ensure(obj, "metadata")
+        metadata["labels"] = pod_labels if trees.name_of(obj) else dict(pod_labels)
 
 
 def restore_labels(obj: Json) -> None:
-    """Default the labels after a status update, which may have had no template.
+    """Default the labels again after a status update, whose body may have had no template.
 
-    Kubernetes does so when it reads the object, so not for one that the update deletes.
+    Kubernetes does this when it next reads the object. So it is skipped if the update deletes the
+    object by removing its last finalizer.
     """
     if trees.items(obj, "metadata.finalizers") or not trees.at(obj, "metadata.deletionTimestamp"):
         default_labels(obj)
@@ -109,7 +114,7 @@ def validate_counts(obj: Json, *names: str) -> Causes:
 
 
 def validate_int_or_percent(field: str, value: Any, *, at_most_all: bool = False) -> Causes:
-    """Validate a non-negative integer or a percentage."""
+    """Validate a non-negative integer or a percentage, which `at_most_all` limits to 100%."""
     if isinstance(value, str):
         try:
             intstr.percent(value)
@@ -141,9 +146,11 @@ def _percent(value: str) -> int:
 
 
 def is_zero(value: Any) -> bool:
-    """Return whether an integer or percentage is zero; as in Kubernetes, so is a word."""
-    digits = value.removesuffix("%") if isinstance(value, str) else ""
-    return value == 0 or (isinstance(value, str) and not (digits.isdecimal() and int(digits)))
+    """Return whether an integer or percentage is zero. As in Kubernetes, a malformed one is."""
+    if not isinstance(value, str):
+        return bool(value == 0)
+    digits = value.removesuffix("%")
+    return not digits.isdecimal() or int(digits) == 0
 
 
 def ready(obj: Json) -> str:
@@ -173,19 +180,19 @@ def validate_collision_count(new: Json, old: Json) -> Causes:
         yield checks.invalid(field, after or 0, "cannot be decremented")
 
 
-def validate_status_counts(status: Json, *numbers: str, ready_at_most: str = "") -> Causes:
+def validate_status_counts(status: Json, *counts: str, ready_field: str = "") -> Causes:
     """Require status counts to be non-negative and at most status.replicas.
 
-    `ready_at_most` is the field name to report if availableReplicas exceeds readyReplicas.
+    `ready_field` is the field name to report if availableReplicas exceeds readyReplicas.
     """
-    for name in ("replicas", *numbers, *_OTHER_COUNTS):
+    for name in ("replicas", *counts, *_OTHER_COUNTS):
         yield from checks.at_least(f"status.{name}", status.get(name), 0)
     replicas = status.get("replicas") or 0
-    for name in numbers:
+    for name in counts:
         if (status.get(name) or 0) > replicas:
             text = "cannot be greater than status.replicas"
             yield checks.invalid(f"status.{name}", status.get(name) or 0, text)
     available = status.get("availableReplicas") or 0
-    if ready_at_most and available > (status.get("readyReplicas") or 0):
-        text = f"cannot be greater than {ready_at_most}"
+    if ready_field and available > (status.get("readyReplicas") or 0):
+        text = f"cannot be greater than {ready_field}"
         yield checks.invalid("status.availableReplicas", available, text)

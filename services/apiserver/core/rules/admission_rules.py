@@ -39,7 +39,7 @@ def rule(path: str, rule_spec: Json) -> Causes:
     for index, version in enumerate(versions):
         if not version:
             yield checks.required(f"{path}.apiVersions[{index}]")
-    yield from _resources(f"{path}.resources", trees.items(rule_spec, "resources"))
+    yield from _validate_resources(f"{path}.resources", trees.items(rule_spec, "resources"))
     yield from checks.unset_or_one_of(f"{path}.scope", rule_spec.get("scope"), _SCOPES)
 
 
@@ -53,14 +53,14 @@ def match_resources(path: str, match_spec: Json) -> Causes:
             yield checks.required(f"{path}.{key}")
         yield from checks.label_selector(f"{path}.{key}", match_spec.get(key))
     for key in ("resourceRules", "excludeResourceRules"):
-        for item_path, each in trees.indexed(match_spec, key, f"{path}."):
-            items = trees.items(each, "resourceNames")
+        for item_path, resource_rule in trees.indexed(match_spec, key, f"{path}."):
+            items = trees.items(resource_rule, "resourceNames")
             for index, name in enumerate(items):
                 field = f"{item_path}.resourceNames[{index}]"
                 yield from checks.named(field, name, names.path_segment)
                 if name in items[:index]:
                     yield checks.duplicate(field, name)
-            yield from rule(item_path, each)
+            yield from rule(item_path, resource_rule)
 
 
 def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Causes:
@@ -75,7 +75,7 @@ def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Caus
         item_path = f"{path}[{index}]"
         name = condition.get("name") or ""
         if text := (condition.get("expression") or "").strip():
-            yield from _condition(f"{item_path}.expression", text, params=params)
+            yield from _validate_condition(f"{item_path}.expression", text, params=params)
         else:
             yield checks.required(f"{item_path}.expression")
         yield from checks.required_name(f"{item_path}.name", name, names.qualified_name)
@@ -84,14 +84,14 @@ def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Caus
         seen.add(name)
 
 
-def _condition(field: str, text: str, *, params: bool) -> Causes:
+def _validate_condition(field: str, text: str, *, params: bool) -> Causes:
     from . import expressions  # lazy: CEL is slow to import
 
-    if fault := expressions.condition_fault(text, params=params):
-        yield checks.invalid(field, text, fault)
+    if error := expressions.condition_fault(text, params=params):
+        yield checks.invalid(field, text, error)
 
 
-def _resources(field: str, items: Sequence[str]) -> Causes:
+def _validate_resources(field: str, items: Sequence[str]) -> Causes:
     """Forbid overlapping resources: `pods/*` covers `pods/log`, and `*/*` covers everything."""
     if not items:
         yield checks.required(field)
@@ -103,13 +103,14 @@ def _resources(field: str, items: Sequence[str]) -> Causes:
             yield checks.required(f"{field}[{index}]")
         if not slash:
             continue
-        for is_covered, cover in (
-            (resource in wildcard_resources, f"{resource}/*"),
-            (subresource in wildcard_subresources, f"*/{subresource}"),
-        ):
-            if is_covered:
-                detail = f"if '{cover}' is present, must not specify {text}"
-                yield checks.invalid(f"{field}[{index}]", text, detail)
+        covering_patterns = []
+        if resource in wildcard_resources:
+            covering_patterns.append(f"{resource}/*")
+        if subresource in wildcard_subresources:
+            covering_patterns.append(f"*/{subresource}")
+        for pattern in covering_patterns:
+            detail = f"if '{pattern}' is present, must not specify {text}"
+            yield checks.invalid(f"{field}[{index}]", text, detail)
         if subresource == "*":
             wildcard_resources.add(resource)
         if resource == "*":

@@ -54,7 +54,7 @@ def subject_values(pem: bytes, attribute: str) -> list[str]:
     from cryptography import x509
 
     subject = subject_in(x509.load_pem_x509_csr(pem))
-    return [str(each.value) for each in subject if each.rfc4514_attribute_name == attribute]
+    return [str(part.value) for part in subject if part.rfc4514_attribute_name == attribute]
 
 
 def signer_name(field: str, name: str) -> Causes:
@@ -71,18 +71,19 @@ def signer_name(field: str, name: str) -> Causes:
         )
         return
     yield from checks.at_most_bytes(field, domain, names.DNS1123_SUBDOMAIN_LENGTH_MAX)
-    yield from _labels(field, domain, names.dns1123_label)
+    yield from _validate_dns_labels(field, domain, names.dns1123_label)
     if "." not in domain:
         detail = "should be a domain with at least two segments separated by dots"
         yield checks.invalid(field, domain, detail)
-    yield from _labels(field, path, names.dns1123_subdomain)
+    yield from _validate_dns_labels(field, path, names.dns1123_subdomain)
     yield from checks.at_most_bytes(field, name, SIGNER_BYTES_MAX)
 
 
 def lifetime_s_max(signer: str) -> int:
     """Return the longest lifetime of a pod certificate; less for a signer of kubernetes.io."""
     is_built_in = f".{signer.partition('/')[0]}".endswith(".kubernetes.io")
-    return (1 if is_built_in else 91) * 24 * 3600
+    days = 1 if is_built_in else 91
+    return days * 24 * 3600
 
 
 def bundle_name(signer: str) -> checks.NameRule:
@@ -112,7 +113,7 @@ def user_annotations(field: str, annotations: Mapping[str, str]) -> Causes:
         yield checks.too_long(field, USER_ANNOTATIONS_BYTES_MAX)
 
 
-def _labels(field: str, name: str, rule: checks.NameRule) -> Causes:
+def _validate_dns_labels(field: str, name: str, rule: checks.NameRule) -> Causes:
     """Validate each dot-separated label, stopping at the first invalid one."""
     for label in name.split("."):
         if messages := rule(label):

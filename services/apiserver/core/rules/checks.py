@@ -1,5 +1,9 @@
 """Field errors in Kubernetes' wording, and the checks that many kinds share.
 
+A field error is a `Cause`: an item of `details.causes` in the response to an invalid object.
+Functions that return a `Cause` only build it. The checks return the errors that they find, and
+callers collect them with `yield from`.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/validation/field/errors.go.
 """
 
@@ -24,9 +28,11 @@ _HTTP_PATH: Final = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+"
 STANDARD_FINALIZERS = frozenset({"kubernetes", "foregroundDeletion", "orphan"})
 
 Causes = Iterator[Cause]
-Found = Sequence[Cause]
-"""The result of the most frequent checks, for which a generator would be most of the cost."""
+"""The field errors that a check finds; none if the value is valid."""
+CauseList = Sequence[Cause]
+"""Field errors as a sequence. For the most frequent checks, a generator would cost too much."""
 NameRule = Callable[[str], names.Messages]
+"""A function that returns the error messages for a name; none if it is valid."""
 
 
 def invalid(field: str, value: Any, detail: str) -> Cause:
@@ -41,12 +47,12 @@ def invalid_unshown(field: str, detail: str) -> Cause:
 
 def required(field: str, detail: str = "") -> Cause:
     """Return `Required value: <detail>`."""
-    return Cause(field, "FieldValueRequired", _joined("Required value", detail))
+    return Cause(field, "FieldValueRequired", _with_detail("Required value", detail))
 
 
 def forbidden(field: str, detail: str) -> Cause:
     """Return `Forbidden: <detail>`."""
-    return Cause(field, "FieldValueForbidden", _joined("Forbidden", detail))
+    return Cause(field, "FieldValueForbidden", _with_detail("Forbidden", detail))
 
 
 def duplicate(field: str, value: Any) -> Cause:
@@ -56,7 +62,9 @@ def duplicate(field: str, value: Any) -> Cause:
 
 def not_found(field: str, value: Any, detail: str = "") -> Cause:
     """Return `Not found: "a"`: a reference to something that the object does not have."""
-    return Cause(field, "FieldValueNotFound", _joined(f"Not found: {_format_value(value)}", detail))
+    return Cause(
+        field, "FieldValueNotFound", _with_detail(f"Not found: {_format_value(value)}", detail)
+    )
 
 
 def not_supported(field: str, value: Any, supported: Iterable[str]) -> Cause:
@@ -83,7 +91,7 @@ def too_many(field: str, item_count: int, items_max: int) -> Cause:
     return Cause(field, "FieldValueTooMany", message)
 
 
-def at_least(field: str, value: Any, minimum: int) -> Found:
+def at_least(field: str, value: Any, minimum: int) -> CauseList:
     """Require a number, if set, to be at least `minimum`."""
     if isinstance(value, int) and value < minimum:
         return [invalid(field, value, f"must be greater than or equal to {minimum}")]
@@ -96,14 +104,14 @@ def positive(field: str, value: Any) -> Causes:
         yield invalid(field, value, "must be greater than zero")
 
 
-def within(field: str, value: Any, low: int, high: int) -> Found:
+def within(field: str, value: Any, low: int, high: int) -> CauseList:
     """Require a number, if set, to be in an inclusive range."""
     if isinstance(value, int) and not low <= value <= high:
         return [invalid(field, value, f"must be between {low} and {high}, inclusive")]
     return ()
 
 
-def port(field: str, number: int) -> Found:
+def port(field: str, number: int) -> CauseList:
     """Require a valid port number."""
     return within(field, number, 1, 65535)
 
@@ -114,31 +122,31 @@ def immutable(field: str, new: Any, old: Any) -> Causes:
         yield invalid(field, new, IMMUTABLE)
 
 
-def introduced(rule: Callable[[Any], Causes], new: Any, old: Any) -> Causes:
+def newly_invalid(rule: Callable[[Any], Causes], new: Any, old: Any) -> Causes:
     """Report the errors that an update adds, so that an invalid stored object stays writable."""
     if errors := list(rule(new)):
-        known = set(rule(old))
-        yield from (each for each in errors if each not in known)
+        old_errors = set(rule(old))
+        yield from (error for error in errors if error not in old_errors)
 
 
-def one_of(field: str, value: Any, supported: Iterable[str]) -> Found:
+def one_of(field: str, value: Any, supported: Iterable[str]) -> CauseList:
     """Require a string, if set, to be one of the supported values."""
     if value and value not in (allowed := tuple(supported)):
         return [not_supported(field, value, allowed)]
     return ()
 
 
-def unset_or_one_of(field: str, value: str | None, supported: Sequence[str]) -> Found:
+def unset_or_one_of(field: str, value: str | None, supported: Sequence[str]) -> CauseList:
     """Like `one_of`, for a field in which an empty string counts as set."""
     return () if value is None or value in supported else [not_supported(field, value, supported)]
 
 
-def required_one_of(field: str, value: Any, supported: Iterable[str]) -> Found:
+def required_one_of(field: str, value: Any, supported: Iterable[str]) -> CauseList:
     """Require a string to be set to one of the supported values."""
     return one_of(field, value, supported) if value else [required(field)]
 
 
-def required_name(field: str, value: Any, rule: NameRule) -> Found:
+def required_name(field: str, value: Any, rule: NameRule) -> CauseList:
     """Require a string to be set and to satisfy a name rule."""
     return named(field, value, rule) if value else [required(field)]
 
@@ -161,7 +169,7 @@ def unique(field: str, items: Sequence[Any]) -> Causes:
             yield duplicate(f"{field}[{index}]", item)
 
 
-def named(field: str, value: Any, rule: NameRule) -> Found:
+def named(field: str, value: Any, rule: NameRule) -> CauseList:
     """Require a string to satisfy a name rule."""
     messages = rule(value if isinstance(value, str) else "")
     return [invalid(field, value, message) for message in messages] if messages else ()
@@ -208,8 +216,9 @@ def descending_path(field: str, path: str) -> Causes:
 
 
 def local_path(field: str, path: str) -> Causes:
-    """Require a descending path that does not start with `..`, a prefix reserved for the
-    kubelet.
+    """Require a relative path without `..` segments that does not start with `..` either.
+
+    That prefix is reserved for the kubelet.
     """
     yield from descending_path(field, path)
     if path.startswith("..") and not path.startswith("../"):
@@ -290,12 +299,20 @@ def label_requirement(
             yield invalid(f"{field}.values[{index}]", value, message)
 
 
-def internal(tree: Mapping[str, Any], **keys: str) -> dict[str, str]:
-    """Return string fields under their Go names, as Kubernetes' error messages show them."""
+def with_go_names(tree: Mapping[str, Any], **keys: str) -> dict[str, str]:
+    """Return string fields under their Go names, as Kubernetes' error messages show them.
+
+    For example, `Name="name"` returns `tree["name"]` under the key `Name`.
+    """
     return {go_name: tree.get(key) or "" for go_name, key in keys.items()}
 
 
-def _joined(kind: str, detail: str) -> str:
+def aggregate(messages: Sequence[str]) -> str:
+    """Join error messages as Kubernetes does: one stands alone, and several as `[a, b]`."""
+    return messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]"
+
+
+def _with_detail(kind: str, detail: str) -> str:
     return f"{kind}: {detail}" if detail else kind
 
 

@@ -18,9 +18,10 @@ STATUSES: Final = ("False", "True", "Unknown")
 def conditions(field: str, items: list[Any] | None, *, is_declarative: bool = False) -> Causes:
     """Validate metav1.Conditions: unique types, a status, lastTransitionTime and reason.
 
-    `is_declarative`: word the errors as Kubernetes does from 1.37 on.
+    `is_declarative` words the errors as Kubernetes' declarative validation does, from 1.37 on. It
+    changes only messages and field paths: both modes accept the same conditions.
     """
-    missing = "" if is_declarative else "must be set"
+    required_detail = "" if is_declarative else "must be set"
     seen: set[str] = set()
     for index, condition in enumerate(items or ()):
         path = f"{field}[{index}]"
@@ -41,11 +42,11 @@ def conditions(field: str, items: list[Any] | None, *, is_declarative: bool = Fa
             detail = "must be greater than or equal to zero"
             yield checks.invalid(f"{path}.observedGeneration", generation, detail)
         if not condition.get("lastTransitionTime"):
-            yield checks.required(f"{path}.lastTransitionTime", missing)
+            yield checks.required(f"{path}.lastTransitionTime", required_detail)
         if reason := condition.get("reason"):
             yield from checks.named(f"{path}.reason", reason, names.condition_reason)
             yield from checks.at_most_bytes(f"{path}.reason", reason, REASON_BYTES_MAX)
         else:
-            yield checks.required(f"{path}.reason", missing)
+            yield checks.required(f"{path}.reason", required_detail)
         message = condition.get("message") or ""
         yield from checks.at_most_bytes(f"{path}.message", message, MESSAGE_BYTES_MAX)

@@ -1,4 +1,4 @@
-"""Validation of DRA device capacity, capacity requests and shared counters.
+"""Validation of device capacities and shared counters in Dynamic Resource Allocation (DRA).
 
 Source: Kubernetes pkg/apis/resource/validation.
 """
@@ -24,18 +24,21 @@ VALUES_MAX: Final = 10
 
 def counter_sets(field: str, items: list[Any]) -> Causes:
     """Validate sharedCounters."""
-    yield from device_rules.each(
-        field, items, partial(_counters, key="name"), key="name", items_max=SETS_MAX
+    yield from device_rules.validate_list(
+        field, items, partial(_validate_counters, key="name"), key="name", items_max=SETS_MAX
     )
 
 
 def consumptions(field: str, items: list[Any]) -> Causes:
     """Validate a device's consumesCounters."""
-    rule = partial(_counters, key="counterSet")
-    yield from device_rules.each(field, items, rule, key="counterSet", items_max=CONSUMPTIONS_MAX)
+    rule = partial(_validate_counters, key="counterSet")
+    yield from device_rules.validate_list(
+        field, items, rule, key="counterSet", items_max=CONSUMPTIONS_MAX
+    )
 
 
-def _counters(path: str, counter_map: Json, *, key: str) -> Causes:
+def _validate_counters(path: str, counter_map: Json, *, key: str) -> Causes:
+    """Validate a map of counters, and the name of its counter set, which is in the field `key`."""
     if not counter_map.get(key):
         yield checks.required(f"{path}.{key}")
     else:
@@ -60,29 +63,31 @@ def capacity(field: str, capacity_spec: Json, *, is_shared: bool) -> Causes:
         yield checks.forbidden(path, detail)
         return
     values = trees.items(policy, "validValues")
-    allowed = policy.get("validRange")
-    if values and allowed is not None:
+    valid_range = policy.get("validRange")
+    if values and valid_range is not None:
         detail = (
             'exactly one policy can be specified, cannot specify "validValues" and "validRange" at '
             "the same time"
         )
         yield checks.forbidden(path, detail)
         return
-    kind = "validValues" if values else "validRange" if allowed is not None else ""
-    if kind and policy.get("default") is None:
-        yield checks.required(f"{path}.default", f"required when {kind} is defined")
-    elif values:
-        yield from _values(
-            f"{path}.{kind}", values, str(policy["default"]), str(capacity_spec["value"])
-        )
-    elif allowed is not None:
-        yield from _range(
-            f"{path}.{kind}", allowed, str(policy["default"]), str(capacity_spec["value"])
-        )
+    if not values and valid_range is None:
+        return
+    key = "validValues" if values else "validRange"
+    if policy.get("default") is None:
+        yield checks.required(f"{path}.default", f"required when {key} is defined")
+        return
+    default = str(policy["default"])
+    total = str(capacity_spec["value"])
+    if values:
+        yield from _validate_values(f"{path}.{key}", values, default, total)
+    else:
+        yield from _validate_range(f"{path}.{key}", valid_range, default, total)
 
 
-def _values(field: str, values: list[Any], default: str, total: str) -> Causes:
-    amounts = [quantity.parse(str(each)) for each in values]
+def _validate_values(field: str, values: list[Any], default: str, total: str) -> Causes:
+    """Validate validValues against the policy's default and the device's `total` capacity."""
+    amounts = [quantity.parse(str(value)) for value in values]
     for index, amount in enumerate(amounts[1:], 1):
         if amounts[index - 1] > amount:
             detail = "values must be sorted in ascending order"
@@ -100,45 +105,51 @@ def _values(field: str, values: list[Any], default: str, total: str) -> Causes:
         yield checks.invalid(field, default, detail)
 
 
-def _range(field: str, allowed: Json, default: str, total: str) -> Causes:
-    bounds = {key: str(value) for key, value in allowed.items() if value is not None}
+def _validate_range(field: str, valid_range: Json, default: str, total: str) -> Causes:
+    """Validate validRange against the policy's default and the device's `total` capacity."""
+    bounds = {key: str(value) for key, value in valid_range.items() if value is not None}
     minimum = bounds.get("min")
     maximum = bounds.get("max")
     step = bounds.get("step")
     if minimum is None:
         yield checks.required(f"{field}.min", "required when validRange is defined")
         return
-    rules = [
-        ("min", minimum, total, minimum, f"min is larger than capacity value: {total}"),
-        ("min", minimum, default, default, f"default is less than min: {minimum}"),
-    ]
+    if _exceeds(minimum, total):
+        yield checks.invalid(f"{field}.min", minimum, f"min is larger than capacity value: {total}")
+    if _exceeds(minimum, default):
+        yield checks.invalid(f"{field}.min", default, f"default is less than min: {minimum}")
     if maximum is not None:
-        rules += [
-            ("max", minimum, maximum, minimum, f"min is larger than max: {maximum}"),
-            ("max", maximum, total, maximum, f"max is larger than capacity value: {total}"),
-            ("max", default, maximum, default, f"default is more than max: {maximum}"),
-        ]
-    for key, smaller, larger, text, detail in rules:
-        if quantity.parse(smaller) > quantity.parse(larger):
-            yield checks.invalid(f"{field}.{key}", text, detail)
-    if step is not None and quantity.parse(step) <= 0:
+        if _exceeds(minimum, maximum):
+            yield checks.invalid(f"{field}.max", minimum, f"min is larger than max: {maximum}")
+        if _exceeds(maximum, total):
+            detail = f"max is larger than capacity value: {total}"
+            yield checks.invalid(f"{field}.max", maximum, detail)
+        if _exceeds(default, maximum):
+            yield checks.invalid(f"{field}.max", default, f"default is more than max: {maximum}")
+    if step is None:
+        return
+    if quantity.parse(step) <= 0:
         yield checks.invalid(f"{field}.step", step, "must be greater than zero")
-    elif step is not None:
-        for key, text in {"default": default, **bounds}.items():
-            if quantity.parse(text) < 0:
-                yield checks.invalid(f"{field}.{key}", text, "must be greater than or equal to 0")
-        yield from _steps(
-            f"{field}.step", minimum, step, [default, *filter(None, [maximum])], total
-        )
+        return
+    for key, text in {"default": default, **bounds}.items():
+        if quantity.parse(text) < 0:
+            yield checks.invalid(f"{field}.{key}", text, "must be greater than or equal to 0")
+    aligned_values = [default, maximum] if maximum else [default]
+    yield from _validate_steps(f"{field}.step", minimum, step, aligned_values, total)
 
 
-def _steps(field: str, minimum: str, step: str, values: list[str], total: str) -> Causes:
+def _exceeds(amount: str, limit: str) -> bool:
+    return quantity.parse(amount) > quantity.parse(limit)
+
+
+def _validate_steps(field: str, minimum: str, step: str, values: list[str], total: str) -> Causes:
+    """Require room for one step, and `values` that are whole steps above the minimum."""
     first_step = quantity.parse(minimum) + quantity.parse(step)
     if first_step > quantity.parse(total):
         text = quantity.format_like(first_step, minimum)
         yield checks.invalid(field, step, f"one step {text} is larger than capacity value: {total}")
-    for each in values:
-        added = quantity.value(each) - quantity.value(minimum)
-        if added % quantity.value(step):
+    for value in values:
+        above_minimum = quantity.value(value) - quantity.value(minimum)
+        if above_minimum % quantity.value(step):
             detail = f"value is not a multiple of a given step ({step}) from ({minimum})"
-            yield checks.invalid(field, each, detail)
+            yield checks.invalid(field, value, detail)

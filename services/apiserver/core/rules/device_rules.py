@@ -1,4 +1,4 @@
-"""Validation of DRA device requests, device names and device taints.
+"""Validation of device requests, names and taints in Dynamic Resource Allocation (DRA).
 
 Source: Kubernetes pkg/apis/resource/validation.
 """
@@ -24,12 +24,12 @@ CONDITIONS_MAX: Final = 4
 _UUID: Final = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 _MODES: Final = ("All", "ExactCount")
 _EFFECTS: Final = ("NoExecute", "NoSchedule", "None")
-_REFERENCE: Final = (
+_UNKNOWN_REQUEST: Final = (
     "must be the name of a request in the claim or the name of a request and a subrequest "
     "separated by '/'"
 )
 
-Names = Mapping[str, set[str]]
+RequestNames = Mapping[str, set[str]]
 """The request names of a ResourceClaim, each with its subrequest names."""
 
 
@@ -38,19 +38,19 @@ def claim(path: str, spec: Json) -> Causes:
     devices = trees.members(spec, "devices")
     requests = trees.items(devices, "requests")
     request_names = names_of(requests)
-    yield from each(f"{path}.devices.requests", requests, _request, key="name")
+    yield from validate_list(f"{path}.devices.requests", requests, _validate_request, key="name")
     constraints = trees.items(devices, "constraints")
-    yield from each(
+    yield from validate_list(
         f"{path}.devices.constraints",
         constraints,
-        lambda item_path, found: _constraint(item_path, found, request_names),
+        lambda item_path, constraint: _validate_constraint(item_path, constraint, request_names),
     )
     yield from configurations(
         f"{path}.devices.config", trees.items(devices, "config"), request_names
     )
 
 
-def names_of(requests: list[Any]) -> Names:
+def names_of(requests: list[Any]) -> RequestNames:
     """Return the names of the requests and their subrequests."""
     return {
         request.get("name") or "": {
@@ -60,7 +60,7 @@ def names_of(requests: list[Any]) -> Names:
     }
 
 
-def each(
+def validate_list(
     field: str,
     items: list[Any],
     rule: Callable[[str, Any], Causes],
@@ -74,8 +74,10 @@ def each(
         return
     for index, item in enumerate(items):
         yield from rule(f"{field}[{index}]", item)
+    if not key:
+        return
     seen: set[str] = set()
-    for index, item in enumerate(items if key else ()):
+    for index, item in enumerate(items):
         name = item.get(key) or ""
         if name in seen:
             yield checks.duplicate(f"{field}[{index}]", name)
@@ -104,17 +106,20 @@ def selectors(field: str, items: list[Any]) -> Causes:
             case detail:
                 yield checks.invalid(field, expression, detail)
 
-    yield from each(field, items, rule)
+    yield from validate_list(field, items, rule)
 
 
 def configurations(
-    field: str, items: list[Any], request_names: Names | None = None, items_max: int = REQUESTS_MAX
+    field: str,
+    items: list[Any],
+    request_names: RequestNames | None = None,
+    items_max: int = REQUESTS_MAX,
 ) -> Causes:
     """Validate opaque driver configurations and, in a ResourceClaim, their request references."""
 
-    def rule(item_path: str, found: Json) -> Causes:
-        yield from _references(item_path, found, request_names or {})
-        opaque = found.get("opaque")
+    def rule(item_path: str, config: Json) -> Causes:
+        yield from _validate_references(item_path, config, request_names or {})
+        opaque = config.get("opaque")
         if opaque is None:
             yield checks.required(f"{item_path}.opaque")
             return
@@ -126,7 +131,7 @@ def configurations(
             detail = "must be a valid JSON object"
             yield checks.invalid(f"{item_path}.opaque.parameters", "<value omitted>", detail)
 
-    yield from each(field, items, rule, items_max=items_max)
+    yield from validate_list(field, items, rule, items_max=items_max)
 
 
 def pool(field: str, name: str) -> Causes:
@@ -139,7 +144,7 @@ def pool(field: str, name: str) -> Causes:
         yield from checks.named(field, part, names.dns1123_subdomain)
 
 
-def qualified(field: str, name: str, *, needs_domain: bool = False) -> Causes:
+def qualified_name(field: str, name: str, *, needs_domain: bool = False) -> Causes:
     """Validate an attribute name: a C identifier with an optional domain prefix."""
     domain, slash, identifier = name.rpartition("/")
     if slash and not domain:
@@ -163,11 +168,10 @@ def taint(path: str, taint_spec: Json) -> Causes:
     yield from checks.required_one_of(f"{path}.effect", taint_spec.get("effect"), _EFFECTS)
 
 
-def bindings(path: str, device: Json) -> Causes:
+def binding_conditions(path: str, device: Json) -> Causes:
     """Validate bindingConditions and bindingFailureConditions."""
-    conditions, failures = (
-        trees.items(device, key) for key in ("bindingConditions", "bindingFailureConditions")
-    )
+    conditions = trees.items(device, "bindingConditions")
+    failures = trees.items(device, "bindingFailureConditions")
     for key, items in (("bindingConditions", conditions), ("bindingFailureConditions", failures)):
         if len(items) > CONDITIONS_MAX:
             yield checks.too_many(f"{path}.{key}", len(items), CONDITIONS_MAX)
@@ -186,11 +190,13 @@ def bindings(path: str, device: Json) -> Causes:
         yield checks.invalid(f"{path}.bindingFailureConditions", None, detail)
 
 
-def result(path: str, allocation_result: Json, request_names: Names) -> Causes:
+def result(path: str, allocation_result: Json, request_names: RequestNames) -> Causes:
     """Validate a device allocation result."""
-    yield from _reference(f"{path}.request", allocation_result.get("request") or "", request_names)
+    yield from _validate_reference(
+        f"{path}.request", allocation_result.get("request") or "", request_names
+    )
     yield from identity(path, allocation_result)
-    yield from bindings(path, allocation_result)
+    yield from binding_conditions(path, allocation_result)
 
 
 def identity(path: str, device: Json) -> Causes:
@@ -203,7 +209,7 @@ def identity(path: str, device: Json) -> Causes:
         yield checks.invalid(f"{path}.shareID", share, detail)
 
 
-def _request(path: str, request: Json) -> Causes:
+def _validate_request(path: str, request: Json) -> Causes:
     yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label)
     exactly = request.get("exactly")
     alternatives = trees.items(request, "firstAvailable")
@@ -213,18 +219,21 @@ def _request(path: str, request: Json) -> Causes:
     elif exactly is not None and alternatives:
         yield checks.invalid(path, None, f"{detail}, but multiple fields are set")
     elif exactly is not None:
-        yield from _request_fields(f"{path}.exactly", exactly)
+        yield from _validate_request_fields(f"{path}.exactly", exactly)
     else:
         field = f"{path}.firstAvailable"
-        yield from each(field, alternatives, _alternative, key="name", items_max=ALTERNATIVES_MAX)
+        yield from validate_list(
+            field, alternatives, _validate_subrequest, key="name", items_max=ALTERNATIVES_MAX
+        )
 
 
-def _alternative(path: str, request: Json) -> Causes:
+def _validate_subrequest(path: str, request: Json) -> Causes:
     yield from checks.named(f"{path}.name", request.get("name"), names.dns1123_label)
-    yield from _request_fields(path, request)
+    yield from _validate_request_fields(path, request)
 
 
-def _request_fields(path: str, request: Json) -> Causes:
+def _validate_request_fields(path: str, request: Json) -> Causes:
+    """Validate the fields that an exact request and a subrequest have in common."""
     name = request.get("deviceClassName")
     yield from checks.required_name(f"{path}.deviceClassName", name, names.dns1123_subdomain)
     yield from selectors(f"{path}.selectors", trees.items(request, "selectors"))
@@ -238,10 +247,10 @@ def _request_fields(path: str, request: Json) -> Causes:
     elif mode not in _MODES:
         yield checks.not_supported(f"{path}.allocationMode", mode or "", _MODES)
     for item_path, toleration in trees.indexed(request, "tolerations", f"{path}."):
-        yield from _toleration(item_path, toleration)
+        yield from _validate_toleration(item_path, toleration)
 
 
-def _toleration(path: str, toleration: Json) -> Causes:
+def _validate_toleration(path: str, toleration: Json) -> Causes:
     operator = toleration.get("operator")
     value = toleration.get("value") or ""
     if toleration.get("key"):
@@ -254,18 +263,19 @@ def _toleration(path: str, toleration: Json) -> Causes:
     yield from checks.one_of(f"{path}.effect", toleration.get("effect"), _EFFECTS)
 
 
-def _references(path: str, part: Json, request_names: Names) -> Causes:
+def _validate_references(path: str, part: Json, request_names: RequestNames) -> Causes:
+    """Validate the `requests` that a constraint or a configuration applies to."""
     items = trees.items(part, "requests")
     for index, name in enumerate(items):
-        yield from _reference(f"{path}.requests[{index}]", name, request_names)
+        yield from _validate_reference(f"{path}.requests[{index}]", name, request_names)
     yield from checks.unique(f"{path}.requests", items)
 
 
-def _constraint(path: str, constraint: Json, request_names: Names) -> Causes:
-    yield from _references(path, constraint, request_names)
+def _validate_constraint(path: str, constraint: Json, request_names: RequestNames) -> Causes:
+    yield from _validate_references(path, constraint, request_names)
     for key in ("matchAttribute", "distinctAttribute"):
         if constraint.get(key) is not None:
-            yield from qualified(f"{path}.{key}", constraint[key], needs_domain=True)
+            yield from qualified_name(f"{path}.{key}", constraint[key], needs_domain=True)
             return
     yield checks.required(
         path,
@@ -274,12 +284,13 @@ def _constraint(path: str, constraint: Json, request_names: Names) -> Causes:
     )
 
 
-def _reference(field: str, name: str, request_names: Names) -> Causes:
+def _validate_reference(field: str, name: str, request_names: RequestNames) -> Causes:
+    """Require `name` to be a `request` or `request/subrequest` of the ResourceClaim."""
     request, _, alternative = name.partition("/")
     if name.count("/") > 1:
-        yield checks.invalid(field, name, _REFERENCE)
+        yield checks.invalid(field, name, _UNKNOWN_REQUEST)
         return
     for part in name.split("/"):
         yield from checks.named(field, part, names.dns1123_label)
     if request not in request_names or (alternative and alternative not in request_names[request]):
-        yield checks.invalid(field, name, _REFERENCE)
+        yield checks.invalid(field, name, _UNKNOWN_REQUEST)

@@ -1,4 +1,7 @@
-"""CEL in admission: variables, compilation and cost budgets.
+"""CEL in admission policies and webhook match conditions: variables, compilation and cost.
+
+The module first declares the CEL types of the variables that expressions can read. A `Compiler`
+turns the source text into `Expression`s, and a `Run` evaluates them for one request.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/cel.
 """
@@ -28,6 +31,8 @@ from pybernetes.cel.types import (
 )
 from pybernetes.primitives.dataclass import dataclass
 
+from . import checks
+
 BUDGET: Final = 10_000_000
 """Cost budget for all expressions of a policy, per binding: about a second in Kubernetes."""
 CONDITIONS_BUDGET: Final = 2_500_000
@@ -39,22 +44,25 @@ _OUT_OF_BUDGET: Final = (
 )
 
 
-def _object(name: str, /, **fields: CelType) -> CelType:
+def _declare_object(name: str, /, **fields: CelType) -> CelType:
+    """Declare a CEL object type with these fields."""
     declared_fields = {key: Field(key, kind) for key, kind in fields.items()}
     return object_of(f"kubernetes.{name}", declared_fields.get)
 
 
 _LABELS: Final = map_of(STRING, STRING)
-_KIND: Final = _object("GroupVersionKind", group=STRING, version=STRING, kind=STRING)
-_RESOURCE: Final = _object("GroupVersionResource", group=STRING, version=STRING, resource=STRING)
-_USER: Final = _object(
+_KIND: Final = _declare_object("GroupVersionKind", group=STRING, version=STRING, kind=STRING)
+_RESOURCE: Final = _declare_object(
+    "GroupVersionResource", group=STRING, version=STRING, resource=STRING
+)
+_USER: Final = _declare_object(
     "UserInfo",
     username=STRING,
     uid=STRING,
     groups=list_of(STRING),
     extra=map_of(STRING, list_of(STRING)),
 )
-REQUEST: Final = _object(
+REQUEST: Final = _declare_object(
     "AdmissionRequest",
     kind=_KIND,
     resource=_RESOURCE,
@@ -69,9 +77,9 @@ REQUEST: Final = _object(
     dryRun=BOOL,
     options=DYN,
 )
-NAMESPACE: Final = _object(
+NAMESPACE: Final = _declare_object(
     "Namespace",
-    metadata=_object(
+    metadata=_declare_object(
         "NamespaceMetadata",
         name=STRING,
         generateName=STRING,
@@ -86,11 +94,11 @@ NAMESPACE: Final = _object(
         resourceVersion=STRING,
         finalizers=list_of(STRING),
     ),
-    spec=_object("NamespaceSpec", finalizers=list_of(STRING)),
-    status=_object(
+    spec=_declare_object("NamespaceSpec", finalizers=list_of(STRING)),
+    status=_declare_object(
         "NamespaceStatus",
         conditions=list_of(
-            _object(
+            _declare_object(
                 "NamespaceCondition",
                 status=STRING,
                 type=STRING,
@@ -124,22 +132,23 @@ def object_type(name: str) -> CelType | None:
 
 
 ROOT: Final = object_of("Object", lambda _: None)
-_PATCHES: Final = list_of(PATCH)
-_PATCHING: Final = (*KUBERNETES, JSON_PATCHES, Library(find_type=object_type))
+"""The type `Object`, to which an apply configuration must evaluate."""
+_PATCH_LIST: Final = list_of(PATCH)
+_PATCHING_LIBRARIES: Final = (*KUBERNETES, JSON_PATCHES, Library(find_type=object_type))
 
 
-_NAMES: Final = {
+_RUNTIME_TYPE_NAMES: Final = {
     "null": "null_type",
     "timestamp": "google.protobuf.Timestamp",
     "duration": "google.protobuf.Duration",
 }
 
 
-def _name(kind: CelType) -> str:
+def _type_name(kind: CelType) -> str:
     """Return the runtime name of a CEL type."""
     if kind.parameters:
-        return f"{kind.name}({', '.join(map(_name, kind.parameters))})"
-    return _NAMES.get(kind.kind, kind.name)
+        return f"{kind.name}({', '.join(map(_type_name, kind.parameters))})"
+    return _RUNTIME_TYPE_NAMES.get(kind.kind, kind.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,8 +171,12 @@ class Compiler:
         composes: bool = True,
         types: Mapping[str, CelType] | None = None,
     ) -> None:
-        """`params`: declare that variable. `types`: types of `object`, `oldObject` and `params`."""
-        self._variables: dict[str, Field] = {}
+        """Declare the variables that expressions can read.
+
+        `params` and `composes` declare the variables `params` and `variables`. `types` may give the
+        types of `object`, `oldObject` and `params`, which are otherwise dynamic.
+        """
+        self._variable_fields: dict[str, Field] = {}
         self.variables: dict[str, Expression] = {}
         known_types = types or {}
         declared = {name: known_types.get(name, DYN) for name in ("object", "oldObject")}
@@ -171,11 +184,11 @@ class Compiler:
         if params:
             declared["params"] = known_types.get("params", DYN)
         if composes:
-            declared["variables"] = object_of("kubernetes.variables", self._variables.get)
+            declared["variables"] = object_of("kubernetes.variables", self._variable_fields.get)
         authorizer_types = {"authorizer": AUTHORIZER, "authorizer.requestResource": RESOURCE_CHECK}
         self._without_authorizer = Environment(declared, KUBERNETES)
         self._with_authorizer = Environment(declared | authorizer_types, KUBERNETES)
-        self._patching = Environment(declared | authorizer_types, _PATCHING)
+        self._patching = Environment(declared | authorizer_types, _PATCHING_LIBRARIES)
 
     def compile(
         self,
@@ -190,46 +203,45 @@ class Compiler:
         `has_authorizer`: it may use the authorizer. `patches`: it may construct objects and
         patches.
         """
-        environment = (
-            self._patching
-            if patches
-            else self._with_authorizer
-            if has_authorizer
-            else self._without_authorizer
-        )
+        if patches:
+            environment = self._patching
+        elif has_authorizer:
+            environment = self._with_authorizer
+        else:
+            environment = self._without_authorizer
         try:
             program = environment.compile(text)
         except CompileError as error:
             return Expression(text, None, f"compilation failed: {error}")
         if expected_types and program.type not in expected_types:
-            names = [*map(_name, expected_types)]
+            names = [*map(_type_name, expected_types)]
             expected = names[0] if len(names) == 1 else f"one of [{' '.join(names)}]"
             return Expression(
-                text, None, f"must evaluate to {expected} but got {_name(program.type)}"
+                text, None, f"must evaluate to {expected} but got {_type_name(program.type)}"
             )
         return Expression(text, program)
 
     def mutation(self, text: str, *, is_patch: bool) -> Expression:
         """Compile an expression that evaluates to a JSON patch or an apply configuration."""
-        return self.compile(text, (_PATCHES if is_patch else ROOT,), patches=True)
+        return self.compile(text, (_PATCH_LIST if is_patch else ROOT,), patches=True)
 
     def define(self, name: str, text: str) -> Expression:
         """Compile a variable and expose it to later expressions as `variables.NAME`."""
         compiled = self.compile(text)
         kind = DYN if compiled.program is None else compiled.program.type
-        self._variables[name] = Field(name, kind)
+        self._variable_fields[name] = Field(name, kind)
         self.variables[name] = compiled
         return compiled
 
 
 @lru_cache(maxsize=2)
-def _conditions(*, params: bool) -> Compiler:
+def _condition_compiler(*, params: bool) -> Compiler:
     return Compiler(params=params, composes=False)
 
 
 def condition_fault(text: str, *, params: bool) -> str:
     """Return the compile error of a match condition, or "" if it is valid."""
-    return _conditions(params=params).compile(text, (BOOL,)).fault
+    return _condition_compiler(params=params).compile(text, (BOOL,)).fault
 
 
 class Fault(Exception):
@@ -318,5 +330,5 @@ def is_met(conditions: Mapping[str, Expression], run: Run, *, ignores_faults: bo
         except Fault as error:
             errors.append(str(error))
     if errors and not ignores_faults:
-        raise Fault(errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]")
+        raise Fault(checks.aggregate(errors))
     return not errors

@@ -27,7 +27,7 @@ _LINK_LOCAL_MULTICAST: Final = tuple(map(ip_network, ("224.0.0.0/24", "ff02::/16
 
 def parse(text: str) -> Address | None:
     """Parse an IP address leniently, or return None if it is invalid."""
-    parsed = _read(text)
+    parsed = _parse_as_written(text)
     return getattr(parsed, "ipv4_mapped", None) or parsed
 
 
@@ -46,13 +46,14 @@ def are_dual(texts: Iterable[str]) -> bool:
 
 def address(field: str, text: str, *, canonical: bool = False) -> Causes:
     """Require an unambiguous IP address: no leading zeros, and not IPv4-mapped."""
-    for detail in _address_errors(text, canonical):
+    for detail in address_errors(text, canonical):
         yield checks.invalid(field, text, detail)
 
 
 @memoized
-def _address_errors(text: str, canonical: bool) -> tuple[str, ...]:
-    parsed = _read(text)
+def address_errors(text: str, canonical: bool) -> tuple[str, ...]:
+    """Return the error messages for an IP address; none if it is valid."""
+    parsed = _parse_as_written(text)
     if parsed is None:
         return (_NOT_AN_IP,)
     if _strip_leading_zeros(text) != text:
@@ -66,17 +67,17 @@ def _address_errors(text: str, canonical: bool) -> tuple[str, ...]:
 
 def cidr(field: str, text: str, *, canonical: bool = False) -> Causes:
     """Require a CIDR, such as 10.0.0.0/8, with no bits set beyond the prefix."""
-    start, _, length = text.partition("/")
-    first = _read(start)
-    if first is None or not _is_length(length, first):
+    ip_text, _, length = text.partition("/")
+    ip = _parse_as_written(ip_text)
+    if ip is None or not _is_prefix_length(length, ip):
         yield checks.invalid(field, text, _NOT_A_RANGE)
         return
-    network = ip_network((first, int(length)), strict=False)
-    if _strip_leading_zeros(start) != start or str(int(length)) != length:
+    network = ip_network((ip, int(length)), strict=False)
+    if _strip_leading_zeros(ip_text) != ip_text or str(int(length)) != length:
         yield checks.invalid(field, text, "must not have leading 0s in IP or prefix length")
-    elif first != parse(start):
+    elif ip != parse(ip_text):
         yield checks.invalid(field, text, "must not have an IPv4-mapped IPv6 address")
-    elif first != network.network_address:
+    elif ip != network.network_address:
         yield checks.invalid(field, text, "must not have bits set beyond the prefix length")
     elif canonical and str(network) != text:
         yield checks.invalid(field, text, f'must be in canonical form ("{network}")')
@@ -84,12 +85,12 @@ def cidr(field: str, text: str, *, canonical: bool = False) -> Causes:
 
 def interface_address(field: str, text: str) -> Causes:
     """Require an address with the prefix length of its network, in canonical form."""
-    start, _, length = text.partition("/")
-    parsed = _read(start)
-    if parsed is None or not _is_length(length, parsed):
+    ip_text, _, length = text.partition("/")
+    parsed = _parse_as_written(ip_text)
+    if parsed is None or not _is_prefix_length(length, parsed):
         detail = "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)"
         yield checks.invalid(field, text, detail)
-    elif (canonical := f"{parse(start)}/{int(length)}") != text:
+    elif (canonical := f"{parse(ip_text)}/{int(length)}") != text:
         yield checks.invalid(field, text, f'must be in canonical form ("{canonical}")')
 
 
@@ -111,12 +112,12 @@ def reachable(field: str, text: str, *, loopback: bool = False) -> Causes:
 
     `loopback` allows 127.0.0.0/8, for clusters whose nodes all run on one machine.
     """
-    for detail in _unreachable(text, loopback):
+    for detail in _reachability_errors(text, loopback):
         yield checks.invalid(field, text, detail)
 
 
 @memoized
-def _unreachable(text: str, loopback: bool) -> tuple[str, ...]:
+def _reachability_errors(text: str, loopback: bool) -> tuple[str, ...]:
     parsed = parse(text)
     if parsed is None:
         return ("must be a valid IP address",)
@@ -127,34 +128,40 @@ def _unreachable(text: str, loopback: bool) -> tuple[str, ...]:
         details.append("may not be in the loopback range (127.0.0.0/8, ::1/128)")
     if parsed.is_link_local:
         details.append("may not be in the link-local range (169.254.0.0/16, fe80::/10)")
-    if any(parsed in each for each in _LINK_LOCAL_MULTICAST):
+    if any(parsed in network for network in _LINK_LOCAL_MULTICAST):
         details.append("may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)")
     return tuple(details)
 
 
 def warnings(field: str, text: str) -> Iterator[str]:
     """Warn about an IP address that is not in canonical form."""
-    if _address_errors(text, True) and (parsed := parse(text)) is not None:  # the first is memoized
-        yield from _not_canonical(field, text, str(parsed), parsed.version, "IP address")
+    canonical = True
+    if not address_errors(text, canonical):  # memoized, so cheaper than parsing
+        return
+    parsed = parse(text)
+    if parsed is not None:
+        yield from _canonical_form_warnings(field, text, str(parsed), parsed.version, "IP address")
 
 
 def cidr_warnings(field: str, text: str) -> Iterator[str]:
     """Warn about a CIDR that is ambiguous or not in canonical form."""
-    start, _, length = text.partition("/")
-    first = parse(start)
-    if first is None or not _is_length(length, first):
+    ip_text, _, length = text.partition("/")
+    ip = parse(ip_text)
+    if ip is None or not _is_prefix_length(length, ip):
         return
-    network = ip_network((first, int(length)), strict=False)
-    if first != network.network_address:
+    network = ip_network((ip, int(length)), strict=False)
+    if ip != network.network_address:
         yield (
             f'{field}: CIDR value "{text}" is ambiguous in this context '
-            f'(should be "{network}" or "{first}/{first.max_prefixlen}"?)'
+            f'(should be "{network}" or "{ip}/{ip.max_prefixlen}"?)'
         )
     else:
-        yield from _not_canonical(field, text, str(network), first.version, "CIDR value")
+        yield from _canonical_form_warnings(field, text, str(network), ip.version, "CIDR value")
 
 
-def _not_canonical(field: str, text: str, canonical: str, version: int, kind: str) -> Iterator[str]:
+def _canonical_form_warnings(
+    field: str, text: str, canonical: str, version: int, kind: str
+) -> Iterator[str]:
     if text == canonical:
         return
     if version == 6:
@@ -167,7 +174,7 @@ def _not_canonical(field: str, text: str, canonical: str, version: int, kind: st
         )
 
 
-def _read(text: str) -> Address | None:
+def _parse_as_written(text: str) -> Address | None:
     """Parse an address without unwrapping IPv4-mapped IPv6 addresses."""
     if "%" in text:
         return None  # zone IDs are local to one machine
@@ -177,9 +184,9 @@ def _read(text: str) -> Address | None:
         return None
 
 
-def _is_length(text: str, first: Address) -> bool:
+def _is_prefix_length(text: str, ip: Address) -> bool:
     """Return whether a string is a valid prefix length for the address's family."""
-    return re.fullmatch("[0-9]{1,3}", text) is not None and int(text) <= first.max_prefixlen
+    return re.fullmatch("[0-9]{1,3}", text) is not None and int(text) <= ip.max_prefixlen
 
 
 def _strip_leading_zeros(text: str) -> str:

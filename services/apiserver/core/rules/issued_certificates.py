@@ -1,5 +1,7 @@
 """Validation of the certificate chain and the times in an issued PodCertificateRequest.
 
+The leaf is the first certificate of the chain, the one that was issued to the pod.
+
 Source: Kubernetes pkg/apis/certificates/validation/validation.go.
 """
 
@@ -50,16 +52,19 @@ def validate(request: Json) -> Causes:
     if leaf is None:
         yield checks.invalid(_CHAIN, text, _why_no_leaf(chain))
         return
-    errors = list(_alternative_names(leaf))
+    errors = list(_validate_alternative_names(leaf))
     stub = x509.load_der_x509_csr(base64.b64decode(trees.text(request, STUB)))
     if public_key(leaf) != public_key(stub):
         detail = "leaf certificate was not issued to the requested public key"
         errors.append(checks.invalid(_CHAIN, text, detail))
     else:
-        errors += _missing_times(request)
-    yield from (
-        errors or list(islice(_times(request, leaf), 1)) or islice(_issuers(text, chain[1:]), 1)
-    )
+        errors += _require_times(request)
+    # Each later stage runs only if all is valid so far, and reports only its first error.
+    if not errors:
+        errors += islice(_validate_times(request, leaf), 1)
+    if not errors:
+        errors += islice(_validate_intermediates(text, chain[1:]), 1)
+    yield from errors
 
 
 def public_key(signed: "x509.Certificate | x509.CertificateSigningRequest") -> object:
@@ -81,27 +86,29 @@ def _why_no_leaf(chain: list[pem_blocks.Block]) -> str:
     return "leaf certificate does not parse as valid X.509"
 
 
-def _alternative_names(leaf: "x509.Certificate") -> Causes:
+def _validate_alternative_names(leaf: "x509.Certificate") -> Causes:
     from cryptography import x509
 
     for names in (extension.value for extension in leaf.extensions):
         if not isinstance(names, x509.SubjectAlternativeName):
             continue
         for name in names.get_values_for_type(x509.DNSName):
-            for is_broken, detail in (
-                (not name, " should not contain empty DNSName"),
-                (".." in name, "'s DNSName should not contain '..'"),
-                (name != name.strip("."), "'s DNSName should not start or end with '.'"),
-            ):
-                if is_broken:
-                    yield checks.invalid(_CHAIN, name, f"leaf certificate{detail}")
+            if not name:
+                detail = "leaf certificate should not contain empty DNSName"
+                yield checks.invalid(_CHAIN, name, detail)
+            if ".." in name:
+                detail = "leaf certificate's DNSName should not contain '..'"
+                yield checks.invalid(_CHAIN, name, detail)
+            if name != name.strip("."):
+                detail = "leaf certificate's DNSName should not start or end with '.'"
+                yield checks.invalid(_CHAIN, name, detail)
         for address in names.get_values_for_type(x509.RFC822Name):
             if not re.fullmatch(_EMAIL, address):
                 detail = "leaf certificate should not contain invalid EmailAddress"
                 yield checks.invalid(_CHAIN, address, detail)
 
 
-def _missing_times(request: Json) -> Causes:
+def _require_times(request: Json) -> Causes:
     for field, detail in (
         (_START, "consistent with the issued certificate"),
         (_END, "consistent with the issued certificate"),
@@ -111,11 +118,12 @@ def _missing_times(request: Json) -> Causes:
             yield checks.required(field, f"must be present and {detail}")
 
 
-def _times(request: Json, leaf: "x509.Certificate") -> Causes:
+def _validate_times(request: Json, leaf: "x509.Certificate") -> Causes:
     start = leaf.not_valid_before_utc
     end = leaf.not_valid_after_utc
     for field, name, time in ((_START, "NotBefore", start), (_END, "NotAfter", end)):
-        if timestamps.parse(reported := trees.text(request, field)) != time:
+        reported = trees.text(request, field)
+        if timestamps.parse(reported) != time:
             detail = f"must be set to the {name} time encoded in the leaf certificate"
             yield checks.invalid(field, reported, detail)
     lifetime_s = int((end - start).total_seconds())
@@ -126,13 +134,15 @@ def _times(request: Json, leaf: "x509.Certificate") -> Causes:
     if lifetime_s > limit_s:
         detail = f"leaf certificate lifetime must be <= spec.maxExpirationSeconds ({limit_s})"
         yield checks.invalid(_CHAIN, lifetime_ns, detail)
-    refresh = timestamps.parse(reported := trees.text(request, _REFRESH))
-    for margin, side in ((refresh - start, f"after {_START}"), (end - refresh, f"before {_END}")):
-        if margin < REFRESH_MARGIN:
-            yield checks.invalid(_REFRESH, reported, f"must be at least 10 minutes {side}")
+    refresh_text = trees.text(request, _REFRESH)
+    refresh = timestamps.parse(refresh_text)
+    if refresh - start < REFRESH_MARGIN:
+        yield checks.invalid(_REFRESH, refresh_text, f"must be at least 10 minutes after {_START}")
+    if end - refresh < REFRESH_MARGIN:
+        yield checks.invalid(_REFRESH, refresh_text, f"must be at least 10 minutes before {_END}")
 
 
-def _issuers(text: str, blocks: list[pem_blocks.Block]) -> Causes:
+def _validate_intermediates(text: str, blocks: list[pem_blocks.Block]) -> Causes:
     for block in blocks:
         if block.type != CERTIFICATE:
             yield checks.invalid(_CHAIN, text, _ONLY_CERTIFICATES.format("CERTFICATE"))  # sic

@@ -17,7 +17,7 @@ from .checks import Causes
 REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 """The review versions, of which a webhook must support at least one."""
 
-_FORM: Final = "; desired format: https://host[/path]"
+_FORMAT_HINT: Final = "; desired format: https://host[/path]"
 
 
 def client_config(field: str, config: Json) -> Causes:
@@ -27,12 +27,12 @@ def client_config(field: str, config: Json) -> Causes:
     if (url is None) == (service is None):
         yield checks.required(field, "exactly one of url or service is required")
     elif url is not None:
-        yield from _url(f"{field}.url", url)
+        yield from _validate_url(f"{field}.url", url)
     else:
-        yield from _service(f"{field}.service", trees.members(config, "service"))
+        yield from _validate_service(f"{field}.service", trees.members(config, "service"))
 
 
-def versions_distinct(field: str, versions: Sequence[str]) -> Causes:
+def review_versions(field: str, versions: Sequence[str]) -> Causes:
     """Require valid, unique review versions, including at least one supported version."""
     for index, version in enumerate(versions):
         if version in versions[:index]:
@@ -44,18 +44,18 @@ def versions_distinct(field: str, versions: Sequence[str]) -> Causes:
         yield checks.invalid(field, versions, detail)
 
 
-def _url(field: str, url: str) -> Causes:
+def _validate_url(field: str, url: str) -> Causes:
     try:
         parts = urlsplit(url)
     except ValueError as error:
-        yield checks.required(field, f"url must be a valid URL: {error}{_FORM}")
+        yield checks.required(field, f"url must be a valid URL: {error}{_FORMAT_HINT}")
         return
     user, _, host = parts.netloc.rpartition("@")
     if parts.scheme != "https":
-        detail = f"'https' is the only allowed URL scheme{_FORM}"
+        detail = f"'https' is the only allowed URL scheme{_FORMAT_HINT}"
         yield checks.invalid(field, parts.scheme, detail)
     if not host:
-        yield checks.invalid(field, host, f"host must be specified{_FORM}")
+        yield checks.invalid(field, host, f"host must be specified{_FORMAT_HINT}")
     for value, detail in (
         (user, "user information is not permitted in the URL"),
         (parts.fragment, "fragments are not permitted in the URL"),
@@ -65,7 +65,7 @@ def _url(field: str, url: str) -> Causes:
             yield checks.invalid(field, value, detail)
 
 
-def _service(field: str, service: Json) -> Causes:
+def _validate_service(field: str, service: Json) -> Causes:
     # Kubernetes swaps the two: it reports the namespace if the name is missing, and vice versa.
     for missing, reported in (("namespace", "name"), ("name", "namespace")):
         if not service.get(missing):

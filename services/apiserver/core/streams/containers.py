@@ -18,7 +18,9 @@ def choose(pod: Json, requested: str) -> str:
     Raises BadRequest if invalid or ambiguous.
     """
     name = trees.name_of(pod)
-    regular, init, ephemeral = (names(pod, each) for each in LISTS)
+    regular = names(pod, "containers")
+    init = names(pod, "initContainers")
+    ephemeral = names(pod, "ephemeralContainers")
     if not requested:
         requested = trees.annotations_of(pod).get(well_known.DEFAULT_CONTAINER, "")
         if requested not in regular:

@@ -1,7 +1,14 @@
-"""Rewrites the links in HTML pages as they stream through the proxy.
+"""Rewrites the links in HTML pages as they stream through the proxy subresource.
 
-Pure. A page is tokenized as in browsers, just enough to find URL attributes; everything else passes
-through byte for byte.
+A page is tokenized as in browsers, just enough to find URL attributes; everything else passes
+through byte for byte. The tokenizer has three states, each a method of `Links`:
+
+- text, up to the next start tag or comment;
+- inside a start tag, where each step reads one attribute;
+- raw text, such as a comment or a script, up to its terminator.
+
+A token that is cut off at the end of a chunk is buffered until the next one.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/proxy/transport.go (atomsToAttrs), and
 the HTML Standard, section 13.2.5.
 """
@@ -49,13 +56,14 @@ _RAW: Final = frozenset(
 """Raw text elements, whose content is not parsed up to their end tag."""
 
 _SPACE: Final = rb"[\t\n\f\r ]"
-_START: Final = re.compile(rb"<([A-Za-z][^\t\n\f\r />]*+)")
+_START_TAG: Final = re.compile(rb"<(?P<element>[A-Za-z][^\t\n\f\r />]*+)")
 _GAP: Final = re.compile(rb"[\t\n\f\r /]*+")
 _NAME: Final = re.compile(rb"[^\t\n\f\r />][^\t\n\f\r />=]*+")
 _SPACES: Final = re.compile(_SPACE + rb"*+")
 _EQUALS: Final = re.compile(_SPACE + rb"*+=" + _SPACE + rb"*+")
 _VALUE: Final = re.compile(rb""""([^"]*+)"|'([^']*+)'|([^\t\n\f\r >"'][^\t\n\f\r >]*+)""")
-_REFERENCE: Final = re.compile(r"&(?:#[0-9]+|#[xX][0-9a-fA-F]+|[A-Za-z][A-Za-z0-9]*);")
+"""An attribute value: in double quotes, in single quotes, or bare, with one group for each."""
+_CHARACTER_REFERENCE: Final = re.compile(r"&(?:#[0-9]+|#[xX][0-9a-fA-F]+|[A-Za-z][A-Za-z0-9]*);")
 _COMMENT: Final = b"<!--"
 _COMMENT_END: Final = re.compile(rb"--!?>")
 _END_BYTES_MAX: Final = len(b"</textarea>")
@@ -69,27 +77,28 @@ class Links:
     """A streaming link rewriter for one page."""
 
     def __init__(self, rewrite: Callable[[str], str]) -> None:
-        """`rewrite` maps a URL to its replacement."""
+        """Start a page. `rewrite` maps a URL to its replacement."""
         self._rewrite = rewrite
-        self._state = self._text
+        self._state = self._read_text
         self._rest = b""
         self._element = b""
-        self._end = _COMMENT_END
+        self._terminator = _COMMENT_END
+        """What ends the current raw text."""
 
     def feed(self, data: bytes) -> bytes:
         """Consume a chunk and return the output that is ready."""
         page = self._rest + data
-        at = 0
+        offset = 0
         output: list[bytes] = []
-        while at < len(page):
-            step = self._state(page, at)
+        while offset < len(page):
+            step = self._state(page, offset)
             if step is None:
-                if len(page) - at < BUFFER_BYTES_MAX:
+                if len(page) - offset < BUFFER_BYTES_MAX:
                     break
-                step = len(page), page[at:]
-            at, new = step
-            output.append(new)
-        self._rest = page[at:]
+                step = len(page), page[offset:]  # too long to buffer
+            offset, piece = step
+            output.append(piece)
+        self._rest = page[offset:]
         return b"".join(output)
 
     def finish(self) -> bytes:
@@ -100,68 +109,73 @@ class Links:
 
     # --- states: each takes one step, or returns None if it needs more input ---
 
-    def _text(self, page: bytes, at: int) -> _Step | None:
-        tag = page.find(b"<", at)
-        if tag != at:
+    def _read_text(self, page: bytes, offset: int) -> _Step | None:
+        tag = page.find(b"<", offset)
+        if tag != offset:
             until = len(page) if tag < 0 else tag
-            return until, page[at:until]
-        start = _START.match(page, at)
+            return until, page[offset:until]
+        start = _START_TAG.match(page, offset)
         if start is not None:
             if start.end() == len(page):
                 return None
-            self._element, self._state = start[1].lower(), self._tag
+            self._element = start["element"].lower()
+            self._state = self._read_attribute
             return start.end(), start[0]
-        if _COMMENT.startswith(page[at : at + len(_COMMENT)]):
-            if len(page) < at + len(_COMMENT):
+        if _COMMENT.startswith(page[offset : offset + len(_COMMENT)]):
+            if len(page) < offset + len(_COMMENT):
                 return None
-            self._end, self._state = _COMMENT_END, self._raw
-            return at + len(b"<!"), b"<!"  # `<!-->` is a whole comment
-        return at + 1, b"<"
+            self._terminator = _COMMENT_END
+            self._state = self._read_raw_text
+            # The dashes are not consumed, since `<!-->` is a whole comment.
+            return offset + len(b"<!"), b"<!"
+        return offset + 1, b"<"
 
-    def _raw(self, page: bytes, at: int) -> _Step | None:
-        match = self._end.search(page, at)
+    def _read_raw_text(self, page: bytes, offset: int) -> _Step | None:
+        match = self._terminator.search(page, offset)
         if match is not None:
-            self._state = self._text
-            return match.end(), page[at : match.end()]
+            self._state = self._read_text
+            return match.end(), page[offset : match.end()]
+        # Hold back the last bytes, which may be the start of the terminator.
         until = len(page) - _END_BYTES_MAX
-        return (until, page[at:until]) if until > at else None
+        return (until, page[offset:until]) if until > offset else None
 
-    def _tag(self, page: bytes, at: int) -> _Step | None:
-        start = _end(_GAP, page, at)
-        if page.startswith(b">", start):
-            self._state = self._text
+    def _read_attribute(self, page: bytes, offset: int) -> _Step | None:
+        name_start = _skip(_GAP, page, offset)
+        if page.startswith(b">", name_start):
+            self._state = self._read_text
             if self._element in _RAW:
-                self._end, self._state = _end_of(self._element), self._raw
-            return start + 1, page[at : start + 1]
-        end = _end(_NAME, page, start)
-        if _end(_SPACES, page, end) == len(page):
+                self._terminator = _end_tag_pattern(self._element)
+                self._state = self._read_raw_text
+            return name_start + 1, page[offset : name_start + 1]
+        name_end = _skip(_NAME, page, name_start)
+        if _skip(_SPACES, page, name_end) == len(page):
             return None  # its value may be in the next chunk
-        equals = _end(_EQUALS, page, end)
-        if equals == end or page.startswith(b">", equals):
-            return equals, page[at:equals]
-        value = _VALUE.match(page, equals)
+        value_start = _skip(_EQUALS, page, name_end)
+        if value_start == name_end or page.startswith(b">", value_start):
+            return value_start, page[offset:value_start]  # an attribute without a value
+        value = _VALUE.match(page, value_start)
         if value is None or value.end() == len(page):
             return None
-        new = value[0]
-        if page[start:end].lower() in URLS.get(self._element, ()):
-            new = self._link(value)
-        return value.end(), page[at:equals] + new
+        new_value = value[0]
+        if page[name_start:name_end].lower() in URLS.get(self._element, ()):
+            new_value = self._rewrite_value(value)
+        return value.end(), page[offset:value_start] + new_value
 
-    def _link(self, value: re.Match[bytes]) -> bytes:
+    def _rewrite_value(self, value: re.Match[bytes]) -> bytes:
         """Return an attribute value with its URL rewritten."""
         text = value[value.lastindex or 0].decode("utf-8", "surrogateescape")
-        url = _REFERENCE.sub(lambda match: unescape(match[0]), text)
+        url = _CHARACTER_REFERENCE.sub(lambda match: unescape(match[0]), text)
         new = self._rewrite(url)
         if new == url:
             return value[0]
         return b'"' + escape(new).encode("utf-8", "surrogateescape") + b'"'
 
 
-def _end(pattern: re.Pattern[bytes], page: bytes, at: int) -> int:
-    """Return the end of the pattern's match at `at`, or `at` if it does not match."""
-    match = pattern.match(page, at)
-    return at if match is None else match.end()
+def _skip(pattern: re.Pattern[bytes], page: bytes, offset: int) -> int:
+    """Return the end of the pattern's match at `offset`, or `offset` if it does not match."""
+    match = pattern.match(page, offset)
+    return offset if match is None else match.end()
 
 
-def _end_of(element: bytes) -> re.Pattern[bytes]:
+def _end_tag_pattern(element: bytes) -> re.Pattern[bytes]:
     return re.compile(rb"</" + element + rb"(?=[\t\n\f\r />])", re.IGNORECASE)

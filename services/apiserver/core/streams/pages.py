@@ -13,6 +13,7 @@ from .links import Links
 PIECE_BYTES: Final = 256 << 10
 """Maximum output per decompression step, since a small input can expand hugely."""
 
+# zlib's `wbits` for each format.
 _GZIP = 31
 _ZLIB = 15
 _DEFLATE = -15
@@ -87,8 +88,8 @@ class _Compressed:
         try:
             while data:
                 text = self._inflate.decompress(data, PIECE_BYTES)
-                if new := self._links.feed(text):
-                    yield self._deflate.compress(new) + self._deflate.flush(zlib.Z_SYNC_FLUSH)
+                if rewritten := self._links.feed(text):
+                    yield self._deflate.compress(rewritten) + self._deflate.flush(zlib.Z_SYNC_FLUSH)
                 data = self._inflate.unconsumed_tail
                 if self._inflate.eof:
                     data = self._next_member()
@@ -105,7 +106,8 @@ class _Compressed:
     def _begin(self, data: bytes) -> None:
         """Distinguish the zlib format from raw deflate, which some servers send instead."""
         self._is_started = True
-        if self._window is None and data[0] & 0x0F != zlib.DEFLATED:
+        is_zlib = (data[0] & 0x0F) == zlib.DEFLATED  # a zlib header starts with the method
+        if self._window is None and not is_zlib:
             self._inflate = zlib.decompressobj(_DEFLATE)
             self._deflate = zlib.compressobj(wbits=_DEFLATE)
 

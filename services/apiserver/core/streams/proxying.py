@@ -13,6 +13,7 @@ from pybernetes.machinery.errors import BadRequest
 from pybernetes.primitives.dataclass import dataclass
 
 Fields = list[tuple[str, str]]
+"""HTTP headers, as (name, value)."""
 
 HTTP = "http"
 HTTPS = "https"
@@ -36,7 +37,7 @@ HOP_BY_HOP = frozenset(
 _NOT_FORWARDED = frozenset({"authorization", "content-length", "expect", "x-forwarded-for"})
 """Headers that are meant for the API server, or that the proxy sets itself."""
 _CROSS_ORIGIN = frozenset(
-    f"access-control-allow-{what}" for what in ("credentials", "headers", "methods", "origin")
+    f"access-control-allow-{suffix}" for suffix in ("credentials", "headers", "methods", "origin")
 )
 """CORS headers are dropped: a backend must not set the API server's CORS policy."""
 _NOT_FORWARDED_PREFIXES = ("impersonate-", "x-remote-")
@@ -46,7 +47,7 @@ _PROTOCOLS = "sec-websocket-protocol"
 
 @dataclass(frozen=True, slots=True)
 class ProxyName:
-    """`[scheme:]name[:port]`."""
+    """The target of a proxy URL, which is written `[scheme:]name[:port]`."""
 
     name: str
     scheme: str = ""
@@ -80,6 +81,8 @@ def split_target(target: str) -> tuple[str, str, str]:
     """
     path, mark, query = target.partition("?")
     parts = path.split("/")
+    # The prefix is /api/v1/namespaces/NAMESPACE/pods/NAME/proxy, the same for services, or
+    # /api/v1/nodes/NAME/proxy.
     depth = 8 if parts[3:4] == ["namespaces"] else 6
     prefix = "/".join(parts[:depth])
     return prefix, path[len(prefix) :], mark + query
@@ -90,25 +93,26 @@ def request_fields(
 ) -> Fields:
     """Return the headers to forward. `peer` is the client's address, `uri` its request URI."""
     connection_headers = _connection_headers(received.get("connection", ""))
-    fields = [
-        (name, value)
-        for name, value in received.items()
-        if (lower := name.lower()) not in HOP_BY_HOP
-        and lower not in _NOT_FORWARDED
-        and lower not in connection_headers
-        and not lower.startswith(_NOT_FORWARDED_PREFIXES)
-        and lower != _PROTOCOLS
-    ]
-    offered = [each.strip() for each in received.get(_PROTOCOLS, "").split(",")]
-    if protocols := ", ".join(each for each in offered if each and not each.startswith(BEARER)):
+    fields = []
+    for name, value in received.items():
+        lower = name.lower()
+        is_hop_by_hop = lower in HOP_BY_HOP or lower in connection_headers
+        is_private = lower in _NOT_FORWARDED or lower.startswith(_NOT_FORWARDED_PREFIXES)
+        if not is_hop_by_hop and not is_private and lower != _PROTOCOLS:
+            fields.append((name, value))
+    offered = [protocol.strip() for protocol in received.get(_PROTOCOLS, "").split(",")]
+    protocols = ", ".join(
+        protocol for protocol in offered if protocol and not protocol.startswith(BEARER)
+    )
+    if protocols:
         fields.append(("Sec-WebSocket-Protocol", protocols))
     if is_upgrade:
         fields += [("Connection", "Upgrade"), ("Upgrade", received.get("upgrade", ""))]
     else:
         fields.append(("Connection", "close"))
-    before = received.get("x-forwarded-for", "")
+    earlier_hops = received.get("x-forwarded-for", "")
     if peer:
-        fields.append(("X-Forwarded-For", f"{before}, {peer}" if before else peer))
+        fields.append(("X-Forwarded-For", f"{earlier_hops}, {peer}" if earlier_hops else peer))
     header_names = {name.lower() for name, _ in fields}
     for name, value in (
         ("X-Forwarded-Uri", uri),
@@ -164,4 +168,4 @@ def _without_dots(path: str) -> str:
 
 def _connection_headers(connection: str) -> set[str]:
     """Return the headers that `Connection` names."""
-    return {each.strip().lower() for each in connection.split(",")} - {""}
+    return {name.strip().lower() for name in connection.split(",")} - {""}

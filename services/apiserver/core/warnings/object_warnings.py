@@ -1,4 +1,7 @@
-"""API warnings for each kind of object.
+"""API warnings for each kind of object, which clients receive in `Warning` headers.
+
+`_RULES`, near the end, maps each resource to the function that yields its warnings. Updates repeat
+them only in the cases that `of_write` describes.
 
 Source: Kubernetes WarningsOnCreate and WarningsOnUpdate of the strategies, pkg/api/service and
 pkg/api/persistentvolume.
@@ -37,9 +40,12 @@ Rule = Callable[[Json], Warnings]
 
 
 def of_request(resource: Resource, obj: Json) -> list[str]:
-    """Return the warnings for what a create is about to change.
+    """Return the warnings about a new object as it was sent, before `prepare_for_create`.
 
-    Differs: Kubernetes has none for a dropped `dataSource`.
+    That step removes their causes: it copies a pod's AppArmor annotations into fields, and drops a
+    PVC's unsupported `dataSource`. So both have to be read here as well.
+
+    Differs: Kubernetes has no warning for a dropped `dataSource`.
     """
     if (resource.group, resource.plural) == ("", "pods"):
         spec = trees.members(obj, "spec")
@@ -60,10 +66,12 @@ def of_new(resource: Resource, obj: Json) -> list[str]:
     key = resource.group, resource.plural
     name_usage = _NAME_USAGES.get(key)
     rule = _RULES.get(key)
-    messages = list(_name(trees.name_of(obj), name_usage)) if name_usage else []
+    messages = list(_name_warnings(trees.name_of(obj), name_usage)) if name_usage else []
     if resource.plural == "endpointslices" and obj.get("addressType") == "FQDN":
         messages.append("spec.addressType: FQDN endpoints are deprecated")
-    return messages + list(rule(obj)) if rule is not None else messages
+    if rule is not None:
+        messages += rule(obj)
+    return messages
 
 
 def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
@@ -74,25 +82,27 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     if old is None:
         return of_new(resource, new)
     key = resource.group, resource.plural
-    rule = None if key in _ON_CREATION else _RULES.get(key)
+    rule = None if key in _ONLY_ON_CREATE else _RULES.get(key)
     if rule is None:
         return []
     after = trees.members(new, "spec")
     before = trees.members(old, "spec")
-    if rule is _crd:
-        return sorted({*_crd(new)} - {*_crd(old)})
+    if rule is _crd_warnings:
+        return sorted(set(_crd_warnings(new)) - set(_crd_warnings(old)))  # only the new ones
     if key == ("apps", "daemonsets") and after.get("template") == before.get("template"):
-        rule = rollbacks.warnings
-    if rule is _csi_driver and after.get("tokenRequests") == before.get("tokenRequests"):
+        rule = rollbacks.warnings  # without those about the template
+    if rule is _csi_driver_warnings and after.get("tokenRequests") == before.get("tokenRequests"):
         return []
     generation = trees.at(new, "metadata.generation")
-    is_same = generation == trees.at(old, "metadata.generation")
+    is_same_generation = generation == trees.at(old, "metadata.generation")
     if key == ("apps", "statefulsets"):
-        return [*(() if is_same else _workload(new)), *_stateful_spec(new, ".Spec")]
-    if key in _GENERATIONS and is_same:
+        messages = [] if is_same_generation else list(_workload_warnings(new))
+        return [*messages, *_stateful_spec_warnings(new, suffix=".Spec")]
+    if key in _ONCE_PER_GENERATION and is_same_generation:
         return []
-    # As in Kubernetes, those of a ReplicationController are about the template that it had.
-    return list(rule(old if resource.plural == "replicationcontrollers" else new))
+    if resource.plural == "replicationcontrollers":
+        return list(rule(old))  # as in Kubernetes, they are about the template that it had
+    return list(rule(new))
 
 
 def of_status(resource: Resource, obj: Json) -> list[str]:
@@ -105,12 +115,12 @@ def of_status(resource: Resource, obj: Json) -> list[str]:
     ]
 
 
-def _name(name: str, where: str) -> Warnings:
+def _name_warnings(name: str, where: str) -> Warnings:
     if errors := names.dns1123_label(name):
         yield f"metadata.name: this is used in {where}, {_SURPRISING}: [{' '.join(errors)}]"
 
 
-def _pod(obj: Json) -> Warnings:
+def _pod_warnings(obj: Json) -> Warnings:
     yield from pod_warnings.of_template(obj, "")
 
 
@@ -128,9 +138,8 @@ def _job_at(path: str) -> Rule:
 
     def rule(obj: Json) -> Warnings:
         spec = trees.members(obj, path)
-        completions, parallelism = (
-            trees.count(spec, key) for key in ("completions", "parallelism")
-        )
+        completions = trees.count(spec, "completions")
+        parallelism = trees.count(spec, "parallelism")
         is_indexed = spec.get("completionMode") == "Indexed"
         if is_indexed and completions > _HIGH_COMPLETIONS and parallelism > _HIGH_PARALLELISM:
             yield (
@@ -144,17 +153,18 @@ def _job_at(path: str) -> Rule:
     return rule
 
 
-def _workload(obj: Json) -> Warnings:
-    yield from _TEMPLATE(obj)
+def _workload_warnings(obj: Json) -> Warnings:
+    yield from _TEMPLATE_RULE(obj)
     yield from rollbacks.warnings(obj)
 
 
-def _stateful_set(obj: Json) -> Warnings:
-    yield from _workload(obj)
-    yield from _stateful_spec(obj, "")
+def _stateful_set_warnings(obj: Json) -> Warnings:
+    yield from _workload_warnings(obj)
+    yield from _stateful_spec_warnings(obj, suffix="")
 
 
-def _stateful_spec(obj: Json, suffix: str) -> Warnings:
+def _stateful_spec_warnings(obj: Json, suffix: str) -> Warnings:
+    """Warn about PVC templates and the history limit. `suffix` extends the templates' paths."""
     for path, pvc_template in trees.indexed(obj, "spec.volumeClaimTemplates"):
         yield from pod_warnings.of_claim(trees.members(pvc_template, "spec"), path + suffix)
     if trees.count(obj, "spec.revisionHistoryLimit") < 0:
@@ -164,7 +174,7 @@ def _stateful_spec(obj: Json, suffix: str) -> Warnings:
         )
 
 
-def _ingress(obj: Json) -> Warnings:
+def _ingress_warnings(obj: Json) -> Warnings:
     has_class = trees.at(obj, "spec.ingressClassName") is not None
     if well_known.INGRESS_CLASS in trees.annotations_of(obj) and not has_class:
         yield (
@@ -173,8 +183,8 @@ def _ingress(obj: Json) -> Warnings:
         )
 
 
-def _volume(obj: Json) -> Warnings:
-    yield from _storage_class(obj)
+def _pv_warnings(obj: Json) -> Warnings:
+    yield from _beta_class_warnings(obj)
     if _MOUNT_OPTIONS in trees.annotations_of(obj):
         text = 'deprecated since v1.31; use "mountOptions" attribute instead'
         yield f"metadata.annotations[{_MOUNT_OPTIONS}]: {text}"
@@ -188,15 +198,15 @@ def _volume(obj: Json) -> Warnings:
     for kind in _DEPRECATED_PV_SOURCES:
         if trees.at(obj, f"spec.{kind}") is not None:
             field_name = pod_warnings.FIELD_NAMES.get(kind, kind)
-            yield f"spec.{field_name}: {pod_warnings.VOLUMES[kind]}"
+            yield f"spec.{field_name}: {pod_warnings.DEPRECATED_VOLUMES[kind]}"
 
 
-def _pvc(obj: Json) -> Warnings:
-    yield from _storage_class(obj)
+def _pvc_warnings(obj: Json) -> Warnings:
+    yield from _beta_class_warnings(obj)
     yield from pod_warnings.of_claim(trees.members(obj, "spec"), "spec")
 
 
-def _storage_class(obj: Json) -> Warnings:
+def _beta_class_warnings(obj: Json) -> Warnings:
     if well_known.BETA_STORAGE_CLASS in trees.annotations_of(obj):
         yield (
             f"metadata.annotations[{well_known.BETA_STORAGE_CLASS}]: deprecated since v1.8; "
@@ -204,7 +214,7 @@ def _storage_class(obj: Json) -> Warnings:
         )
 
 
-def _node(obj: Json) -> Warnings:
+def _node_warnings(obj: Json) -> Warnings:
     spec = trees.members(obj, "spec")
     if spec.get("configSource") is not None:
         yield "spec.configSource: the feature is removed"
@@ -214,7 +224,7 @@ def _node(obj: Json) -> Warnings:
         yield from ips.cidr_warnings(path, pod_cidr)
 
 
-def _service(obj: Json) -> Warnings:
+def _service_warnings(obj: Json) -> Warnings:
     spec = trees.members(obj, "spec")
     addresses = trees.items(spec, "clusterIPs")
     kind = spec.get("type")
@@ -229,15 +239,16 @@ def _service(obj: Json) -> Warnings:
                 yield f"spec.{key} is ignored for headless services"
         if spec.get("sessionAffinity") not in (None, "", "None"):
             yield "spec.SessionAffinity is ignored for headless services"
-    for key in ("externalIPs",) if is_headless else ("clusterIPs", "externalIPs"):
+    address_lists = ("externalIPs",) if is_headless else ("clusterIPs", "externalIPs")
+    for key in address_lists:
         for path, address in trees.indexed(spec, key, "spec."):
             yield from ips.warnings(path, address)
     if spec.get("externalIPs") and not is_headless and kind != "ExternalName":
         yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
     if load_balancer_ip := spec.get("loadBalancerIP"):
         yield from ips.warnings("spec.loadBalancerIP", load_balancer_ip)
-    for path, load_balancer_ip in trees.indexed(spec, "loadBalancerSourceRanges", "spec."):
-        yield from ips.cidr_warnings(path, load_balancer_ip)
+    for path, source_range in trees.indexed(spec, "loadBalancerSourceRanges", "spec."):
+        yield from ips.cidr_warnings(path, source_range)
     if kind == "ExternalName" and spec.get("externalIPs"):
         yield 'spec.externalIPs is ignored when spec.type is "ExternalName"'
     if kind != "ExternalName" and spec.get("externalName"):
@@ -250,30 +261,34 @@ def _service(obj: Json) -> Warnings:
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
 
 
-def _endpoints(obj: Json) -> Warnings:
+def _endpoints_warnings(obj: Json) -> Warnings:
     for field, subset in trees.indexed(obj, "subsets"):
         for key in ("addresses", "notReadyAddresses"):
             for path, address in trees.indexed(subset, key, f"{field}."):
                 yield from ips.warnings(f"{path}.ip", trees.text(address, "ip"))
 
 
-def _endpoint_slice(obj: Json) -> Warnings:
+def _endpoint_slice_warnings(obj: Json) -> Warnings:
     for field, endpoint in trees.indexed(obj, "endpoints"):
         for path, address in trees.indexed(endpoint, "addresses", f"{field}."):
             yield from ips.warnings(path, address)
 
 
-def _network_policy(obj: Json) -> Warnings:
+def _network_policy_warnings(obj: Json) -> Warnings:
     for direction, peers in (("spec.ingress", "from"), ("spec.egress", "to")):
         for field, rule in trees.indexed(obj, direction):
             for path, peer in trees.indexed(rule, peers, f"{field}."):
-                block = f"{path}.ipBlock.cidr", trees.text(peer, "ipBlock.cidr")
-                for each in (block, *trees.indexed(peer, "ipBlock.except", f"{path}.")):
-                    yield from ips.cidr_warnings(*each)
+                cidr = trees.text(peer, "ipBlock.cidr")
+                yield from ips.cidr_warnings(f"{path}.ipBlock.cidr", cidr)
+                for except_path, excluded in trees.indexed(peer, "ipBlock.except", f"{path}."):
+                    yield from ips.cidr_warnings(except_path, excluded)
 
 
-def _secret(obj: Json) -> Warnings:
-    """Differs: only the presence of PEM is checked, not whether the key fits the certificate."""
+def _secret_warnings(obj: Json) -> Warnings:
+    """Warn about a TLS Secret without PEM data.
+
+    Differs: it is not checked whether the key fits the certificate.
+    """
     if obj.get("type") != well_known.TLS_SECRET:
         return
     for key, label in (("tls.crt", "certificate"), ("tls.key", "key")):
@@ -282,8 +297,11 @@ def _secret(obj: Json) -> Warnings:
             return
 
 
-def _config_map(obj: Json) -> Warnings:
-    """Differs: cluster DNS is not CoreDNS, so what it ignores of a Corefile is reported."""
+def _config_map_warnings(obj: Json) -> Warnings:
+    """Warn about the settings in CoreDNS' ConfigMaps that cluster DNS ignores.
+
+    Differs: cluster DNS is not CoreDNS, and supports only a part of a Corefile.
+    """
     if trees.name_of(obj) not in COREDNS_CONFIG_MAPS:
         return
     if trees.text(obj, "metadata.namespace") != "kube-system":
@@ -298,7 +316,7 @@ def _config_map(obj: Json) -> Warnings:
         yield f"{error}; cluster DNS keeps the last valid settings"
 
 
-def _service_account(obj: Json) -> Warnings:
+def _service_account_warnings(obj: Json) -> Warnings:
     if mountable_secrets.ANNOTATION in trees.annotations_of(obj):
         yield (
             f"metadata.annotations[{mountable_secrets.ANNOTATION}]: deprecated in v1.32+; "
@@ -306,39 +324,40 @@ def _service_account(obj: Json) -> Warnings:
         )
 
 
-def _topologies(obj: Json) -> Warnings:
+def _storage_class_warnings(obj: Json) -> Warnings:
     for field, term in trees.indexed(obj, "allowedTopologies"):
         for path, expression in trees.indexed(term, "matchLabelExpressions", f"{field}."):
-            if text := pod_warnings.NODE_LABELS.get(expression.get("key")):
+            if text := pod_warnings.DEPRECATED_NODE_LABELS.get(expression.get("key")):
                 yield f"{path}.key: {text}"
 
 
-def _runtime_class(obj: Json) -> Warnings:
+def _runtime_class_warnings(obj: Json) -> Warnings:
     for label in trees.members(obj, "scheduling.nodeSelector"):
-        if text := pod_warnings.NODE_LABELS.get(label):
+        if text := pod_warnings.DEPRECATED_NODE_LABELS.get(label):
             yield f"scheduling.nodeSelector: {text}"
 
 
-def _storage_capacity(obj: Json) -> Warnings:
+def _storage_capacity_warnings(obj: Json) -> Warnings:
     yield from pod_warnings.of_node_term(trees.members(obj, "nodeTopology"), "nodeTopology")
     for label in trees.members(obj, "nodeTopology.matchLabels"):
-        if text := pod_warnings.NODE_LABELS.get(label):
+        if text := pod_warnings.DEPRECATED_NODE_LABELS.get(label):
             yield f"nodeTopology.matchLabels.{label}: {text}"
 
 
-def _quota(obj: Json) -> Warnings:
+def _quota_warnings(obj: Json) -> Warnings:
     hard = trees.members(obj, "spec.hard")
     for name in ("cpu", "memory", "storage", "ephemeral-storage"):
         request = f"requests.{name}"
         limit = f"limits.{name}"
-        request = name if request not in hard and name in ("cpu", "memory") else request
+        if request not in hard and name in ("cpu", "memory"):
+            request = name  # `cpu` is short for `requests.cpu`
         low = hard.get(request)
         high = hard.get(limit)
         if low and high and quantity.parse(low) > quantity.parse(high):
             yield f"ResourceQuota {request} ({low}) should be less than {limit} ({high})"
 
 
-def _csi_driver(obj: Json) -> Warnings:
+def _csi_driver_warnings(obj: Json) -> Warnings:
     if trees.items(obj, "spec.tokenRequests") and "serviceAccountTokenInSecrets" not in obj["spec"]:
         yield (
             "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to "
@@ -346,63 +365,63 @@ def _csi_driver(obj: Json) -> Warnings:
         )
 
 
-def _resource_slice(obj: Json) -> Warnings:
+def _resource_slice_warnings(obj: Json) -> Warnings:
     if (name := trees.text(obj, "spec.driver")) != name.lower():
         problem = f'"{name}" contains uppercase characters'
         yield f"spec.driver: driver names should be lowercase; {problem}"
 
 
-def _crd(obj: Json) -> Warnings:
+def _crd_warnings(obj: Json) -> Warnings:
     versions = trees.items(obj, "spec.versions")
     schemas = [trees.at(version, "schema.openAPIV3Schema") for version in versions]
-    unknown: set[str] = set()
-    sets: set[str] = set()
+    unknown_formats: set[str] = set()
+    set_item_types: set[str] = set()
     while schemas:
         schema = schemas.pop()
         if not isinstance(schema, dict):
             continue
         if schema.get("type") == "string" and schema.get("format") and not formats.of(schema):
-            unknown.add(schema["format"])
+            unknown_formats.add(schema["format"])
         if schema.get("x-kubernetes-list-type") == "set":
-            sets.add(trees.text(schema, "items.type"))
+            set_item_types.add(trees.text(schema, "items.type"))
         schemas += trees.members(schema, "properties").values()
         schemas += [schema.get("items"), schema.get("additionalProperties")]
-    for name in sorted(unknown):
+    for name in sorted(unknown_formats):
         yield f'unrecognized format "{name}"'
-    for name in sorted(sets & {"array", "object"}):
+    for name in sorted(set_item_types & {"array", "object"}):
         subject = f'x-kubernetes-list-type: set for items of type "{name}"'
         yield f"{subject} is not supported by server-side apply or CEL validation rules"
 
 
-_TEMPLATE: Final = _template_at("spec.template")
+_TEMPLATE_RULE: Final = _template_at("spec.template")
 _RULES: Final[Mapping[tuple[str, str], Rule]] = {
-    ("", "configmaps"): _config_map,
-    ("", "endpoints"): _endpoints,
-    ("", "nodes"): _node,
-    ("", "persistentvolumeclaims"): _pvc,
-    ("", "persistentvolumes"): _volume,
-    ("", "pods"): _pod,
+    ("", "configmaps"): _config_map_warnings,
+    ("", "endpoints"): _endpoints_warnings,
+    ("", "nodes"): _node_warnings,
+    ("", "persistentvolumeclaims"): _pvc_warnings,
+    ("", "persistentvolumes"): _pv_warnings,
+    ("", "pods"): _pod_warnings,
     ("", "podtemplates"): _template_at("template"),
-    ("", "replicationcontrollers"): _TEMPLATE,
-    ("", "resourcequotas"): _quota,
-    ("", "secrets"): _secret,
-    ("", "serviceaccounts"): _service_account,
-    ("", "services"): _service,
-    ("apiextensions.k8s.io", "customresourcedefinitions"): _crd,
-    ("apps", "daemonsets"): _workload,
-    ("apps", "deployments"): _workload,
-    ("apps", "replicasets"): _TEMPLATE,
-    ("apps", "statefulsets"): _stateful_set,
+    ("", "replicationcontrollers"): _TEMPLATE_RULE,
+    ("", "resourcequotas"): _quota_warnings,
+    ("", "secrets"): _secret_warnings,
+    ("", "serviceaccounts"): _service_account_warnings,
+    ("", "services"): _service_warnings,
+    ("apiextensions.k8s.io", "customresourcedefinitions"): _crd_warnings,
+    ("apps", "daemonsets"): _workload_warnings,
+    ("apps", "deployments"): _workload_warnings,
+    ("apps", "replicasets"): _TEMPLATE_RULE,
+    ("apps", "statefulsets"): _stateful_set_warnings,
     ("batch", "cronjobs"): _job_at("spec.jobTemplate.spec"),
     ("batch", "jobs"): _job_at("spec"),
-    ("discovery.k8s.io", "endpointslices"): _endpoint_slice,
-    ("networking.k8s.io", "ingresses"): _ingress,
-    ("networking.k8s.io", "networkpolicies"): _network_policy,
-    ("node.k8s.io", "runtimeclasses"): _runtime_class,
-    ("resource.k8s.io", "resourceslices"): _resource_slice,
-    ("storage.k8s.io", "csidrivers"): _csi_driver,
-    ("storage.k8s.io", "csistoragecapacities"): _storage_capacity,
-    ("storage.k8s.io", "storageclasses"): _topologies,
+    ("discovery.k8s.io", "endpointslices"): _endpoint_slice_warnings,
+    ("networking.k8s.io", "ingresses"): _ingress_warnings,
+    ("networking.k8s.io", "networkpolicies"): _network_policy_warnings,
+    ("node.k8s.io", "runtimeclasses"): _runtime_class_warnings,
+    ("resource.k8s.io", "resourceslices"): _resource_slice_warnings,
+    ("storage.k8s.io", "csidrivers"): _csi_driver_warnings,
+    ("storage.k8s.io", "csistoragecapacities"): _storage_capacity_warnings,
+    ("storage.k8s.io", "storageclasses"): _storage_class_warnings,
 }
 _STATUS_ADDRESSES: Final = {
     ("", "pods"): (("status.podIPs", ".ip"), ("status.hostIPs", ".ip")),
@@ -410,14 +429,14 @@ _STATUS_ADDRESSES: Final = {
     ("networking.k8s.io", "ingresses"): (("status.loadBalancer.ingress", ""),),
 }
 """Lists of IP addresses, each with what Kubernetes appends to an entry's path in a warning."""
-_ON_CREATION: Final = (
+_ONLY_ON_CREATE: Final = (
     ("", "resourcequotas"),
     ("", "pods"),
     ("", "serviceaccounts"),
     ("networking.k8s.io", "ingresses"),
 )
 """Kinds that only get warnings on create."""
-_GENERATIONS: Final = tuple(
+_ONCE_PER_GENERATION: Final = tuple(
     (group, plural)
     for group, plural in _RULES
     if group in ("apps", "batch") or plural in ("podtemplates", "replicationcontrollers")

@@ -12,6 +12,7 @@ from .. import trees
 from ..resources import account_volumes
 
 _NAMED: Final = {"configMap": ("ConfigMap", "name"), "secret": ("Secret", "secretName")}
+"""For each source that names an object: its kind, and the field with its name in a volume."""
 
 _Path = tuple[str, str]
 """A path and a description of its source; "" if there is only one source."""
@@ -22,29 +23,36 @@ def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
     for volume in volumes:
         name = volume.get("name") or ""
         for kind in ("configMap", "secret", "downwardAPI"):
-            if kind in volume and (key_items := trees.items(volume[kind], "items")):
+            if kind not in volume:
+                continue
+            if items := trees.items(volume[kind], "items"):
                 description = _describe(kind, volume[kind], of_volume=True)
-                yield from _overlaps(name, description, ((_path(item), "") for item in key_items))
+                yield from _overlap_warnings(
+                    name, description, ((_path(item), "") for item in items)
+                )
         sources = trees.items(volume.get("projected"), "sources")
         if not all(sources):
             yield f'volume "{name}" (Projected) has no sources provided'
         if len(sources) > 1 and volume["projected"] != account_volumes.PROJECTED:
-            yield from _overlaps(name, "Projected", _parts(sources))
+            yield from _overlap_warnings(name, "Projected", _projected_paths(sources))
 
 
-def _parts(sources: Iterable[Json]) -> Iterator[_Path]:
+def _projected_paths(sources: Iterable[Json]) -> Iterator[_Path]:
     for source in sources:
         for kind, part in source.items():
             description = _describe(kind, part)
             is_file = kind in ("serviceAccountToken", "clusterTrustBundle")
-            for item in (part,) if is_file else trees.items(part, "items"):
+            files = [part] if is_file else trees.items(part, "items")
+            for item in files:
                 yield _path(item), description
 
 
 def _describe(kind: str, part: Json, *, of_volume: bool = False) -> str:
+    """Describe a source in a warning. It is a volume's own if `of_volume`, else a projected one."""
     if kind in _NAMED:
-        label, key = _NAMED[kind]
-        return f'{label} "{part.get(key if of_volume else "name") or ""}"'
+        label, volume_key = _NAMED[kind]
+        name = part.get(volume_key if of_volume else "name") or ""
+        return f'{label} "{name}"'
     if kind == "clusterTrustBundle":
         return f'ClusterTrustBundle "{part.get("name") or part.get("signerName") or ""}"'
     return kind[0].upper() + kind[1:]
@@ -54,19 +62,20 @@ def _path(item: Json) -> str:
     return (item.get("path") or "").rstrip("/")
 
 
-def _overlaps(volume: str, description: str, paths: Iterable[_Path]) -> Iterator[str]:
+def _overlap_warnings(volume: str, description: str, paths: Iterable[_Path]) -> Iterator[str]:
     seen: list[_Path] = []
-    for file_path in paths:
-        for other in seen:
-            long = f"{file_path[0]}/"
-            short = f"{other[0]}/"
-            if long.startswith(short) or short.startswith(long):
-                text = f"{_format_path(file_path)} with {_format_path(other)}"
+    for path, source in paths:
+        for other_path, other_source in seen:
+            if _is_within(path, other_path) or _is_within(other_path, path):
+                text = f"{_format_path(path, source)} with {_format_path(other_path, other_source)}"
                 yield f'volume "{volume}" ({description}): overlapping paths: {text}'
-        if file_path[0]:
-            seen.append(file_path)
+        if path:
+            seen.append((path, source))
 
 
-def _format_path(file_path: _Path) -> str:
-    path, source = file_path
+def _is_within(path: str, directory: str) -> bool:
+    return f"{path}/".startswith(f"{directory}/")
+
+
+def _format_path(path: str, source: str) -> str:
     return f'"{path}" ({source})' if source else f'"{path}"'

@@ -10,9 +10,9 @@ from pybernetes.machinery import names, quantity, well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
+from ..resources.container_lists import CONTAINER_LISTS, containers
 from ..resources.pod_annotations import APP_ARMOR, SECCOMP, app_armor_overrides, has_profiles
 from ..resources.scheduling import PREFERRED, REQUIRED
-from ..resources.security import CONTAINER_LISTS
 from ..rules import ips
 from .path_warnings import of_paths
 
@@ -21,7 +21,7 @@ NO_SCTP: Final = "SCTP is not supported; this port will receive no traffic"
 
 Warnings = Iterator[str]
 
-NODE_LABELS: Final = {
+DEPRECATED_NODE_LABELS: Final = {
     well_known.BETA_ARCH: f'deprecated since v1.14; use "{well_known.ARCH}" instead',
     well_known.BETA_OS: f'deprecated since v1.14; use "{well_known.OS}" instead',
     well_known.BETA_REGION: f'deprecated since v1.17; use "{well_known.REGION}" instead',
@@ -33,7 +33,8 @@ NODE_LABELS: Final = {
     well_known.AVOIDED_PODS: ("deprecated since v1.22; use Taints and Tolerations instead"),
     well_known.MASTER_ROLE: f'use "{well_known.CONTROL_PLANE_ROLE}" instead',
 }
-_ANNOTATIONS: Final = {
+"""Deprecated node labels, each with its warning."""
+_DEPRECATED_ANNOTATIONS: Final = {
     "scheduler.alpha.kubernetes.io/critical-pod": (
         'non-functional in v1.16+; use the "priorityClassName" field instead'
     ),
@@ -44,7 +45,7 @@ _ANNOTATIONS: Final = {
         'non-functional in v1.11+; use the "sysctls" field instead'
     ),
 }
-VOLUMES: Final = {
+DEPRECATED_VOLUMES: Final = {
     "photonPersistentDisk": "deprecated in v1.11, non-functional in v1.16+",
     "gitRepo": "deprecated in v1.11, and disabled by default in v1.33+",
     "scaleIO": "deprecated in v1.16, non-functional in v1.22+",
@@ -71,34 +72,37 @@ def of_template(template: Json, field: str) -> Warnings:
     base = f"{field}." if field else ""
     path = f"{base}spec"
     if not _NODE_SELECTION.isdisjoint(spec):
-        yield from _node_selection(spec, path)
-    for key, text in _ANNOTATIONS.items() if annotations else ():
-        if key in annotations:
-            yield f"{base}metadata.annotations[{key}]: {text}"
-    yield from _volumes(spec, path)
+        yield from _node_selection_warnings(spec, path)
+    if annotations:
+        for key, text in _DEPRECATED_ANNOTATIONS.items():
+            if key in annotations:
+                yield f"{base}metadata.annotations[{key}]: {text}"
+    yield from _volume_warnings(spec, path)
     if "hostAliases" in spec:
-        yield from _duplicates(spec, "hostAliases", "ip", path)
+        yield from _duplicate_warnings(spec, "hostAliases", "ip", path)
     if "imagePullSecrets" in spec:
-        yield from _duplicates(spec, "imagePullSecrets", "name", path)
+        yield from _duplicate_warnings(spec, "imagePullSecrets", "name", path)
         for item_path, secret in trees.indexed(spec, "imagePullSecrets", f"{path}."):
             if not secret.get("name"):
                 yield f'{item_path}.name: invalid empty name ""'
     if "overhead" in spec:
-        yield from fractions(trees.members(spec, "overhead"), f"{path}.overhead", *_IN_BYTES)
+        yield from _fraction_warnings(
+            trees.members(spec, "overhead"), f"{path}.overhead", *_IN_BYTES
+        )
     if has_profiles(annotations):
-        yield from _profiles(annotations, spec, base)
-    containers = [
+        yield from _profile_warnings(annotations, spec, base)
+    indexed_containers = [
         entry
         for list_name in filter(spec.get, CONTAINER_LISTS)
         for entry in trees.indexed(spec, list_name, f"{path}.")
     ]
-    for item_path, container in containers:
-        yield from _container(container, item_path)
-    yield from _ports(containers, has_host_network=bool(spec.get("hostNetwork")))
+    for item_path, container in indexed_containers:
+        yield from _container_warnings(container, item_path)
+    yield from _port_warnings(indexed_containers, has_host_network=bool(spec.get("hostNetwork")))
     if trees.count(spec, "terminationGracePeriodSeconds") < 0:
         text = "must be >= 0; negative values are invalid and will be treated as 1"
         yield f"{path}.terminationGracePeriodSeconds: {text}"
-    yield from _pod_affinity(spec, path)
+    yield from _pod_affinity_warnings(spec, path)
     for item_path, server in trees.indexed(spec, "dnsConfig.nameservers", f"{path}."):
         yield from ips.warnings(item_path, server)
     for item_path, alias in trees.indexed(spec, "hostAliases", f"{path}."):
@@ -109,10 +113,12 @@ def of_node_term(term: Json, field: str, *, checks_values: bool = False) -> Warn
     """Yield the warnings for one NodeSelectorTerm."""
     for path, expression in trees.indexed(term, "matchExpressions", f"{field}."):
         key = expression.get("key") or ""
-        if key in NODE_LABELS:
-            yield f"{path}.key: {key} is {NODE_LABELS[key]}"
+        if key in DEPRECATED_NODE_LABELS:
+            yield f"{path}.key: {key} is {DEPRECATED_NODE_LABELS[key]}"
+        if not checks_values:
+            continue
         for item_path, value in trees.indexed(expression, "values", f"{path}."):
-            for message in names.label_value(value) if checks_values else ():
+            for message in names.label_value(value):
                 yield f"{item_path}: {value} is invalid, {message}"
 
 
@@ -120,22 +126,24 @@ def of_claim(spec: Json, field: str) -> Warnings:
     """Yield the warnings for a PVC's storage requests and limits."""
     for kind in ("requests", "limits"):
         path = f"{field}.resources.{kind}"
-        yield from fractions(trees.members(spec, f"resources.{kind}"), path, "storage")
+        yield from _fraction_warnings(trees.members(spec, f"resources.{kind}"), path, "storage")
 
 
-def fractions(resources: Json, field: str, *keys: str) -> Warnings:
+def _fraction_warnings(resources: Json, field: str, *keys: str) -> Warnings:
     """Warn about fractional byte quantities."""
-    for key in keys if resources else ():
+    if not resources:
+        return
+    for key in keys:
         amount = resources.get(key)
         if amount is not None and quantity.parse(amount) % 1:
             text = f'fractional byte value "{quantity.canonical(amount)}" is invalid'
             yield f"{field}[{key}]: {text}, must be an integer"
 
 
-def _node_selection(spec: Json, path: str) -> Warnings:
+def _node_selection_warnings(spec: Json, path: str) -> Warnings:
     for label in sorted(trees.members(spec, "nodeSelector")):
-        if label in NODE_LABELS:
-            yield f"{path}.nodeSelector[{label}]: {NODE_LABELS[label]}"
+        if label in DEPRECATED_NODE_LABELS:
+            yield f"{path}.nodeSelector[{label}]: {DEPRECATED_NODE_LABELS[label]}"
     if node_affinity := trees.members(spec, "affinity.nodeAffinity"):
         field = f"{path}.affinity.nodeAffinity."
         for item_path, term in trees.indexed(node_affinity, f"{REQUIRED}.nodeSelectorTerms", field):
@@ -145,23 +153,23 @@ def _node_selection(spec: Json, path: str) -> Warnings:
             yield from of_node_term(preference, f"{item_path}.preference", checks_values=True)
     for item_path, constraint in trees.indexed(spec, "topologySpreadConstraints", f"{path}."):
         key = constraint.get("topologyKey") or ""
-        if key in NODE_LABELS:
-            yield f"{item_path}.topologyKey: {key} is {NODE_LABELS[key]}"
+        if key in DEPRECATED_NODE_LABELS:
+            yield f"{item_path}.topologyKey: {key} is {DEPRECATED_NODE_LABELS[key]}"
         if constraint.get("labelSelector") is None:
             yield f"{item_path}.labelSelector: {_MATCHES_NONE}"
 
 
-def _volumes(spec: Json, path: str) -> Warnings:
+def _volume_warnings(spec: Json, path: str) -> Warnings:
     for item_path, volume in trees.indexed(spec, "volumes", f"{path}."):
-        for kind in volume.keys() & VOLUMES.keys():
-            yield f"{item_path}.{FIELD_NAMES.get(kind, kind)}: {VOLUMES[kind]}"
+        for kind in volume.keys() & DEPRECATED_VOLUMES.keys():
+            yield f"{item_path}.{FIELD_NAMES.get(kind, kind)}: {DEPRECATED_VOLUMES[kind]}"
         if "ephemeral" in volume:
             pvc_spec = trees.members(volume, "ephemeral.volumeClaimTemplate.spec")
             yield from of_claim(pvc_spec, f"{item_path}.ephemeral.volumeClaimTemplate.spec")
     yield from of_paths(trees.items(spec, "volumes"))
 
 
-def _duplicates(spec: Json, list_name: str, key: str, path: str) -> Warnings:
+def _duplicate_warnings(spec: Json, list_name: str, key: str, path: str) -> Warnings:
     seen: set[str] = set()
     for item_path, item in trees.indexed(spec, list_name, f"{path}."):
         value = item.get(key) or ""
@@ -170,20 +178,20 @@ def _duplicates(spec: Json, list_name: str, key: str, path: str) -> Warnings:
         seen.add(value)
 
 
-def _profiles(annotations: Mapping[str, str], spec: Json, base: str) -> Warnings:
+def _profile_warnings(annotations: Mapping[str, str], spec: Json, base: str) -> Warnings:
     """Warn about deprecated seccomp and AppArmor annotations whose fields are unset."""
     path = f"{base}metadata.annotations"
     seccomp = "securityContext.seccompProfile"
     non_functional = 'non-functional in v1.27+; use the "seccompProfile" field instead'
     if well_known.POD_SECCOMP in annotations and trees.at(spec, seccomp) is None:
         yield f"{path}[{well_known.POD_SECCOMP}]: {non_functional}"
-    for container in (
-        each for list_name in CONTAINER_LISTS for each in trees.items(spec, list_name)
-    ):
+    for container in containers(spec):
         name = container.get("name") or ""
         if SECCOMP + name in annotations and trees.at(container, seccomp) is None:
             yield f"{path}[{SECCOMP}{name}]: {non_functional}"
-    if base:  # by now, a pod has the fields
+    # A pod's annotations are already copied into its fields; `of_request` has warned about them.
+    is_template = bool(base)
+    if is_template:
         yield from of_app_armor(annotations, spec, base)
 
 
@@ -194,19 +202,20 @@ def of_app_armor(annotations: Mapping[str, str], spec: Json, base: str = "") -> 
         yield f'{path}: deprecated since v1.30; use the "appArmorProfile" field instead'
 
 
-def _container(container: Json, path: str) -> Warnings:
+def _container_warnings(container: Json, path: str) -> Warnings:
     resources = trees.members(container, "resources")
     for key in _IN_BYTES:
         for kind in ("limits", "requests"):
             if key in (resources.get(kind) or ()):
-                yield from fractions(resources[kind], f"{path}.resources.{kind}", key)
+                yield from _fraction_warnings(resources[kind], f"{path}.resources.{kind}", key)
     seen: set[str] = set()
     for index, variable in enumerate(trees.items(container, "env")):
         name = variable.get("name") or ""
         if name in seen:
             value = variable.get("value") or ""
-            before = f"$({name})"
-            if variable.get("valueFrom") or value == before or before not in value:
+            reference = f"$({name})"
+            extends_previous = reference in value and value != reference
+            if variable.get("valueFrom") or not extends_previous:
                 yield (
                     f'{path}.env[{index}]: hides previous definition of "{name}", '
                     "which may be dropped when using apply"
@@ -214,30 +223,32 @@ def _container(container: Json, path: str) -> Warnings:
         seen.add(name)
 
 
-def _ports(containers: Iterable[tuple[str, Json]], *, has_host_network: bool) -> Warnings:
+def _port_warnings(
+    indexed_containers: Iterable[tuple[str, Json]], *, has_host_network: bool
+) -> Warnings:
     """Warn about port conflicts across containers, which share one network namespace."""
     ports = [
         entry
-        for path, container in containers
+        for path, container in indexed_containers
         for entry in trees.indexed(container, "ports", f"{path}.")
     ]
     seen: dict[tuple[Any, Any], list[tuple[str, Json]]] = {}
     for path, port in ports:
-        host = port.get("hostPort") or 0
-        address = port.get("hostIP") or ""
-        if address and not host:
+        host_port = port.get("hostPort") or 0
+        host_ip = port.get("hostIP") or ""
+        if host_ip and not host_port:
             yield f"{path}: hostIP set without hostPort: {_format_port(port)}"
-        if host and port.get("protocol") == "SCTP" and not has_host_network:
+        if host_port and port.get("protocol") == "SCTP" and not has_host_network:
             yield f"{path}.hostPort: {NO_SCTP}"
         others = seen.setdefault((port.get("containerPort"), port.get("protocol")), [])
         for other_path, other in others:
-            other_host = other.get("hostPort") or 0
-            other_address = other.get("hostIP") or ""
-            if (host, address) == (other_host, other_address):
+            other_port = other.get("hostPort") or 0
+            other_ip = other.get("hostIP") or ""
+            if (host_port, host_ip) == (other_port, other_ip):
                 yield f"{path}: duplicate port definition with {other_path}"
-            elif not host or not other_host:
+            elif not host_port or not other_port:
                 yield f"{path}: overlapping port definition with {other_path}"
-            elif host == other_host and not (address and other_address):
+            elif host_port == other_port and not (host_ip and other_ip):
                 yield f"{path}: dangerously ambiguous port definition with {other_path}"
         others.append((path, port))
     paths_by_name: dict[str, str] = {}
@@ -253,15 +264,20 @@ def _ports(containers: Iterable[tuple[str, Json]], *, has_host_network: bool) ->
 
 def _format_port(port: Json) -> str:
     """Return a port as Kubernetes prints it."""
-    members = ("name", "hostPort", "containerPort", "protocol", "hostIP")
-    field_texts = (
-        f"{key[0].upper()}{key[1:]}:{port.get(key, 0 if 'Port' in key else '')}" for key in members
+    fields = (
+        f"Name:{port.get('name', '')}",
+        f"HostPort:{port.get('hostPort', 0)}",
+        f"ContainerPort:{port.get('containerPort', 0)}",
+        f"Protocol:{port.get('protocol', '')}",
+        f"HostIP:{port.get('hostIP', '')}",
     )
-    return f"{{{' '.join(field_texts)}}}"
+    return "{" + " ".join(fields) + "}"
 
 
-def _pod_affinity(spec: Json, path: str) -> Warnings:
-    for kind in ("podAffinity", "podAntiAffinity") if spec.get("affinity") else ():
+def _pod_affinity_warnings(spec: Json, path: str) -> Warnings:
+    if not spec.get("affinity"):
+        return
+    for kind in ("podAffinity", "podAntiAffinity"):
         pod_affinity = trees.members(spec, f"affinity.{kind}")
         field = f"{path}.affinity.{kind}."
         for item_path, term in trees.indexed(pod_affinity, REQUIRED, field):

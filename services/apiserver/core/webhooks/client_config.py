@@ -42,8 +42,16 @@ def endpoint_of(config: Json) -> WebhookEndpoint:
         namespace = service["namespace"]
         name = service["name"]
         host = f"{name}.{namespace}.svc"
-        path = _path(service.get("path") or "")
-        return WebhookEndpoint(HTTPS, f"{host}:{port}", path, host, port, namespace, name)
+        path = _normalize_path(service.get("path") or "")
+        return WebhookEndpoint(
+            scheme=HTTPS,
+            authority=f"{host}:{port}",
+            path=path,
+            host=host,
+            port=port,
+            namespace=namespace,
+            service=name,
+        )
     url = config.get("url")
     if not url:
         raise ValueError("webhook configuration must have either service or URL")
@@ -51,9 +59,15 @@ def endpoint_of(config: Json) -> WebhookEndpoint:
     if parts.scheme not in _PORTS or not parts.hostname:
         raise ValueError(f'unsupported protocol scheme "{parts.scheme}"')
     port = parts.port or _PORTS[parts.scheme]
-    return WebhookEndpoint(parts.scheme, parts.netloc, _path(parts.path), parts.hostname, port)
+    return WebhookEndpoint(
+        scheme=parts.scheme,
+        authority=parts.netloc,
+        path=_normalize_path(parts.path),
+        host=parts.hostname,
+        port=port,
+    )
 
 
-def _path(path: str) -> str:
+def _normalize_path(path: str) -> str:
     """Normalize a path, removing empty segments."""
     return normpath(f"/{path.lstrip('/')}")

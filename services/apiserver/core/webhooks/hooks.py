@@ -25,6 +25,7 @@ class Hook:
     config: Json
     matcher: Matcher
     is_static: bool = False
+    """Whether the configuration comes from a manifest file instead of the API."""
 
     @property
     def id(self) -> str:
@@ -62,7 +63,14 @@ class Hooks(HookIndex[Hook]):
             for webhook in trees.items(configuration, "webhooks")
         ]
         hooks = [
-            Hook(trees.name_of(tree), each["name"], index, each, Matcher(each), STATIC in tree)
-            for index, (tree, each) in enumerate(webhooks)
+            Hook(
+                configuration=trees.name_of(configuration),
+                name=webhook["name"],
+                index=index,
+                config=webhook,
+                matcher=Matcher(webhook),
+                is_static=STATIC in configuration,
+            )
+            for index, (configuration, webhook) in enumerate(webhooks)
         ]
         super().__init__(hooks, is_exempt)

@@ -1,4 +1,4 @@
-"""The outcome of a call to an admission or conversion webhook, and its event."""
+"""The outcome of a call to an admission or conversion webhook, and the Event for a failed one."""
 
 import hashlib
 from collections.abc import Callable
@@ -14,17 +14,20 @@ _NAME_CHARACTERS: Final = 16
 
 
 class Outcome(NamedTuple):
-    """One call. A denial is not an error."""
+    """The outcome of one call to a webhook."""
 
     plural: str
     """The resource of the object that configures the webhook."""
     name: str
+    """The name of that object."""
     webhook: str
-    """Empty for a conversion webhook."""
+    """The webhook's name; empty for a conversion webhook."""
     kind: str
-    """The kind, and next the namespace, of the object in the request."""
+    """The kind of the object in the request."""
     namespace: str
+    """The namespace of that object."""
     error: str = ""
+    """Why the call failed; empty if it succeeded. A denial counts as a success."""
 
     @property
     def event_name(self) -> str:
@@ -34,6 +37,7 @@ class Outcome(NamedTuple):
 
 
 Record = Callable[[Outcome], None]
+"""A callback that receives the outcome of each call."""
 
 
 def event_of(outcome: Outcome, configuration: Json, now: datetime) -> Json:
@@ -51,5 +55,6 @@ def event_of(outcome: Outcome, configuration: Json, now: datetime) -> Json:
         "related": {"kind": outcome.kind, "namespace": outcome.namespace},
         "source": {"component": "apiserver"},
         "count": 1,
-        **dict.fromkeys(("firstTimestamp", "lastTimestamp"), timestamps.format(now)),
+        "firstTimestamp": timestamps.format(now),
+        "lastTimestamp": timestamps.format(now),
     }

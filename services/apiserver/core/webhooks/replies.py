@@ -1,4 +1,8 @@
-"""The shapes of the reviews that webhooks return, as far as we read them."""
+"""Parses the reviews that webhooks return.
+
+The tables list the fields that we read, each with its type: `[str]` is a list of strings, and
+`{str: str}` a map. `unmarshal` checks a document against such a table, as Go's JSON decoder would.
+"""
 
 from typing import Any, Final
 
@@ -8,18 +12,30 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 
 STATUS: Final = {
-    **dict.fromkeys(("kind", "apiVersion", "status", "message", "reason"), str),
+    "kind": str,
+    "apiVersion": str,
+    "status": str,
+    "message": str,
+    "reason": str,
     "metadata": {"resourceVersion": str, "continue": str, "remainingItemCount": int},
     "code": int,
     "details": {
-        **dict.fromkeys(("name", "group", "kind", "uid"), str),
+        "name": str,
+        "group": str,
+        "kind": str,
+        "uid": str,
         "causes": [{"reason": str, "message": str, "field": str}],
         "retryAfterSeconds": int,
     },
 }
 _ADMISSION: Final = {
-    **{"uid": str, "allowed": bool, "status": STATUS, "patch": bytes, "patchType": str},
-    **{"auditAnnotations": {str: str}, "warnings": [str]},
+    "uid": str,
+    "allowed": bool,
+    "status": STATUS,
+    "patch": bytes,
+    "patchType": str,
+    "auditAnnotations": {str: str},
+    "warnings": [str],
 }
 _CONVERSION: Final = {"uid": str, "convertedObjects": [object], "result": STATUS}
 _USER: Final = {"username": str, "uid": str, "groups": [str], "extra": {str: [str]}}
@@ -33,13 +49,15 @@ _REVIEWS: Final[dict[str, tuple[str, Json]]] = {
     "SubjectAccessReview": ("authorization.k8s.io/v1", {"status": _ACCESS}),
     "ImageReview": ("imagepolicy.k8s.io/v1alpha1", {"status": _IMAGE}),
 }
+"""For each kind of review, its apiVersion and its fields."""
 _TYPE: Final = {"kind": str, "apiVersion": str}
 
 
 def parse(document: Any, kind: str) -> Json:
     """Return a review without its unknown and null fields. Raises ValueError."""
     api_version, shape = _REVIEWS[kind]
-    declared = unmarshal(document, _TYPE, folds_case=True)  # as Kubernetes finds the type
+    # Like Kubernetes, ignore the case of the keys when looking for the type.
+    declared = unmarshal(document, _TYPE, folds_case=True)
     is_known_version = declared.get("apiVersion", "") in ("", api_version, f"{api_version}beta1")
     if not is_known_version or declared.get("kind", "") not in ("", kind):
         actual = trees.gvk_text(declared)

@@ -47,8 +47,9 @@ def version_of(webhook: Json) -> str:
 
 def resource_fields(resource: Resource, kind: Kind, subresource: str, prefix: str = "") -> Json:
     """Return a review's kind and resource fields; with `prefix`, the `request*` variants."""
-    names = ("requestKind", "requestResource", "requestSubResource")
-    kind_key, resource_key, part_key = names if prefix else ("kind", "resource", "subResource")
+    kind_key = "requestKind" if prefix else "kind"
+    resource_key = "requestResource" if prefix else "resource"
+    subresource_key = "requestSubResource" if prefix else "subResource"
     fields: Json = {
         kind_key: {"group": kind.group, "version": kind.version, "kind": kind.kind},
         resource_key: {
@@ -58,7 +59,7 @@ def resource_fields(resource: Resource, kind: Kind, subresource: str, prefix: st
         },
     }
     if subresource:
-        fields[part_key] = subresource
+        fields[subresource_key] = subresource
     return fields
 
 
@@ -104,7 +105,7 @@ def verdict(version: str, uid: str, body: Json, *, is_mutating: bool) -> Verdict
         is_allowed=is_allowed,
         status=response.get("status", {}),
         # A bad patch must not turn a denial into a failed call, which may be ignored.
-        patch=_patch(version, response) if is_mutating and is_allowed else (),
+        patch=_parse_patch(version, response) if is_mutating and is_allowed else (),
         warnings=response.get("warnings", ()),
         annotations=response.get("auditAnnotations", {}),
     )
@@ -137,21 +138,22 @@ def _check_envelope(uid: str, body: Json, response: Json) -> None:
 
 def _check_patch(response: Json, *, is_mutating: bool) -> None:
     patch = response.get("patch")
-    kind = response.get("patchType")
+    patch_type = response.get("patchType")
     if not is_mutating:
-        for key, is_set in (("patch", patch), ("patchType", kind is not None)):
-            if is_set:
-                raise ValueError(f"validating webhook may not return response.{key}")
+        if patch:
+            raise ValueError("validating webhook may not return response.patch")
+        if patch_type is not None:
+            raise ValueError("validating webhook may not return response.patchType")
         return
-    if patch and kind is None:
+    if patch and patch_type is None:
         raise ValueError("webhook returned response.patch but not response.patchType")
-    if not patch and kind is not None:
+    if not patch and patch_type is not None:
         raise ValueError("webhook returned response.patchType but not response.patch")
-    if kind == "":
+    if patch_type == "":
         raise ValueError('webhook returned invalid response.patchType of ""')
 
 
-def _patch(version: str, response: Json) -> Sequence[Json]:
+def _parse_patch(version: str, response: Json) -> Sequence[Json]:
     try:
         document = orjson.loads(response.get("patch") or b"null")
         operations: list[Json] = unmarshal(document, [{str: object}])

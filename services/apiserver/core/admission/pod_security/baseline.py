@@ -1,4 +1,7 @@
-"""The checks of the level `baseline`.
+"""The checks of the Pod Security level `baseline`.
+
+Each check takes a pod's metadata and spec, and returns its violation or None. A suffix such as
+`_27` marks the variant that applies from Kubernetes 1.27 on; `evaluate` picks among them.
 
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/policy.
 """
@@ -13,10 +16,11 @@ from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from ... import trees
+from ...resources.container_lists import containers
 from . import parts
 from .parts import Finding
 
-_CAPABILITIES: Final = frozenset(
+_DEFAULT_CAPABILITIES: Final = frozenset(
     [
         "AUDIT_WRITE",
         "CHOWN",
@@ -33,7 +37,7 @@ _CAPABILITIES: Final = frozenset(
         "SYS_CHROOT",
     ]
 )
-_PROFILES: Final = ("Localhost", "RuntimeDefault")
+_ALLOWED_PROFILES: Final = ("Localhost", "RuntimeDefault")
 _APPARMOR: Final = "container.apparmor.security.beta.kubernetes.io/"
 _SECCOMP_OF_CONTAINER: Final = "container.seccomp.security.alpha.kubernetes.io/"
 _SELINUX_TYPES: Final = ("", "container_t", "container_init_t", "container_kvm_t")
@@ -63,7 +67,7 @@ _SYSCTLS_37: Final = (
 def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
     """Forbid disabling or overriding the default AppArmor profile."""
     key = "appArmorProfile"
-    bad_pod, bad, values = _profiles(spec, key)
+    is_pod_bad, bad_containers, values = _forbidden_profiles(spec, key)
     annotations = sorted(
         f"{name}={_go_quoted(value)}"
         for name, value in trees.members(metadata, "annotations").items()
@@ -71,7 +75,11 @@ def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
         and value not in ("", "runtime/default")
         and not value.startswith("localhost/")
     )
-    subjects = [parts.setters(bad, pod=bad_pod)] if bad or bad_pod else []
+    subjects = (
+        [parts.format_subjects(bad_containers, pod=is_pod_bad)]
+        if bad_containers or is_pod_bad
+        else []
+    )
     if annotations:
         subjects.append(parts.plural("annotation", annotations))
     if not subjects:
@@ -83,18 +91,18 @@ def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
     return Finding(parts.plural("forbidden AppArmor profile", values), detail)
 
 
-def _profiles(spec: Json, key: str) -> tuple[bool, list[str], list[str]]:
+def _forbidden_profiles(spec: Json, key: str) -> tuple[bool, list[str], list[str]]:
     """Return whether the pod sets a forbidden profile, the containers that do, and the types."""
-    pod = parts.context(spec, key)
-    is_bad = pod is not None and pod.get("type") not in _PROFILES
-    values = {pod.get("type") or ""} if is_bad else set()
-    bad = []
-    for container in parts.containers(spec):
-        profile = parts.context(container, key)
-        if profile is not None and profile.get("type") not in _PROFILES:
-            bad.append(container.get("name") or "")
-            values.add(profile.get("type") or "")
-    return is_bad, bad, sorted(values)
+    pod_profile = parts.security_setting(spec, key)
+    is_pod_bad = pod_profile is not None and pod_profile.get("type") not in _ALLOWED_PROFILES
+    types = {pod_profile.get("type") or ""} if is_pod_bad else set()
+    bad_containers = []
+    for container in containers(spec):
+        profile = parts.security_setting(container, key)
+        if profile is not None and profile.get("type") not in _ALLOWED_PROFILES:
+            bad_containers.append(container.get("name") or "")
+            types.add(profile.get("type") or "")
+    return is_pod_bad, bad_containers, sorted(types)
 
 
 def _go_quoted(text: str) -> str:
@@ -103,20 +111,23 @@ def _go_quoted(text: str) -> str:
 
 def capabilities(_: Json, spec: Json) -> Finding | None:
     """Forbid adding capabilities beyond the container runtime's default set."""
-    bad = []
+    bad_containers = []
     forbidden_capabilities = set[str]()
-    for container in parts.containers(spec):
-        added = {*(parts.context(container, "capabilities.add") or ())} - _CAPABILITIES
+    for container in containers(spec):
+        added = {
+            *(parts.security_setting(container, "capabilities.add") or ())
+        } - _DEFAULT_CAPABILITIES
         if added:
-            bad.append(container.get("name") or "")
+            bad_containers.append(container.get("name") or "")
             forbidden_capabilities |= added
-    if not bad:
+    if not bad_containers:
         return None
     detail_text = (
         f"{parts.quoted(sorted(forbidden_capabilities))} in securityContext.capabilities.add"
     )
     return Finding(
-        "non-default capabilities", f"{parts.listed(bad)} must not include {detail_text}"
+        "non-default capabilities",
+        f"{parts.format_names(bad_containers)} must not include {detail_text}",
     )
 
 
@@ -131,27 +142,29 @@ def host_namespaces(_: Json, spec: Json) -> Finding | None:
 def host_path_volumes(_: Json, spec: Json) -> Finding | None:
     """Forbid hostPath volumes."""
     volumes = trees.items(spec, "volumes")
-    volume_names = parts.names(each for each in volumes if each.get("hostPath") is not None)
+    volume_names = parts.names(volume for volume in volumes if volume.get("hostPath") is not None)
     return (
-        Finding("hostPath volumes", parts.listed(volume_names, "volume")) if volume_names else None
+        Finding("hostPath volumes", parts.format_names(volume_names, "volume"))
+        if volume_names
+        else None
     )
 
 
 def host_ports(_: Json, spec: Json) -> Finding | None:
     """Forbid host ports."""
-    bad = []
+    bad_containers = []
     forbidden_ports = set[str]()
-    for container in parts.containers(spec):
+    for container in containers(spec):
         used_ports = {str(port["hostPort"]) for port in _ports(container) if port.get("hostPort")}
         if used_ports:
-            bad.append(container.get("name") or "")
+            bad_containers.append(container.get("name") or "")
             forbidden_ports |= used_ports
-    if not bad:
+    if not bad_containers:
         return None
-    use = "uses" if len(bad) == 1 else "use"
+    use = "uses" if len(bad_containers) == 1 else "use"
     ports = sorted(forbidden_ports)
     detail_text = f"{parts.plural('hostPort', ports)} {', '.join(ports)}"
-    return Finding("hostPort", f"{parts.listed(bad)} {use} {detail_text}")
+    return Finding("hostPort", f"{parts.format_names(bad_containers)} {use} {detail_text}")
 
 
 def _ports(container: Json) -> list[Json]:
@@ -160,20 +173,23 @@ def _ports(container: Json) -> list[Json]:
 
 def probed_hosts(_: Json, spec: Json) -> Finding | None:
     """Forbid the `host` field in probes and lifecycle hooks."""
-    bad = set[str]()
+    bad_containers = set[str]()
     forbidden_hosts = set[str]()
-    for container in parts.containers(spec):
+    for container in containers(spec):
         if hosts := set(_hosts(container)):
-            bad.add(container.get("name") or "")
+            bad_containers.add(container.get("name") or "")
             forbidden_hosts |= hosts
-    if not bad:
+    if not bad_containers:
         return None
-    use = "uses" if len(bad) == 1 else "use"
+    use = "uses" if len(bad_containers) == 1 else "use"
     hosts_found = sorted(forbidden_hosts)
     detail_text = (
         f"{parts.plural('probe or lifecycle host', hosts_found)} {parts.quoted(hosts_found)}"
     )
-    return Finding("probe or lifecycle host", f"{parts.listed(sorted(bad))} {use} {detail_text}")
+    return Finding(
+        "probe or lifecycle host",
+        f"{parts.format_names(sorted(bad_containers))} {use} {detail_text}",
+    )
 
 
 def _hosts(container: Json) -> Iterator[str]:
@@ -187,25 +203,27 @@ def _hosts(container: Json) -> Iterator[str]:
 def privileged(_: Json, spec: Json) -> Finding | None:
     """Forbid privileged containers."""
     privileged_containers = [
-        each for each in parts.containers(spec) if parts.context(each, "privileged")
+        container
+        for container in containers(spec)
+        if parts.security_setting(container, "privileged")
     ]
     if not privileged_containers:
         return None
-    subjects = parts.listed(parts.names(privileged_containers))
+    subjects = parts.format_names(parts.names(privileged_containers))
     return Finding("privileged", f"{subjects} must not set securityContext.privileged=true")
 
 
 def proc_mount(_: Json, spec: Json) -> Finding | None:
     """Require the default masked /proc mount."""
     mount_types = {
-        each.get("name") or "": parts.context(each, "procMount")
-        for each in parts.containers(spec)
-        if parts.context(each, "procMount") not in (None, "Default")
+        container.get("name") or "": parts.security_setting(container, "procMount")
+        for container in containers(spec)
+        if parts.security_setting(container, "procMount") not in (None, "Default")
     }
     if not mount_types:
         return None
     detail_text = parts.quoted(sorted({*mount_types.values()}))
-    subjects = parts.listed([*mount_types])
+    subjects = parts.format_names([*mount_types])
     return Finding(
         "procMount", f"{subjects} must not set securityContext.procMount to {detail_text}"
     )
@@ -218,13 +236,13 @@ def proc_mount_35(metadata: Json, spec: Json) -> Finding | None:
 
 def _selinux(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
     """Forbid setting the SELinux user or role, and restrict the type."""
-    holders = [(spec, True), *((each, False) for each in parts.containers(spec))]
-    bad_pod = False
-    bad = list[str]()
+    holders = [(spec, True), *((container, False) for container in containers(spec))]
+    is_pod_bad = False
+    bad_containers = list[str]()
     types = set[str]()
     forbidden_fields = set[str]()
     for holder, is_pod in holders:
-        options = parts.context(holder, "seLinuxOptions")
+        options = parts.security_setting(holder, "seLinuxOptions")
         if options is None:
             continue
         set_fields = {key for key in ("user", "role") if options.get(key)}
@@ -234,14 +252,14 @@ def _selinux(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
             continue
         forbidden_fields |= set_fields
         if is_pod:
-            bad_pod = True
+            is_pod_bad = True
         else:
-            bad.append(holder.get("name") or "")
-    if not bad and not bad_pod:
+            bad_containers.append(holder.get("name") or "")
+    if not bad_containers and not is_pod_bad:
         return None
-    detail_text = [parts.listed(sorted(types), "type")] if types else []
+    detail_text = [parts.format_names(sorted(types), "type")] if types else []
     detail_text += [f"{key} may not be set" for key in ("user", "role") if key in forbidden_fields]
-    subjects = parts.setters(bad, pod=bad_pod)
+    subjects = parts.format_subjects(bad_containers, pod=is_pod_bad)
     detail = f"{subjects} set forbidden securityContext.seLinuxOptions: {'; '.join(detail_text)}"
     return Finding("seLinuxOptions", detail)
 
@@ -255,7 +273,7 @@ def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
     annotations = trees.members(metadata, "annotations")
     keys = (
         well_known.POD_SECCOMP,
-        *(f"{_SECCOMP_OF_CONTAINER}{each.get('name')}" for each in parts.containers(spec)),
+        *(f"{_SECCOMP_OF_CONTAINER}{container.get('name')}" for container in containers(spec)),
     )
     forbidden_annotations = sorted(
         {
@@ -274,19 +292,22 @@ def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
 
 def seccomp_profile(_: Json, spec: Json) -> Finding | None:
     """Forbid the Unconfined seccomp profile."""
-    bad_pod, bad, values = _profiles(spec, "seccompProfile")
-    if not bad and not bad_pod:
+    is_pod_bad, bad_containers, values = _forbidden_profiles(spec, "seccompProfile")
+    if not bad_containers and not is_pod_bad:
         return None
     detail_text = f"securityContext.seccompProfile.type to {parts.quoted(values)}"
     return Finding(
-        "seccompProfile", f"{parts.setters(bad, pod=bad_pod)} must not set {detail_text}"
+        "seccompProfile",
+        f"{parts.format_subjects(bad_containers, pod=is_pod_bad)} must not set {detail_text}",
     )
 
 
 def _sysctls(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
     """Allow only safe sysctls, which are isolated to the pod."""
     forbidden_sysctls = [
-        name for name in parts.names(parts.context(spec, "sysctls") or ()) if name not in allowed
+        name
+        for name in parts.names(parts.security_setting(spec, "sysctls") or ())
+        if name not in allowed
     ]
     return Finding("forbidden sysctls", ", ".join(forbidden_sysctls)) if forbidden_sysctls else None
 
@@ -301,9 +322,14 @@ sysctls_37: Final = partial(_sysctls, _SYSCTLS_37)
 def windows_host_process(_: Json, spec: Json) -> Finding | None:
     """Forbid Windows HostProcess containers."""
     path = "windowsOptions.hostProcess"
-    bad = parts.names(each for each in parts.containers(spec) if parts.context(each, path))
-    bad_pod = bool(parts.context(spec, path))
-    if not bad and not bad_pod:
+    bad_containers = parts.names(
+        container for container in containers(spec) if parts.security_setting(container, path)
+    )
+    is_pod_bad = bool(parts.security_setting(spec, path))
+    if not bad_containers and not is_pod_bad:
         return None
     detail_text = "securityContext.windowsOptions.hostProcess=true"
-    return Finding("hostProcess", f"{parts.setters(bad, pod=bad_pod)} must not set {detail_text}")
+    return Finding(
+        "hostProcess",
+        f"{parts.format_subjects(bad_containers, pod=is_pod_bad)} must not set {detail_text}",
+    )

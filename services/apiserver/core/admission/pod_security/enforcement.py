@@ -12,6 +12,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ... import trees
+from ...rules import checks
 from . import evaluate
 from .levels import Level, Policy
 
@@ -27,22 +28,25 @@ class Verdict:
 
 
 def evaluate_pod(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: bool) -> Verdict:
-    """Evaluate a pod or a pod template. Templates are never denied, only their pods are."""
+    """Evaluate a pod or a pod template. Templates are never denied, only their pods are.
+
+    `faults` are the errors in the namespace's Pod Security labels.
+    """
     metadata = trees.members(pod, "metadata")
     spec = trees.members(pod, "spec")
     verdict = Verdict()
     if faults:
         errors = [f"{cause.field}: {cause.message}" for cause in faults]
-        text = errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]"
-        verdict.annotations["error"] = f"Failed to parse policy: {text}"
+        verdict.annotations["error"] = f"Failed to parse policy: {checks.aggregate(errors)}"
     violations_by_level = {
         level: _violations(level, metadata, spec) for level in (policy.audit, policy.warn)
     }
     if is_pod:
         verdict.annotations["enforce-policy"] = str(policy.enforce)
-        if violations := violations_by_level.get(policy.enforce) or _violations(
-            policy.enforce, metadata, spec
-        ):
+        violations = violations_by_level.get(policy.enforce)
+        if not violations:
+            violations = _violations(policy.enforce, metadata, spec)
+        if violations:
             verdict.refusal = f'violates PodSecurity "{policy.enforce}": {violations}'
     if violations_by_level[policy.audit]:
         verdict.annotations["audit-violations"] = _would_violate(
@@ -62,19 +66,19 @@ def _would_violate(level: Level, violations: str) -> str:
 
 
 def is_significant_update(new: Json | None, old: Json | None) -> bool:
-    """Return whether an update needs re-evaluation: it changes images or the number of
-    containers.
-    """
-    for part in ("containers", "initContainers"):
-        images = [
-            [each.get("image") for each in trees.items(tree, f"spec.{part}")] for tree in (new, old)
-        ]
-        if images[0] != images[1]:
+    """Return whether an update must be evaluated: it changes an image or adds a container."""
+    for path in ("spec.containers", "spec.initContainers"):
+        new_images = [container.get("image") for container in trees.items(new, path)]
+        old_images = [container.get("image") for container in trees.items(old, path)]
+        if new_images != old_images:
             return True
     path = "spec.ephemeralContainers"
-    before = {each.get("name"): each.get("image") for each in trees.items(old, path)}
+    old_by_name = {
+        container.get("name"): container.get("image") for container in trees.items(old, path)
+    }
     return any(
-        before.get(each.get("name"), "") != each.get("image") for each in trees.items(new, path)
+        old_by_name.get(container.get("name"), "") != container.get("image")
+        for container in trees.items(new, path)
     )
 
 
@@ -85,7 +89,7 @@ def prioritize_pods(pods: Iterable[Json]) -> list[Json]:
     owners = set[str]()
     for pod in pods:
         references = trees.items(pod, "metadata.ownerReferences")
-        owner = next((each.get("uid") or "" for each in references if each.get("controller")), None)
+        owner = next((ref.get("uid") or "" for ref in references if ref.get("controller")), None)
         if owner is not None and owner in owners:
             others.append(pod)
             continue
@@ -102,7 +106,7 @@ class ExistingPodsCheck:
         self._namespace = namespace
         self._level = level
         self._counts: Counter[str] = Counter()
-        self._first: dict[str, str] = {}
+        self._examples: dict[str, str] = {}
         """An example pod name for each set of violations."""
 
     def check(self, pod: Json) -> None:
@@ -110,10 +114,10 @@ class ExistingPodsCheck:
         spec = trees.members(pod, "spec")
         findings = evaluate.findings(self._level, trees.members(pod, "metadata"), spec)
         if findings:
-            reasons = ", ".join(each.reason for each in findings)
+            reasons = ", ".join(finding.reason for finding in findings)
             name = trees.name_of(pod)
             self._counts[reasons] += 1
-            self._first[reasons] = min(name, self._first.get(reasons, name))
+            self._examples[reasons] = min(name, self._examples.get(reasons, name))
 
     def warnings(self, checked: int, total: int) -> list[str]:
         """Return the warnings after `checked` of `total` pods were evaluated."""
@@ -129,7 +133,7 @@ class ExistingPodsCheck:
                 f'enforce level "{self._level}"'
             )
         return messages + sorted(
-            f"{self._first[reasons]}{_other_pods_suffix(count - 1)}: {reasons}"
+            f"{self._examples[reasons]}{_other_pods_suffix(count - 1)}: {reasons}"
             for reasons, count in self._counts.items()
         )
 

@@ -73,14 +73,14 @@ def findings(level: Level, metadata: Json, spec: Json) -> list[Finding]:
     if level.name == PRIVILEGED:
         return []
     results = (check(metadata, spec) for check in _checks(level))
-    return [each for each in results if each is not None]
+    return [finding for finding in results if finding is not None]
 
 
 @memoized
 def _checks(level: Level) -> tuple[Check, ...]:
     version = level.newest
     if level.version != LATEST:
-        version = min(int(level.version[3:]), version)
+        version = min(int(level.version.removeprefix("v1.")), version)
     baseline_checks = _as_of(_BASELINE, version)
     restricted_checks = _as_of(_RESTRICTED, version)
     if level.name == BASELINE:
@@ -91,6 +91,7 @@ def _checks(level: Level) -> tuple[Check, ...]:
 
 
 def _as_of(checks: Mapping[str, Mapping[int, Check]], version: int) -> dict[str, Check]:
+    """Return the implementation that each check has in a minor version, if it exists by then."""
     checks_by_id = {}
     for name, versions in checks.items():
         applicable = [since for since in versions if since <= version]

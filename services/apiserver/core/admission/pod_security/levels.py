@@ -25,6 +25,7 @@ LATEST: Final = "latest"
 MODES: Final = ("enforce", "audit", "warn")
 
 _VERSION: Final = re.compile(r"v1\.([0-9]|[1-9][0-9]*)")
+_INVALID_VERSION: Final = 'must be "latest" or "v1.x"'
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,30 +70,27 @@ def policy_of(labels: Mapping[str, str], default: Policy) -> tuple[Policy, list[
     levels_by_mode = {mode: getattr(default, mode) for mode in MODES}
     faults = list[Cause]()
     for mode in MODES:
-        name, version = (labels.get(f"{PREFIX}{mode}{part}") for part in ("", "-version"))
+        name = labels.get(f"{PREFIX}{mode}")
+        version = labels.get(f"{PREFIX}{mode}-version")
         if name is not None:
             if name not in LEVELS:
-                faults.append(_fault(mode, name, f"must be one of {', '.join(LEVELS)}"))
+                faults.append(_invalid_label(mode, name, f"must be one of {', '.join(LEVELS)}"))
                 name = RESTRICTED if mode == "enforce" else PRIVILEGED
             levels_by_mode[mode] = replace(levels_by_mode[mode], name=name)
         if version is not None:
             if not is_version(version):
-                faults.append(_fault(f"{mode}-version", version, _VERSIONS))
+                faults.append(_invalid_label(f"{mode}-version", version, _INVALID_VERSION))
                 version = LATEST
             levels_by_mode[mode] = replace(levels_by_mode[mode], version=version)
     warn_follows_enforce = (
         labels.get(f"{PREFIX}enforce") in LEVELS and f"{PREFIX}warn" not in labels
     )
-    if warn_follows_enforce and levels_by_mode["enforce"].rank > levels_by_mode["warn"].rank:
-        levels_by_mode["warn"] = replace(
-            levels_by_mode["warn"], name=levels_by_mode["enforce"].name
-        )
-        if f"{PREFIX}warn-version" not in labels:
-            levels_by_mode["warn"] = levels_by_mode["enforce"]
+    enforce = levels_by_mode["enforce"]
+    warn = levels_by_mode["warn"]
+    if warn_follows_enforce and enforce.rank > warn.rank:
+        has_own_version = f"{PREFIX}warn-version" in labels
+        levels_by_mode["warn"] = replace(warn, name=enforce.name) if has_own_version else enforce
     return Policy(**levels_by_mode), faults
-
-
-_VERSIONS: Final = 'must be "latest" or "v1.x"'
 
 
 def is_version(text: str) -> bool:
@@ -100,7 +98,7 @@ def is_version(text: str) -> bool:
     return text == LATEST or _VERSION.fullmatch(text) is not None
 
 
-def _fault(key: str, value: str, detail: str) -> Cause:
+def _invalid_label(key: str, value: str, detail: str) -> Cause:
     return checks.invalid(f"metadata.labels[{PREFIX}{key}]", value, detail)
 
 
@@ -116,7 +114,7 @@ def default_policy(configured: Json, newest: int = releases.LATEST) -> tuple[Pol
             faults.append(checks.invalid(f"defaults.{mode}", name, detail))
             name = PRIVILEGED
         if not is_version(version):
-            faults.append(checks.invalid(f"defaults.{mode}-version", version, _VERSIONS))
+            faults.append(checks.invalid(f"defaults.{mode}-version", version, _INVALID_VERSION))
             version = LATEST
         levels_by_mode[mode] = Level(name, version, newest)
     return Policy(**levels_by_mode), faults
@@ -133,9 +131,7 @@ def checks_pods(new: Policy, old: Policy) -> bool:
 def exempt_namespace_warning(
     name: str, policy: Policy, default: Policy, labels: Mapping[str, str]
 ) -> str:
-    """Return the warning for Pod Security labels on an exempt namespace, or "" if none is
-    needed.
-    """
+    """Return the warning for Pod Security labels on an exempt namespace, or "" for none."""
     if policy.is_privileged or policy == default:
         return ""
     modes = [

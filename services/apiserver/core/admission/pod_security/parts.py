@@ -1,14 +1,12 @@
-"""Shared by the Pod Security checks: iterating over containers, and formatting violations."""
+"""Helpers of the Pod Security checks: reading a pod's settings, and formatting violations."""
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final
+from typing import Any
 
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ... import trees
-
-_CONTAINERS: Final = ("initContainers", "containers", "ephemeralContainers")
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,19 +24,14 @@ Check = Callable[[Json, Json], Finding | None]
 """A check takes a pod's metadata and spec."""
 
 
-def containers(spec: Json) -> list[Json]:
-    """Return the init, regular and ephemeral containers."""
-    return [each for part in _CONTAINERS for each in trees.items(spec, part)]
-
-
-def context(holder: Json, path: str) -> Any:
+def security_setting(spec_or_container: Json, path: str) -> Any:
     """Return a field of a pod's or container's securityContext."""
-    return trees.at(holder, f"securityContext.{path}")
+    return trees.at(spec_or_container, f"securityContext.{path}")
 
 
 def names(objects: Iterable[Json]) -> list[str]:
     """Return the names of containers or volumes."""
-    return [each.get("name") or "" for each in objects]
+    return [obj.get("name") or "" for obj in objects]
 
 
 def quoted(texts: Sequence[str]) -> str:
@@ -46,7 +39,7 @@ def quoted(texts: Sequence[str]) -> str:
     return ", ".join(f'"{text}"' for text in texts)
 
 
-def listed(item_names: Sequence[str], noun: str = "container") -> str:
+def format_names(item_names: Sequence[str], noun: str = "container") -> str:
     """Return `container "a"`, or `containers "a", "b"`."""
     return f"{plural(noun, item_names)} {quoted(item_names)}"
 
@@ -56,9 +49,12 @@ def plural(noun: str, items: Sequence[Any]) -> str:
     return noun if len(items) == 1 else f"{noun}s"
 
 
-def setters(item_names: Sequence[str], *, pod: bool) -> str:
+def format_subjects(item_names: Sequence[str], *, pod: bool) -> str:
     """Format the subject of a violation: the pod, containers, or both."""
-    return " and ".join([*(["pod"] if pod else []), *([listed(item_names)] if item_names else [])])
+    subjects = ["pod"] if pod else []
+    if item_names:
+        subjects.append(format_names(item_names))
+    return " and ".join(subjects)
 
 
 def is_windows(spec: Json) -> bool:

@@ -14,8 +14,10 @@ from ..invocations import STATIC, HookIndex
 from ..matching import Matcher
 
 E = TypeVar("E")
+"""The type of a compiled policy, which is either validating or mutating."""
 
 _EXEMPT: Final = ("mutatingadmissionpolic", "validatingadmissionpolic")
+"""The prefixes of the plurals of both the policies and their bindings."""
 
 
 class Binding:
@@ -40,12 +42,12 @@ class Hook(Generic[E]):
         self.is_static = STATIC in tree
         self.bindings = bindings
         self._tree = tree
-        self._make = make
+        self._compile = make
 
     @cached_property
     def policy(self) -> E:
         """The compiled policy, built lazily on the first request."""
-        return self._make(self._tree)
+        return self._compile(self._tree)
 
 
 class Hooks(HookIndex[Hook[E]]):
@@ -54,16 +56,19 @@ class Hooks(HookIndex[Hook[E]]):
     def __init__(
         self, policies: Iterable[Json], bindings: Iterable[Json], make: Callable[[Json], E]
     ) -> None:
-        """`make` compiles a policy. A stored binding cannot bind a manifest's policy."""
+        """Pair the policies with their bindings. `make` compiles a policy.
+
+        A static policy, one from a manifest file, can only be bound by a static binding.
+        """
         bound: dict[tuple[str, bool], list[Binding]] = {}
         for tree in bindings:
             key = trees.text(tree, "spec.policyName"), STATIC in tree
             bound.setdefault(key, []).append(Binding(tree))
-        hooks = [
-            Hook(tree, bound[key], make)
-            for tree in policies
-            if (key := (trees.name_of(tree), STATIC in tree)) in bound
-        ]
+        hooks = []
+        for tree in policies:
+            key = trees.name_of(tree), STATIC in tree
+            if key in bound:
+                hooks.append(Hook(tree, bound[key], make))
         super().__init__(hooks, _is_exempt)
 
 

@@ -20,6 +20,7 @@ from ... import trees
 from ...rules.expressions import CONDITIONS_BUDGET, Compiler, Expression, Fault, Run, is_met
 
 Values = Mapping[str, Any]
+"""The CEL variables of a request, such as `object` and `params`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,10 +43,12 @@ class MutatingPolicy:
         self.is_reinvocable = spec.get("reinvocationPolicy") == "IfNeeded"
         self._variables = compiler.variables
         self._conditions = {
-            each["name"]: compiler.compile(each["expression"], (BOOL,))
-            for each in trees.items(spec, "matchConditions")
+            condition["name"]: compiler.compile(condition["expression"], (BOOL,))
+            for condition in trees.items(spec, "matchConditions")
         }
-        self.mutations = [_mutation(compiler, each) for each in trees.items(spec, "mutations")]
+        self.mutations = [
+            _compile_mutation(compiler, mutation) for mutation in trees.items(spec, "mutations")
+        ]
 
     def matches_conditions(self, values: Values) -> bool:
         """Return whether the match conditions are met. Raises Fault."""
@@ -57,21 +60,23 @@ class MutatingPolicy:
         if mutation.expression.program is None:
             raise Fault(mutation.expression.fault)
         value = Run(values, self._variables).value(mutation.expression)
-        return (_patched if mutation.is_patch else _applied)(values["object"], value, type_)
+        if mutation.is_patch:
+            return _apply_json_patch(values["object"], value)
+        return _apply_configuration(values["object"], value, type_)
 
 
-def _mutation(compiler: Compiler, mutation: Json) -> Mutation:
+def _compile_mutation(compiler: Compiler, mutation: Json) -> Mutation:
     is_patch = mutation.get("patchType") == "JSONPatch"
     text = mutation["jsonPatch" if is_patch else "applyConfiguration"]["expression"]
     return Mutation(compiler.mutation(text, is_patch=is_patch), is_patch)
 
 
-def _patched(obj: Json, operations: list[Any], _: Type) -> Json:
+def _apply_json_patch(obj: Json, operations: list[Any]) -> Json:
     """Apply a JSON patch. If a `test` operation fails, return the object unchanged."""
     patch_operations = []
     for operation in operations:
-        _check_names(operation.get("value"), "Object", is_root=False)
-        patch_operations.append({key: plain(value) for key, value in operation.items()})
+        _check_type_names(operation.get("value"), path=None)
+        patch_operations.append({key: to_json(value) for key, value in operation.items()})
     try:
         changed: Json = patches.apply_json_patch(obj, patch_operations)
     except patches.FailedTest:
@@ -81,15 +86,15 @@ def _patched(obj: Json, operations: list[Any], _: Type) -> Json:
     return changed
 
 
-def _applied(obj: Json, config: Object, type_: Type) -> Json:
+def _apply_configuration(obj: Json, config: Object, type_: Type) -> Json:
     """Merge an apply configuration into an object."""
-    _check_names(config, "Object")
-    patch = {**plain(config), "apiVersion": obj.get("apiVersion"), "kind": obj.get("kind")}
+    _check_type_names(config, path="Object")
+    patch = {**to_json(config), "apiVersion": obj.get("apiVersion"), "kind": obj.get("kind")}
     if faults := typed.faults(type_, patch):
         message = f"failed to convert patch object to typed object: {typed.listed(faults)}"
         raise Fault(f"error applying patch: {message}")
     shape = shapes.of_type(type_)
-    if atomics := [*_atomics(shape, patch, "")]:
+    if atomics := [*_atomic_paths(shape, patch, "")]:
         atomics_text = ", ".join(atomics)
         raise Fault(
             "error applying patch: invalid ApplyConfiguration: may not mutate atomic arrays, maps "
@@ -102,7 +107,7 @@ def _applied(obj: Json, config: Object, type_: Type) -> Json:
     return changed
 
 
-def _atomics(shape: Shape, value: Any, path: str) -> Iterator[str]:
+def _atomic_paths(shape: Shape, value: Any, path: str) -> Iterator[str]:
     """Yield the paths of atomic lists, maps and structs, which a mutation would replace whole."""
     if not isinstance(value, dict | list):
         return
@@ -112,20 +117,23 @@ def _atomics(shape: Shape, value: Any, path: str) -> Iterator[str]:
         yield path
     elif isinstance(value, dict):
         for key, part in value.items():
-            yield from _atomics(shape.at(key), part, f"{path}.{key}")
+            yield from _atomic_paths(shape.at(key), part, f"{path}.{key}")
     elif shape.items is not None:
         for index, part in enumerate(value):
-            yield from _atomics(shape.items, part, f"{path}[{index}]")
+            yield from _atomic_paths(shape.items, part, f"{path}[{index}]")
 
 
-def _check_names(value: Any, path: str, *, is_root: bool = True) -> None:
-    """Raise Fault if an object's type name does not match its field path."""
-    errors = [*_misnamed(value, path if is_root else None)]
+def _check_type_names(value: Any, *, path: str | None) -> None:
+    """Raise Fault if the type name of a CEL object, such as `Object.spec`, is not its field path.
+
+    If `path` is None, the outermost object may have any name.
+    """
+    errors = list(_type_name_errors(value, path))
     if errors:
-        raise Fault(f"type mismatch: {chr(10).join(errors)}")
+        raise Fault("type mismatch: " + "\n".join(errors))
 
 
-def _misnamed(value: Any, path: str | None) -> Iterator[str]:
+def _type_name_errors(value: Any, path: str | None) -> Iterator[str]:
     if isinstance(value, Object):
         name = value.cel_type.name
         if path is None:
@@ -136,18 +144,19 @@ def _misnamed(value: Any, path: str | None) -> Iterator[str]:
                 "from root Object type"
             )
         for key, part in value.items():
-            yield from _misnamed(part, f"{path}.{key}")
+            yield from _type_name_errors(part, f"{path}.{key}")
     elif isinstance(value, dict | list):
-        for part in value.values() if isinstance(value, dict) else value:
-            yield from _misnamed(part, path)
+        children = value.values() if isinstance(value, dict) else value
+        for part in children:
+            yield from _type_name_errors(part, path)
 
 
-def plain(value: Any) -> Any:
+def to_json(value: Any) -> Any:
     """Convert a CEL value to JSON. Raises Fault if JSON cannot represent it."""
     if isinstance(value, dict):
-        return {key: plain(part) for key, part in value.items()}
+        return {key: to_json(part) for key, part in value.items()}
     if isinstance(value, list):
-        return [plain(part) for part in value]
+        return [to_json(part) for part in value]
     if value is None or isinstance(value, bool | int | float | str):
         return value
     raise Fault(f"a value of type {type(value).__name__} cannot be part of an object")

@@ -44,7 +44,7 @@ def params_of(
     params = list(find(kind, param_namespace, name))
     if not name:
         selector = labels.from_label_selector(reference.get("selector") or {})
-        params = [each for each in params if selector.matches(trees.labels_of(each))]
+        params = [obj for obj in params if selector.matches(trees.labels_of(obj))]
     if not params and reference.get("parameterNotFoundAction") == "Deny":
         raise ParamFault(_NONE_FOUND)
     return params

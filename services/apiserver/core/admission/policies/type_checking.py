@@ -36,7 +36,7 @@ def named_kinds(
             resource = find(*gvr)
             if resource is not None and len(kinds) < KINDS_MAX:
                 kinds.add(resource)
-    return sorted(kinds, key=lambda each: (each.group, each.version, each.kind))
+    return sorted(kinds, key=lambda kind: (kind.group, kind.version, kind.kind))
 
 
 def warnings(policy: Json, kinds: Mapping[str, CelType], params: CelType | None) -> list[Json]:

@@ -62,20 +62,20 @@ class ValidatingPolicy:
         self.ignores_faults = spec.get("failurePolicy") == "Ignore"
         self._variables = compiler.variables
         self._conditions = {
-            each["name"]: compiler.compile(each["expression"], (BOOL,))
-            for each in trees.items(spec, "matchConditions")
+            condition["name"]: compiler.compile(condition["expression"], (BOOL,))
+            for condition in trees.items(spec, "matchConditions")
         }
         self._validations = [
             (
-                each,
-                compiler.compile(each["expression"], (BOOL,)),
-                _optional(compiler, each.get("messageExpression")),
+                validation,
+                compiler.compile(validation["expression"], (BOOL,)),
+                _compile_message(compiler, validation.get("messageExpression")),
             )
-            for each in trees.items(spec, "validations")
+            for validation in trees.items(spec, "validations")
         ]
         self._annotations = {
-            each["key"]: compiler.compile(each["valueExpression"], (STRING, NULL))
-            for each in trees.items(spec, "auditAnnotations")
+            annotation["key"]: compiler.compile(annotation["valueExpression"], (STRING, NULL))
+            for annotation in trees.items(spec, "auditAnnotations")
         }
 
     def evaluate(self, values: Mapping[str, Any]) -> PolicyResult:
@@ -88,7 +88,7 @@ class ValidatingPolicy:
             policy_result.denials += self._denials(Run(values, self._variables))
             self._annotate(policy_result, Run(values, self._variables))
         except Fault as error:
-            return PolicyResult([] if self.ignores_faults else [Denial(str(error), "")])
+            return PolicyResult([] if self.ignores_faults else [Denial(str(error), reason="")])
         return policy_result
 
     def _denials(self, run: Run) -> Iterator[Denial]:
@@ -96,12 +96,12 @@ class ValidatingPolicy:
             try:
                 if run.value(expression) is not True:
                     reason = validation.get("reason") or "Invalid"
-                    yield Denial(_message(validation, message, run), reason, index)
+                    yield Denial(_denial_message(validation, message, run), reason, index)
             except OutOfBudget:
                 raise
             except Fault as error:
                 if not self.ignores_faults:
-                    yield Denial(str(error), "", index)
+                    yield Denial(str(error), reason="", index=index)
 
     def _annotate(self, policy_result: PolicyResult, run: Run) -> None:
         for key, expression in self._annotations.items():
@@ -111,20 +111,18 @@ class ValidatingPolicy:
                 raise
             except Fault as error:
                 if not self.ignores_faults:
-                    policy_result.faults.append(Denial(str(error), ""))
+                    policy_result.faults.append(Denial(str(error), reason=""))
                 continue
             if isinstance(value, str) and value.strip():
                 policy_result.annotations.append((key, value.strip()[:ANNOTATION_CHARS_MAX]))
 
 
-def _optional(compiler: Compiler, text: str | None) -> Expression | None:
+def _compile_message(compiler: Compiler, text: str | None) -> Expression | None:
     return compiler.compile(text, (STRING,), has_authorizer=False) if text else None
 
 
-def _message(validation: Json, expression: Expression | None, run: Run) -> str:
-    """Return the messageExpression's result, else the static message, else the failed
-    expression.
-    """
+def _denial_message(validation: Json, expression: Expression | None, run: Run) -> str:
+    """Return the messageExpression's result, else the static message, else the expression."""
     evaluated = ""
     if expression is not None:
         try:

@@ -6,7 +6,7 @@ from typing import Any
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema import openapi, openapi_v2, openapi_wire, scheme
 from pybernetes.schema.scheme import ResourceType, Scheme
-from pybernetes.services.apiserver.core.custom.openapi import published
+from pybernetes.services.apiserver.core.custom.openapi import published_kinds
 
 STRING = {"type": "string"}
 
@@ -23,7 +23,7 @@ def view(**spec: Any) -> Scheme:
         properties = {"spec": {"type": "object", "description": "Wanted.", "properties": spec}}
         return {"type": "object", "description": "A thing.", "properties": properties}
 
-    kind, list_kind = published(resource_type, read, ("spec.a",))
+    kind, list_kind = published_kinds(resource_type, read, ("spec.a",))
     return full_scheme.only([replace(resource_type, type=kind)], [kind, list_kind])
 
 
