@@ -11,6 +11,7 @@ from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
 
 from .. import trees
+from ..resources.container_lists import containers
 from ..resources.requirements import is_extended
 
 NODE_FAILURE_TAINTS: Final = (well_known.NOT_READY, well_known.UNREACHABLE)
@@ -35,8 +36,7 @@ def for_extended_resources(spec: Json) -> list[Json]:
     """Return a pod's tolerations, plus one for each extended resource that it requests."""
     resources = {
         name
-        for part in ("containers", "initContainers")
-        for container in trees.items(spec, part)
+        for container in containers(spec, "containers", "initContainers")
         for name in trees.members(container, "resources.requests")
         if is_extended(name)
     }

@@ -108,17 +108,20 @@ def _covers(rule: Json, access: Access) -> bool:
         )
     subresource = access.subresource
     full_name = f"{access.resource}/{subresource}" if subresource else access.resource
-    return any(
-        _includes(resource_rule, "verbs", access.verb)
-        and _includes(resource_rule, "resources", full_name)
-        and _includes(resource_rule, "apiGroups", access.group)
-        and (
-            _includes(resource_rule, "namespaces", access.namespace)
-            if access.namespace
-            else resource_rule.get("clusterScope") is True
+    for resource_rule in trees.items(rule, "resourceRules"):
+        matches_request = (
+            _includes(resource_rule, "verbs", access.verb)
+            and _includes(resource_rule, "resources", full_name)
+            and _includes(resource_rule, "apiGroups", access.group)
         )
-        for resource_rule in trees.items(rule, "resourceRules")
-    )
+        if not matches_request:
+            continue
+        if access.namespace:
+            if _includes(resource_rule, "namespaces", access.namespace):
+                return True
+        elif resource_rule.get("clusterScope") is True:
+            return True
+    return False
 
 
 def _includes(rule: Json, key: str, value: str) -> bool:

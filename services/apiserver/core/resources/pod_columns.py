@@ -140,7 +140,9 @@ def _status_from_containers(pod: Json, reason: str) -> str:
         return reason
     if is_any_ready and conditions.is_true(trees.items(pod, "status.conditions"), "Ready"):
         return "Running"
-    return error or ("NotReady" if is_any_ready else reason)
+    if error:
+        return error
+    return "NotReady" if is_any_ready else reason
 
 
 def _ip_cell(pod: Json) -> str:

@@ -132,8 +132,8 @@ class Pods(Strategy):
                 {**_GATED_CONDITION, "lastTransitionTime": timestamps.format(ctx.now)}
             ]
         scheduling.merge_label_keys(spec, trees.labels_of(obj), ctx.release)
-        # Copy the deprecated AppArmor annotations into the fields that replace them.
-        # `validate_create` reads the annotations again, to find fields that contradict them.
+        # Copy the deprecated AppArmor annotations into the fields that replace them. This hides
+        # which ones deserve a warning, so `object_warnings.of_request` has read them before.
         for container, profile in app_armor_overrides(trees.annotations_of(obj), spec):
             if profile and trees.text(spec, "os.name") != "windows":
                 trees.ensure(container, "securityContext")["appArmorProfile"] = profile
@@ -333,14 +333,15 @@ def _drop_gated_sources(spec: Json, before: Json, release: Release) -> None:
 
 def _gated_sources(spec: Json) -> list[tuple[Json, str]]:
     """Return the projected sources that a node cannot provide while their gates are off."""
-    return [
-        (source, key)
-        for volume in trees.items(spec, "volumes")
-        if "projected" in volume
-        for source in trees.items(volume, "projected.sources")
-        for key in ("clusterTrustBundle", "podCertificate")
-        if key in source and not source[key].get("optional")
-    ]
+    gated = []
+    for volume in trees.items(spec, "volumes"):
+        if "projected" not in volume:
+            continue
+        for source in trees.items(volume, "projected.sources"):
+            for key in ("clusterTrustBundle", "podCertificate"):
+                if key in source and not source[key].get("optional"):
+                    gated.append((source, key))
+    return gated
 
 
 def _forbid_tokens(spec: Json) -> Causes:

@@ -147,7 +147,9 @@ def location(value: str, prefix: str, hosts: Iterable[str]) -> str:
         return value
     if url.scheme not in ("", HTTP, HTTPS) or (url.netloc and url.netloc not in hosts):
         return value
-    path = url.path or ("/" if url.netloc else "")
+    path = url.path
+    if url.netloc and not path:
+        path = "/"
     if not path.startswith("/"):
         return value
     if "/." in path:

@@ -107,12 +107,11 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
 
 def of_status(resource: Resource, obj: Json) -> list[str]:
     """Return the warnings for an update of the status."""
-    return [
-        text
-        for field, suffix in _STATUS_ADDRESSES.get((resource.group, resource.plural), ())
-        for path, entry in trees.indexed(obj, field)
-        for text in ips.warnings(path + suffix, trees.text(entry, "ip"))
-    ]
+    messages: list[str] = []
+    for field, suffix in _STATUS_ADDRESSES.get((resource.group, resource.plural), ()):
+        for path, entry in trees.indexed(obj, field):
+            messages += ips.warnings(path + suffix, trees.text(entry, "ip"))
+    return messages
 
 
 def _name_warnings(name: str, where: str) -> Warnings:
