@@ -1,12 +1,19 @@
 """pybernetes-controller: the controller manager, which runs all controllers in one process.
 
-Owns only the decisions that move the observed state towards the desired state. Each controller is a
-pure `reconcile(observed) -> actions` in a directory of `core/`, run by a shared shell.
+A controller moves the observed state of the cluster towards the desired state. Each has two halves:
 
-Calls only the API server. Holds the Lease `kube-controller-manager` while it acts, so only one
-replica is active. Losing the Lease, or being killed, only delays work.
+- `core/` has its decision, a pure function `reconcile(observed)` that yields actions such as
+  `Create` and `Patch`.
+- `loops/` has its wiring: which informer events enqueue an object, and an `observe` function that
+  gathers the reconciler's inputs from the caches.
 
-Never talks to nodes, runs containers, or keeps state on disk.
+`shell.py` connects the halves. To see a whole controller, read `core/workloads/replicaset.py` and
+`loops/workloads/replicasets.py`. To find the counterpart of a Go function of Kubernetes, search for
+its name: docstrings give it after "Kubernetes:". They mark deviations with "Differs:".
+
+The process calls only the API server, and keeps nothing on disk. It holds the Lease
+`kube-controller-manager` while it acts, so only one replica is active. Losing the Lease, or being
+killed, only delays work.
 
 Below `__main__` and `app`, which wires the parts together, the layers are, from the top:
 
@@ -16,8 +23,8 @@ Below `__main__` and `app`, which wires the parts together, the layers are, from
     caches, discovery, perform         reads from the API server, and writes to it
     config, core                       flags; the pure reconcilers
 
-The caches index owners and dependents. The requeue delay grows with the number of owned objects,
-which batches their changes.
+The caches index owners and dependents. The pause between two reconciles of an object grows with the
+number of objects that it owns, so that a burst of their changes is handled in a few batches.
 
 Automatic rollback is a step before each workload reconciler, imported on first use
 (`core/workloads/rollback.py`, ADR 37). Each transition of its state machine is one conditional

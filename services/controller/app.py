@@ -1,4 +1,4 @@
-"""The composition root: all controllers, behind one leader election Lease."""
+"""Starts the controller manager: connects its parts, and runs the controllers while it leads."""
 
 import asyncio
 import socket
@@ -21,7 +21,7 @@ from .caches import Caches
 from .config import Config
 from .core.accounts import user_of
 from .discovery import DiscoveredResources
-from .loops.catalogue import LOOPS, NEEDS
+from .loops.catalogue import LOOPS, REQUIRED_RESOURCES
 from .loops.parts import ControllerContext
 from .metrics import ControllerMetrics
 from .servicer import serve_controllers
@@ -53,25 +53,25 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     status.add_path("/metrics/state", StateMetrics(caches, election, progress).serve)
     await status.start()
     context = ControllerContext(
-        client,
-        client,
-        caches,
-        cluster_clock(),
-        SystemIds(),
-        tasks,
-        DiscoveredResources(client, caches.of_resource),
+        client=client,
+        own_client=client,
+        caches=caches,
+        clock=cluster_clock(),
+        ids=SystemIds(),
+        tasks=tasks,
+        discovery=DiscoveredResources(client, caches.of_resource),
     )
     controllers = [
-        make(context.acting_as(user_of(name)), config)
-        for name, make in LOOPS.items()
-        if config.is_enabled(name) and (name not in NEEDS or config.release.serves(*NEEDS[name]))
+        build(context.acting_as(user_of(name)), config)
+        for name, build in LOOPS.items()
+        if _should_run(name, config)
     ]
 
-    async def lead(term: asyncio.TaskGroup) -> None:
+    async def lead(leader_tasks: asyncio.TaskGroup) -> None:
         # start only as leader: a standby caches no objects, and a new leader relists
         informers.start()
         for controller in controllers:
-            term.create_task(controller.run(config.concurrent_syncs))
+            leader_tasks.create_task(controller.run(config.concurrent_syncs))
 
     if config.leader_elect:
         tasks.create_task(elected.run(lead), name="elected")
@@ -82,3 +82,12 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         await status.drain(DRAIN_S)
 
     return Service(drain)
+
+
+def _should_run(controller: str, config: Config) -> bool:
+    """Whether a controller is enabled, and the Kubernetes release has the API that it needs."""
+    if not config.is_enabled(controller):
+        return False
+    return controller not in REQUIRED_RESOURCES or config.release.serves(
+        *REQUIRED_RESOURCES[controller]
+    )

@@ -1,7 +1,9 @@
 """The informer caches that the controllers share, and the indexes that keep lookups cheap.
 
-The cost per event is independent of cluster size: owners and their objects are matched through an
-index on one label pair.
+Matching a selector against every object would make each event cost as much as the cluster is large.
+So an object is indexed under each of its labels, as `namespace/key=value`, and a selector under
+just one of its `matchLabels`. A lookup returns a superset of the matches, to which the reconciler
+applies the full selector. An orphan is an object without a controller ownerReference.
 """
 
 import types
@@ -47,13 +49,11 @@ class Metadata(msgspec.Struct, frozen=True):
 
 
 class Caches:
-    """One informer per kind; `find` also returns informers that were added later."""
+    """The shared informers: attributes for the common kinds, and `of` for any other."""
 
     def __init__(self, informers: Informers) -> None:
         self._informers = informers
         self._by_kind: dict[type[Kind], Informer[Any]] = {}
-        self._partial: set[type[Kind]] = set()
-        """Kinds whose informer is restricted by a field selector or a namespace."""
         self._unfiltered: dict[tuple[str, str], Informer[Any]] = {}
         self.drop_handlers: list[Callable[[tuple[str, str]], None]] = []
         """Called with the group and plural of each informer that is dropped."""
@@ -71,17 +71,15 @@ class Caches:
         self.cidrs = self.of(ServiceCIDR)
         self.addresses = self.of(IPAddress)
         self.leases = self.of(Lease, namespace=NODE_LEASES)
-        self._index()
+        self._add_indexes()
 
     def of(self, kind: type[T], *, field_selector: str = "", namespace: str = "") -> Informer[T]:
         """Return the informer for a kind, and register it for `find`."""
         informer = self._informers.of(kind, field_selector=field_selector, namespace=namespace)
         if not field_selector and not namespace:
-            self._partial.discard(kind)
             self._by_kind[kind] = informer
             self._unfiltered[kind.resource.group, kind.resource.plural] = informer
         elif kind not in self._by_kind:
-            self._partial.add(kind)
             self._by_kind[kind] = informer
         return informer
 
@@ -111,7 +109,7 @@ class Caches:
         """Return the unfiltered informers, by (group, plural)."""
         return dict(self._unfiltered)
 
-    def _index(self) -> None:
+    def _add_indexes(self) -> None:
         for children in (self.pods, self.replicasets, self.revisions):
             index = cast("Informer[Any]", children)
             index.add_index("controller", controller_keys)
@@ -138,7 +136,7 @@ def metadata_type(resource: Resource) -> type[Metadata]:
 
 
 def key_for(namespace: str, labels: Mapping[str, str]) -> str:
-    """Return the one label key under which objects with all these labels are found."""
+    """Return one index key that every object with all these labels has among its `label_keys`."""
     if not labels:
         return f"{namespace}/"
     key, value = min(labels.items())
@@ -146,7 +144,7 @@ def key_for(namespace: str, labels: Mapping[str, str]) -> str:
 
 
 def label_keys(obj: Object) -> Iterator[str]:
-    """Return every key under which `key_for` may look for the object."""
+    """Yield an object's index keys: one for its namespace, and one for each label."""
     namespace = obj.metadata.namespace
     yield f"{namespace}/"
     for key, value in obj.metadata.labels.items():
@@ -156,7 +154,10 @@ def label_keys(obj: Object) -> Iterator[str]:
 def candidates(
     children: Informer[T], owner: Object, selector: LabelSelector | None
 ) -> tuple[T, ...]:
-    """Return the objects that `owner` controls and the orphans that it might adopt."""
+    """Return the objects that `owner` controls and the orphans that it might adopt.
+
+    Kubernetes: `FilterPodsByOwner`.
+    """
     orphans = children.by_index("orphan", selector_key(owner, selector))
     return (*controlled(children, owner), *orphans)
 
@@ -167,7 +168,10 @@ def controlled(children: Informer[T], owner: Object, index: str = "controller") 
 
 
 def owners_of(owners: Informer[T], obj: Object) -> Iterator[T]:
-    """Yield the controller of `obj`; for an orphan, all owners whose selector may match."""
+    """Yield the controller of `obj`; for an orphan, all owners whose selector may match.
+
+    Kubernetes: `resolveControllerRef`, `getDeploymentsForReplicaSet`, `getStatefulSetsForPod`.
+    """
     meta = obj.metadata
     ref = controller_of(meta)
     if ref is None:
@@ -180,7 +184,11 @@ def owners_of(owners: Informer[T], obj: Object) -> Iterator[T]:
 
 
 def controller_keys(obj: Object) -> Iterable[str]:
-    """Index function: the object's controller. A copy in another namespace has the same uid."""
+    """Return the index key of an object's controller, if it has one.
+
+    The key includes the namespace, because a copy of the object in another namespace refers to the
+    same owner uid.
+    """
     ref = controller_of(obj.metadata)
     return () if ref is None else (f"{obj.metadata.namespace}/{ref.uid}",)
 

@@ -130,7 +130,9 @@ class Config(ComponentOptions):
     def is_enabled(self, controller: str) -> bool:
         """Whether a controller is enabled.
 
-        Source: kube-controller-manager, IsControllerEnabled.
+        The first entry of --controllers that names it decides.
+
+        Kubernetes: `IsControllerEnabled`.
         """
         for entry in self.controllers:
             if _controller_of(entry) == controller:
@@ -143,5 +145,6 @@ def _flag(name: str) -> str:
 
 
 def _controller_of(entry: str) -> str:
+    """Return the name in `ACCOUNTS` that an entry of --controllers stands for."""
     name = entry.removeprefix("-")
     return ALIASES.get(name) or name.removesuffix("-controller")

@@ -71,12 +71,12 @@ class DiscoveredResources:
             self._is_stale = True
             raise
         self._resources = resources = {
-            (each.resource.group, each.resource.plural): each
-            for each in preferred(response)
-            if "/" not in each.resource.plural
+            (entry.resource.group, entry.resource.plural): entry
+            for entry in preferred(response)
+            if "/" not in entry.resource.plural
         }
         self._versions = {
-            (each.resource.api_version, each.resource.kind): each.resource for each in response
+            (entry.resource.api_version, entry.resource.kind): entry.resource for entry in response
         }
         if _CRDS in resources and not self._is_watching_crds:
             self._is_watching_crds = True

@@ -43,23 +43,22 @@ class ControllerMetrics:
     def collect(self) -> "Iterator[Metric]":
         controllers = controllers_of(self._client.progress)
         yield from queue_metrics((controller.name, controller.queue) for controller in controllers)
-        yield from self._zones()
+        yield from self._zone_metrics()
         yield from self._client.requests.metrics(self._apiserver)
         if self._elected is not None:
             yield from self._elected.metrics()
 
-    def _zones(self) -> "Iterator[Metric]":
+    def _zone_metrics(self) -> "Iterator[Metric]":
         nodes = self._nodes.list()
         sizes = Counter(map(_zone, nodes))
-        unready = Counter(_zone(node) for node in nodes if not is_ready(node))
+        unready = dict.fromkeys(sizes, 0)
+        for node in nodes:
+            if not is_ready(node):
+                unready[_zone(node)] += 1
         healths = {zone: PERCENT * (1 - unready[zone] / size) for zone, size in sizes.items()}
         for name, help, values in (
             ("zone_size", "Nodes.", sizes),
-            (
-                "unhealthy_nodes_in_zone",
-                "Nodes that are not ready.",
-                {z: unready[z] for z in sizes},
-            ),
+            ("unhealthy_nodes_in_zone", "Nodes that are not ready.", unready),
             ("zone_health", "Percentage of nodes that are ready.", healths),
         ):
             samples = [((zone,), float(value)) for zone, value in values.items()]
@@ -68,7 +67,6 @@ class ControllerMetrics:
 
 def _zone(node: Node) -> str:
     """Return a node's zone key in Kubernetes' format; "" without topology labels."""
-    region, zone = (
-        node.metadata.labels.get(label, "") for label in (well_known.REGION, well_known.ZONE)
-    )
+    region = node.metadata.labels.get(well_known.REGION, "")
+    zone = node.metadata.labels.get(well_known.ZONE, "")
     return f"{region}:\0:{zone}" if region or zone else ""

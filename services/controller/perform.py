@@ -104,12 +104,12 @@ class Performer:
             created = await self._client.create(kind, action.tree, namespace)
         except errors.ApiError as error:
             if not _is_namespace_terminating(error):
-                self._failed(action.events, error)
+                self._record_failure(action.events, error)
             raise
-        record_write(created, False)
+        record_write(created, is_deleted=False)
         name = created.metadata.name
         self._log.info("created", kind=kind.resource.kind, namespace=namespace, name=name)
-        self._succeeded(action.events, name)
+        self._record_success(action.events, name)
 
     async def _delete(self, action: Delete, record_write: RecordWrite) -> None:
         meta = action.obj.metadata
@@ -126,13 +126,13 @@ class Performer:
         except errors.NotFound:
             return
         except errors.ApiError as error:
-            self._failed(action.events, error)
+            self._record_failure(action.events, error)
             raise
-        record_write(action.obj, True)
+        record_write(action.obj, is_deleted=True)
         self._log.info(
             "deleted", kind=action.obj.resource.kind, namespace=meta.namespace, name=meta.name
         )
-        self._succeeded(action.events, meta.name)
+        self._record_success(action.events, meta.name)
 
     async def _patch(self, action: Patch, record_write: RecordWrite) -> None:
         meta = action.obj.metadata
@@ -151,7 +151,7 @@ class Performer:
             subresource=action.subresource,
             patch_type=PatchType.STRATEGIC if action.is_strategic else PatchType.MERGE,
         )
-        record_write(written, False)
+        record_write(written, is_deleted=False)
         self._log.debug(
             "patched",
             kind=action.obj.resource.kind,
@@ -159,10 +159,13 @@ class Performer:
             name=meta.name,
             patch=action.tree,
         )
-        self._succeeded(action.events, meta.name)
+        self._record_success(action.events, meta.name)
 
     async def _adopt(self, action: Adopt, record_write: RecordWrite) -> None:
-        """Adopt after a live read confirms the owner: the cache may not show its deletion yet."""
+        """Adopt after a live read confirms the owner: the cache may not show its deletion yet.
+
+        Kubernetes: `RecheckDeletionTimestamp`, `AdoptPod`.
+        """
         cached = action.owner.metadata
         live: Object = await self._client.get(type(action.owner), cached.name, cached.namespace)
         if live.metadata.uid != cached.uid or live.metadata.deletion_timestamp is not None:
@@ -181,16 +184,18 @@ class Performer:
 
         Creates use slow start: one request at first, and one more concurrent request for each
         success. A create that is rejected is thus sent once, not once per object.
+
+        Kubernetes: `slowStartBatch`.
         """
         creates = iter([action for action in batch.actions if isinstance(action, Create)])
         others = [action for action in batch.actions if not isinstance(action, Create)]
         failures: list[errors.ApiError] = []
-        creating = 1
+        create_workers = 1
 
         async def work(
             actions: Iterator[Create | Delete | Patch], tasks: asyncio.TaskGroup
         ) -> None:
-            nonlocal creating
+            nonlocal create_workers
             for action in actions:
                 try:
                     await self._perform(action, record_write)
@@ -198,21 +203,25 @@ class Performer:
                     failures.append(error)
                 if failures:
                     break
-                if actions is creates and creating < CONCURRENCY_MAX:
-                    creating += 1
+                if actions is creates and create_workers < CONCURRENCY_MAX:
+                    create_workers += 1
                     tasks.create_task(work(actions, tasks))
 
+        # Workers share an iterator, so each action is taken by exactly one of them.
         async with TaskGroup() as tasks:
             tasks.create_task(work(creates, tasks))
-            rest = iter(others)
+            shared_others = iter(others)
             for _ in others[:CONCURRENCY_MAX]:
-                tasks.create_task(work(rest, tasks))
+                tasks.create_task(work(shared_others, tasks))
         if failures:
             # A rejection must not hide from the caller that another write may have been stored.
             raise next(filter(is_outcome_unknown, failures), failures[0])
 
     async def _delete_contents(self, contents: tuple[Resource, ...], namespace: str) -> None:
-        """Delete all that can be deleted, then raise ContentsRemain if something could not."""
+        """Delete all that can be deleted, then raise ContentsRemain if something could not.
+
+        Kubernetes: `deleteAllContent`.
+        """
         failures: list[str] = []
 
         async def delete(content: Resource) -> None:
@@ -235,6 +244,10 @@ class Performer:
             raise ContentsRemain(sorted(failures))
 
     async def _finalize(self, namespace: Namespace, record_write: RecordWrite) -> None:
+        """Remove the `kubernetes` finalizer, unless the namespace was recreated.
+
+        Kubernetes: `finalizeNamespace`.
+        """
         name = namespace.metadata.name
         tree = await self._client.get_raw(Namespace.resource, name)
         if tree["metadata"]["uid"] != namespace.metadata.uid:
@@ -243,15 +256,15 @@ class Performer:
         remaining = [finalizer for finalizer in finalizers if finalizer != FINALIZER]
         tree["spec"] = {**tree.get("spec", {}), "finalizers": remaining}
         await self._client.update(Namespace, tree, subresource="finalize")
-        record_write(namespace, True)
+        record_write(namespace, is_deleted=True)
         self._log.info("namespace finalized", name=name)
 
-    def _succeeded(self, events: WriteEvents | None, name: str) -> None:
+    def _record_success(self, events: WriteEvents | None, name: str) -> None:
         if events is not None and events.reason:
             text = events.message.replace("{name}", name)
             self._events.event(events.about, "Normal", events.reason, text)
 
-    def _failed(self, events: WriteEvents | None, error: errors.ApiError) -> None:
+    def _record_failure(self, events: WriteEvents | None, error: errors.ApiError) -> None:
         if events is not None and events.reason_failed:
             text = events.message_failed.replace("{error}", error.message)
             self._events.event(events.about, "Warning", events.reason_failed, text)

@@ -31,11 +31,11 @@ class _Servicer(pb_grpc.ControllersServicer):
         await require_list(self._client, context, "*.*")
         return pb.ListControllersReply(
             is_leader=self._elected is None or self._elected.is_leader,
-            controllers=map(_message, controllers_of(self._client.progress)),
+            controllers=map(_to_message, controllers_of(self._client.progress)),
         )
 
 
-def _message(controller: Controller[Any, Any]) -> pb.Controller:
+def _to_message(controller: Controller[Any, Any]) -> pb.Controller:
     queue = controller.queue
     message = pb.Controller(
         name=controller.name,

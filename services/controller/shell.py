@@ -2,6 +2,10 @@
 
 The queue is level-triggered: it holds keys to reconcile, never operations. A failing key is retried
 with backoff and does not block others; an exception outside a reconcile crashes the process.
+
+A key identifies what to reconcile, usually as (namespace, name). It is reconciled again only once
+it is "settled": the caches show the writes of its last reconcile. Otherwise a ReplicaSet, for
+example, would create its pods twice. Kubernetes uses `ControllerExpectations` for that purpose.
 """
 
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
@@ -25,14 +29,17 @@ from .perform import RecordWrite
 from .uncertain_writes import UncertainWrites, is_outcome_unknown
 
 K = TypeVar("K", bound=Hashable)
+"""The type of a controller's queue keys."""
 S = TypeVar("S")
+"""The type of the state that a controller observes for one key."""
 
 UNSETTLED_RECHECK_S = 1.0
 """The requeue delay while a key waits for its cache. A stored write's event requeues it sooner."""
 
 COOLDOWN_S_PER_OBJECT = 100e-6
-"""The cooldown between large reconciles, which limits a key to about a tenth of a core in a
-burst.
+"""The pause between two reconciles of a key, for each object that a reconcile reads.
+
+It limits a key to about a tenth of a core during a burst of changes.
 """
 COOLDOWN_MIN_S = 0.01
 """Shorter cooldowns are not worth a timer."""
@@ -95,7 +102,24 @@ class Controller(Generic[K, S]):
         size: Callable[[S], int] = lambda observed: 0,
         workers_min: int = 1,
     ) -> None:
-        """`size` returns how many objects a reconcile reads; the cooldown is proportional to it."""
+        """Create a controller, which does nothing until `run` is called.
+
+        Args:
+            name: Identifies the controller in logs and metrics.
+            observe: Returns the reconciler's inputs for a key; None if there is nothing to do.
+            reconcile: The pure decision. Each action is performed before the next is computed, so
+                a failed write ends the reconcile.
+            perform: Carries out one action.
+            keys: Returns the keys to enqueue at the start.
+            needs: The informers that must have synced before the first reconcile.
+            caches: Where the controller's own writes will appear.
+            clock: Turns the time of a `RecheckAt` into a delay.
+            progress: The registry through which the process reports its pending work.
+            request_progress: Asks the API server to send a bookmark on all watches, and returns
+                the current resourceVersion.
+            size: Returns how many objects a reconcile reads; the cooldown is proportional to it.
+            workers_min: A lower bound for the `workers` of `run`.
+        """
         self.name = name
         self.queue: WorkQueue[K] = WorkQueue(moved=progress.moved)
         self.last_error: SyncError | None = None
@@ -115,9 +139,9 @@ class Controller(Generic[K, S]):
         self._log = get_logger(name)
 
     def left(self) -> Iterator[str]:
-        """Yield the pending keys, each with its last error."""
+        """Describe the pending keys for `Progress`; one that keeps failing is marked `Blocked`."""
         for key in self.queue.left():
-            name = _name(key)
+            name = _format_key(key)
             failure = self.queue.failure(key)
             text = name if failure is None else f"{name} ({failure})"
             keeps_failing = self.queue.retries(key) > RACES_TOLERATED
@@ -147,6 +171,10 @@ class Controller(Generic[K, S]):
             self.queue.drop_timers()
 
     async def _work(self) -> None:
+        """Reconcile queued keys forever, and retry failed ones with backoff.
+
+        Kubernetes: `processNextWorkItem`, `handleErr`.
+        """
         while True:
             key = await self.queue.get()
             try:
@@ -159,19 +187,21 @@ class Controller(Generic[K, S]):
                 self.queue.retry(key, error)
             except errors.ApiError as error:
                 self._log.warning(
-                    "sync failed", key=_name(key), reason=error.reason, error=error.message
+                    "sync failed", key=_format_key(key), reason=error.reason, error=error.message
                 )
                 self._record_error(key, error.message)
                 self.queue.retry(key, error)
             except Exception as error:  # boundary: one bad object must not stop the rest
-                self._log.exception("sync failed", key=_name(key))
+                self._log.exception("sync failed", key=_format_key(key))
                 self._record_error(key, repr(error))
                 self.queue.retry(key, error)
             finally:
                 self.queue.done(key)
 
     def _record_error(self, key: K, message: str) -> None:
-        self.last_error = SyncError(_name(key), message[:ERROR_CHARACTERS_MAX], self._clock.now())
+        self.last_error = SyncError(
+            _format_key(key), message[:ERROR_CHARACTERS_MAX], self._clock.now()
+        )
 
     def rejection_message(self, key: K) -> str:
         """Return the API server's message if it rejected a write of the last reconcile, else "".
@@ -184,7 +214,10 @@ class Controller(Generic[K, S]):
         return ""
 
     async def _sync(self, key: K) -> bool:
-        """Reconcile a key if the caches show its previous writes; return whether it ran."""
+        """Reconcile a key if the caches show its previous writes; return whether it ran.
+
+        Kubernetes: `SatisfiedExpectations`.
+        """
         is_settled = await self._uncertain_writes.settled(key) and self._writes.settled(key)
         if not is_settled:
             self.queue.add_after(key, UNSETTLED_RECHECK_S)
@@ -193,7 +226,8 @@ class Controller(Generic[K, S]):
         if observed is None:
             self._writes.forget(key)
             return True
-        if (cooldown_s := self._size(observed) * COOLDOWN_S_PER_OBJECT) >= COOLDOWN_MIN_S:
+        cooldown_s = self._size(observed) * COOLDOWN_S_PER_OBJECT
+        if cooldown_s >= COOLDOWN_MIN_S:
             self.queue.rest(key, cooldown_s)
         for action in self._reconcile(observed):
             if isinstance(action, RecheckAt):
@@ -226,8 +260,8 @@ class Controller(Generic[K, S]):
 def controllers_of(progress: Progress) -> list[Controller[Any, Any]]:
     """Return the controllers of this process, by name."""
     controllers = (part for part in progress.parts() if isinstance(part, Controller))
-    return sorted(controllers, key=lambda each: each.name)
+    return sorted(controllers, key=lambda controller: controller.name)
 
 
-def _name(key: Hashable) -> str:
+def _format_key(key: Hashable) -> str:
     return "/".join(map(str, key)) if isinstance(key, tuple) else str(key)

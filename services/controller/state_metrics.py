@@ -28,6 +28,8 @@ STANDBY: Final = b"# This controller is on standby. The leader reports the clust
 
 
 class StateMetrics:
+    """The HTTP handler that reports the cluster's objects as kube-state-metrics does."""
+
     def __init__(self, caches: Caches, elected: Elected | None, progress: Progress) -> None:
         """`elected` is None for a controller without leader election."""
         self._caches = caches

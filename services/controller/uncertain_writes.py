@@ -18,7 +18,10 @@ from pybernetes.primitives.dataclass import dataclass
 K = TypeVar("K", bound=Hashable)
 
 BOOKMARK_RETRY_S = 1.0
-"""A broken watch loses the requested bookmark, and the next periodic one takes a minute."""
+"""How soon a bookmark is requested again.
+
+A broken watch loses the requested bookmark, and the next periodic one takes a minute.
+"""
 
 
 def is_outcome_unknown(error: errors.ApiError) -> bool:
@@ -68,7 +71,10 @@ class UncertainWrites(Generic[K]):
         return True
 
     async def _request_bookmarks(self) -> None:
-        """Make one request for all keys, because it wakes every watch of the API server."""
+        """Ask for a bookmark on all watches, and note the revision that the caches must reach.
+
+        One request serves all keys, because it wakes every watch of the API server.
+        """
         # A write that fails during the request may be newer than the response.
         earlier_writes = [write for write in self._writes.values() if write.revision is None]
         self._requested_s = self._clock.monotonic_s()

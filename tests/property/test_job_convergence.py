@@ -153,7 +153,7 @@ def test_each_pod_outcome_is_counted_exactly_once(
     spec = {"completions": completions, "parallelism": parallelism, "completionMode": mode}
     batch = Batch({**spec, "backoffLimit": 1000}, machines)
     done = batch.run(faults)
-    final = job_conditions.finished(done)
+    final = job_conditions.final_condition(done)
     assert final is not None
     assert final.type == "Complete"
     assert (done.status.succeeded, done.status.failed) == actual_counts(batch)
@@ -170,7 +170,7 @@ def test_failed_job_status_accounts_for_every_pod(
     spec = {"completions": completions, "parallelism": parallelism, "backoffLimit": limit}
     batch = Batch(spec, machines)
     done = batch.run(faults)
-    final = job_conditions.finished(done)
+    final = job_conditions.final_condition(done)
     assert final is not None
     assert (final.type == "Failed") == (done.status.failed > limit)
     assert done.status.succeeded + done.status.failed == batch.pods_created()
@@ -202,7 +202,7 @@ def test_pods_deleted_by_the_job_controller_are_not_failures(
         for _ in range(3):
             batch.world.round(faults)
             machines(batch.world)
-        if job_conditions.finished(batch.world.one(Job, "a")) is None:
+        if job_conditions.final_condition(batch.world.one(Job, "a")) is None:
             batch.world.edit(Job, "a", {"spec": edit})
     done = batch.run(faults)
     assert (done.status.succeeded, done.status.failed) == actual_counts(batch)

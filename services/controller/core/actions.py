@@ -19,7 +19,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 
 class Object(Protocol):
-    """A typed view of one kind."""
+    """A typed API object of any kind."""
 
     resource: ClassVar[Resource]
 
@@ -140,6 +140,28 @@ class RecheckAt:
 
 Write: TypeAlias = Create | Delete | Patch | Adopt
 Action: TypeAlias = Write | Batch | DeleteContents | Finalize | RecordEvent | RecheckAt
+
+
+def pod_create_events(owner: Object) -> WriteEvents:
+    """Return the Events that a workload gets for creating a pod. Kubernetes: `createPods`."""
+    return WriteEvents(
+        about=owner,
+        reason="SuccessfulCreate",
+        message="Created pod: {name}",
+        reason_failed="FailedCreate",
+        message_failed="Error creating: {error}",
+    )
+
+
+def pod_delete_events(owner: Object) -> WriteEvents:
+    """Return the Events that a workload gets for deleting a pod. Kubernetes: `DeletePod`."""
+    return WriteEvents(
+        about=owner,
+        reason="SuccessfulDelete",
+        message="Deleted pod: {name}",
+        reason_failed="FailedDelete",
+        message_failed="Error deleting: {error}",
+    )
 
 
 def written_kinds(action: Action) -> set[type[Object]]:

@@ -41,6 +41,8 @@ def claim(
     `candidates` are the objects that the owner controls, and orphans. Adopted objects count
     immediately; if an adoption fails, so does the whole reconcile. A `finalizer` is added on
     adoption and removed on release.
+
+    Kubernetes: `ClaimObject`, `ClaimPods`, `ClaimReplicaSets`, `ClaimControllerRevisions`.
     """
     matching = labels.from_label_selector(selector or LabelSelector())
     is_terminating = owner.metadata.deletion_timestamp is not None
@@ -63,7 +65,10 @@ def claim(
 
 
 def release(owner: Object, obj: Object, finalizer: str = "") -> Patch:
-    """Return the patch that releases `obj`, which the owner's selector no longer matches."""
+    """Return the patch that releases `obj`, which the owner's selector no longer matches.
+
+    Kubernetes: `ReleasePod`, `ReleaseReplicaSet`.
+    """
     meta = obj.metadata
     remaining = [tree_of(ref) for ref in meta.owner_references if ref.uid != owner.metadata.uid]
     change: Json = {"ownerReferences": remaining or None}
@@ -78,10 +83,12 @@ def without_finalizer(obj: Object, finalizer: str) -> Json:
 
 
 def adoption_patch(adopt: Adopt) -> Patch:
-    """Return the strategic merge patch of an adoption. Source: ownerRefControllerPatch.
+    """Return the strategic merge patch of an adoption.
 
     A resourceVersion would conflict with a new pod's binding. By the retry the pod may be Ready,
     and a ReplicaSet with one pod too many could delete an older pod instead.
+
+    Kubernetes: `ownerRefControllerPatch`.
     """
     metadata: Json = {"ownerReferences": [controller_reference(adopt.owner)]}
     if adopt.finalizer:

@@ -20,7 +20,10 @@ def is_terminal(pod: Pod) -> bool:
 
 
 def is_active(pod: Pod) -> bool:
-    """Whether the pod counts as a replica: neither terminal nor being deleted."""
+    """Whether the pod counts as a replica: neither terminal nor being deleted.
+
+    Kubernetes: `IsPodActive`.
+    """
     return not is_terminal(pod) and pod.metadata.deletion_timestamp is None
 
 
@@ -33,7 +36,7 @@ def condition(pod: Pod, type_: str) -> PodCondition | None:
 
 
 def ready_since(pod: Pod) -> datetime | None:
-    """Return since when the pod has been ready; None if it is not."""
+    """Return since when the pod has been ready: `_MIN_TIME` if unknown, None if it is not ready."""
     ready = condition(pod, "Ready")
     if ready is None or ready.status != "True":
         return None
@@ -51,7 +54,10 @@ def is_ready(pod: Pod) -> bool:
 
 
 def available_at(pod: Pod, min_ready_s: int) -> datetime | None:
-    """Return when the pod counts as available, if it stays ready; None if it is not ready."""
+    """Return when the pod counts as available, if it stays ready; None if it is not ready.
+
+    Kubernetes: `IsPodAvailable`.
+    """
     since = ready_since(pod)
     if since is None or since == _MIN_TIME:
         return since
@@ -59,7 +65,10 @@ def available_at(pod: Pod, min_ready_s: int) -> datetime | None:
 
 
 def restarts(pod: Pod) -> int:
-    """Return the highest restart count among the pod's containers."""
+    """Return the highest restart count among the pod's containers.
+
+    Kubernetes: `maxContainerRestarts`.
+    """
     return max((status.restart_count for status in pod.status.container_statuses), default=0)
 
 
@@ -70,12 +79,14 @@ def deletion_rank(
 
     In order: unscheduled, not running, not ready, low deletion cost, many `neighbours` (active pods
     of the same application on its node), recently ready, often restarted, newest.
+
+    Kubernetes: `ActivePodsWithRanks.Less`.
     """
     since = ready_since(pod)
     created = pod.metadata.creation_timestamp or _MAX_TIME
     return (
         bool(pod.spec.node_name),
-        _PHASE_RANK.get(pod.status.phase, 2),
+        _PHASE_RANK.get(pod.status.phase, _PHASE_RANK["Running"]),
         since is not None,
         deletion_cost(pod),
         -neighbours.get(pod.spec.node_name, 0),
@@ -94,7 +105,10 @@ def deletion_cost(pod: Pod) -> int:
 
 
 def neighbours(related: "tuple[Pod, ...]") -> dict[str, int]:
-    """Return how many of the related pods are active, for each node."""
+    """Return how many of the related pods are active, for each node.
+
+    Kubernetes: `getPodsRankedByRelatedPodsOnSameNode`.
+    """
     counts: dict[str, int] = {}
     for pod in related:
         if is_active(pod):
@@ -103,5 +117,8 @@ def neighbours(related: "tuple[Pod, ...]") -> dict[str, int]:
 
 
 def is_terminating(pod: Pod) -> bool:
-    """Whether the pod is being deleted but has not reached a terminal phase."""
+    """Whether the pod is being deleted but has not reached a terminal phase.
+
+    Kubernetes: `IsPodTerminating`.
+    """
     return pod.metadata.deletion_timestamp is not None and not is_terminal(pod)

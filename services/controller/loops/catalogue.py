@@ -99,8 +99,9 @@ LOOPS: ControllerFactories = {
     "bootstrap-signer": bootstrap_signer,
     "garbage-collector": lambda context, _: GarbageCollector(context),
 }
+"""The function that builds each controller."""
 
-NEEDS = {
+REQUIRED_RESOURCES = {
     "resourceclaim": ("resource.k8s.io", "resourceclaims"),
     "device-taint-eviction": ("resource.k8s.io", "resourceclaims"),
     "service-cidr": ("networking.k8s.io", "servicecidrs"),
@@ -112,4 +113,4 @@ NEEDS = {
     "podcertificaterequest-cleaner": ("certificates.k8s.io", "podcertificaterequests"),
     "storage-version-migrator": ("storagemigration.k8s.io", "storageversionmigrations"),
 }
-"""The controllers that stay off in a release without this resource."""
+"""The API group and resource that a controller needs; it stays off in a release without them."""

@@ -54,6 +54,9 @@ log = get_logger("garbage-collector")
 class GarbageCollector:
     """Watches every deletable resource, and deletes objects whose owners no longer exist."""
 
+    name = "discovery"
+    """The label of this object's pending work in progress reports; see `left`."""
+
     def __init__(self, context: ControllerContext) -> None:
         self._context = context
         self._graph = Graph()
@@ -75,8 +78,6 @@ class GarbageCollector:
             needs=(),
             workers_min=WORKERS_MIN,
         )
-
-    name = "discovery"
 
     def left(self) -> Iterator[str]:
         """Yield the pending discovery work, for progress reporting."""
@@ -107,7 +108,10 @@ class GarbageCollector:
             self._progress.moved()
 
     async def _sync_informers(self) -> None:
-        """Start and stop informers so that the graph covers exactly the discovered resources."""
+        """Start and stop informers so that the graph covers exactly the discovered resources.
+
+        Kubernetes: `Sync`, `syncMonitors`, `GetDeletableResources`.
+        """
         discovered = await self._discover()
         deletable = {
             key: entry.resource
@@ -118,14 +122,14 @@ class GarbageCollector:
         for key, resource in deletable.items():
             if key not in self._informers:
                 self._informers[key] = informer = self._context.caches.of_resource(resource)
-                informer.add_handler(cast("Any", self._changed))
+                informer.add_handler(cast("Any", self._on_change))
         for informer in self._informers.values():
             with suppress(TimeoutError):  # a resource that was removed again never syncs
                 async with asyncio.timeout(SYNC_S):
                     await informer.synced.wait()
         for obj in superseded:
             if self._graph.get(obj.metadata.uid) is obj:
-                self._changed(obj, None)
+                self._on_change(obj, None)
         self._progress.moved()
 
     def _drop_informers(self, deletable: Mapping[GroupResource, Resource]) -> list[Object]:
@@ -149,10 +153,11 @@ class GarbageCollector:
                     if is_superseded:
                         superseded.append(obj)
                     else:
-                        self._changed(obj, None)
+                        self._on_change(obj, None)
         return superseded
 
     async def _discover(self) -> Mapping[GroupResource, ApiResource]:
+        """Return the API server's resources, retrying until it responds."""
         rng = random.Random()
         attempt = 0
         while True:
@@ -165,7 +170,11 @@ class GarbageCollector:
                 )
                 attempt += 1
 
-    def _changed(self, old: Object | None, new: Object | None) -> None:
+    def _on_change(self, old: Object | None, new: Object | None) -> None:
+        """Update the graph, and enqueue the objects that the change affects.
+
+        Kubernetes: `processGraphChanges`.
+        """
         if old is None and new is not None and (stale := self._graph.get(new.metadata.uid)):
             for uid in self._graph.change(stale, None):  # as an earlier informer last saw it
                 self._controller.queue.add(uid)
@@ -177,6 +186,10 @@ class GarbageCollector:
                 handler(old.metadata.namespace)
 
     async def _observe(self, uid: Uid) -> garbage.Observed | None:
+        """Return an object with its dependents and the state of each owner.
+
+        Kubernetes: `classifyReferences`.
+        """
         item = self._graph.get(uid)
         if item is None:
             return None
@@ -197,6 +210,8 @@ class GarbageCollector:
         """Get an owner's state from the API server.
 
         Differs: the kinds of aggregated APIs are unknown here, because they cannot be watched.
+
+        Kubernetes: `isDangling`.
         """
         resource = await self._context.discovery.of_version(ref.api_version, ref.kind)
         if resource is None or not can_own(resource, item):

@@ -33,7 +33,7 @@ class Loop(Protocol):
         ...
 
 
-class Together:
+class LoopGroup:
     """Several loops that are enabled as one controller."""
 
     def __init__(self, *loops: Loop) -> None:
@@ -52,7 +52,7 @@ class ControllerContext:
 
     client: ObjectsClient
     own_client: ObjectsClient
-    """Has this component's identity, also in a controller whose `client` impersonates another."""
+    """The client with the controller manager's own identity; `client` may impersonate another."""
     caches: Caches
     clock: Clock
     ids: Ids
@@ -63,9 +63,7 @@ class ControllerContext:
     """Called with the namespace of each deleted object, of any kind."""
 
     def acting_as(self, user: str | None) -> "ControllerContext":
-        """Return a context whose client impersonates `user`; None keeps this component's
-        identity.
-        """
+        """Return a context whose client impersonates `user`; None keeps the current identity."""
         return self if user is None else replace(self, client=self.client.with_options(user=user))
 
     def controller(
@@ -82,8 +80,8 @@ class ControllerContext:
     ) -> Controller[K, S]:
         """Build a controller whose Events come from `component`, by default `<name>-controller`.
 
-        `size` returns how many objects a reconcile reads, if that can be many. `workers_min` is for
-        controllers that write each of thousands of objects once.
+        `Controller` explains the other arguments. `workers_min` is for controllers that write each
+        of thousands of objects once.
         """
         component = component or f"{name}-controller"
         events = EventRecorder(self.client, component=component, clock=self.clock, ids=self.ids)

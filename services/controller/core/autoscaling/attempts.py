@@ -1,5 +1,7 @@
-"""Writes whose failure does not abort the reconcile: the reconciler gets the error and
-continues.
+"""Writes whose failure does not abort the reconcile of an autoscaler.
+
+A reconciler yields one of these, and then reads its `outcome`, which
+`loops/autoscaling/attempts.py` has filled in meanwhile.
 """
 
 from dataclasses import field

@@ -30,32 +30,33 @@ class History:
     recommendations: TimedCounts = ()
     """Replica counts computed from the metrics."""
     added: TimedCounts = ()
+    """How many replicas each scale-up added."""
     removed: TimedCounts = ()
+    """How many replicas each scale-down removed."""
 
     def with_recommendation(self, replicas: int, now: datetime, window_s: float) -> "History":
-        """Return the history with a recommendation added and those older than the window
-        dropped.
-        """
-        return History(
-            (*_since(self.recommendations, now, window_s), (now, replicas)), *self._changes
-        )
+        """Return the history with a new recommendation, and none older than the window."""
+        recent = _since(self.recommendations, now, window_s)
+        return History((*recent, (now, replicas)), self.added, self.removed)
 
     def with_scale_event(self, change: int, now: datetime, period_s: float) -> "History":
-        """Return the history with a scale event added and those older than the period dropped."""
-        added, removed = (_since(entries, now, period_s) for entries in self._changes)
+        """Return the history with a new scale event, and none older than the period.
+
+        Kubernetes: `storeScaleEvent`.
+        """
+        added = _since(self.added, now, period_s)
+        removed = _since(self.removed, now, period_s)
         if change > 0:
             return History(self.recommendations, (*added, (now, change)), removed)
         return History(self.recommendations, added, (*removed, (now, -change)))
 
-    @property
-    def _changes(self) -> tuple[TimedCounts, TimedCounts]:
-        return self.added, self.removed
-
     def replicas_before(self, replicas: int, period_s: int, now: datetime) -> int:
-        """Return the replica count of `period_s` ago, derived from the scale events since."""
-        added, removed = (
-            sum(change for _, change in _since(entries, now, period_s)) for entries in self._changes
-        )
+        """Return the replica count of `period_s` ago, derived from the scale events since.
+
+        Kubernetes: `getReplicasChangePerPeriod`.
+        """
+        added = sum(_counts_since(self.added, now, period_s))
+        removed = sum(_counts_since(self.removed, now, period_s))
         return replicas - added + removed
 
 
@@ -89,16 +90,18 @@ class Bounds:
 
     @property
     def period_s(self) -> int:
-        """Return the longest period of any policy."""
+        """Return the longest period of any policy. Kubernetes: `getLongestPolicyPeriod`."""
         rules = [direction for direction in (self.up, self.down) if direction is not None]
-        return max((each.period_seconds for rule in rules for each in rule.policies), default=0)
+        return max((policy.period_seconds for rule in rules for policy in rule.policies), default=0)
 
 
 def bounds_of(hpa: HorizontalPodAutoscaler, down_window_s: float) -> Bounds:
     spec = hpa.spec
     min_replicas = 1 if spec.min_replicas is None else spec.min_replicas
     if spec.behavior is None:
-        return Bounds(min_replicas, spec.max_replicas, None, None, down_window_s)
+        return Bounds(
+            min_replicas, spec.max_replicas, up=None, down=None, down_window_s=down_window_s
+        )
     up = spec.behavior.scale_up or HPAScalingRules()
     down = spec.behavior.scale_down or HPAScalingRules()
     return Bounds(min_replicas, spec.max_replicas, up, down, down_window_s)
@@ -107,20 +110,13 @@ def bounds_of(hpa: HorizontalPodAutoscaler, down_window_s: float) -> Bounds:
 def stabilize(
     current: int, desired: int, history: History, bounds: Bounds, now: datetime
 ) -> ScaleDecision:
-    """Apply the stabilization windows to a recommendation; reported in AbleToScale."""
+    """Apply the stabilization windows to a recommendation; reported in AbleToScale.
+
+    Kubernetes: `stabilizeRecommendation`, `stabilizeRecommendationWithBehaviors`.
+    """
     up_s, down_s = bounds.windows_s
-    lowest = min(
-        (
-            desired,
-            *(recommendation for _, recommendation in _since(history.recommendations, now, up_s)),
-        )
-    )
-    highest = max(
-        (
-            desired,
-            *(recommendation for _, recommendation in _since(history.recommendations, now, down_s)),
-        )
-    )
+    lowest = min([desired, *_counts_since(history.recommendations, now, up_s)])
+    highest = max([desired, *_counts_since(history.recommendations, now, down_s)])
     replicas = highest if bounds.up is None else min(max(current, lowest), highest)
     if replicas == desired:
         return ScaleDecision(replicas, "ReadyForNewScale", "recommended size matches current size")
@@ -137,7 +133,10 @@ def stabilize(
 def limit(
     current: int, desired: int, history: History, bounds: Bounds, now: datetime
 ) -> ScaleDecision:
-    """Apply the rate policies and min/max replicas; reported in ScalingLimited."""
+    """Apply the rate policies and min/max replicas; reported in ScalingLimited.
+
+    Kubernetes: `convertDesiredReplicasWithRules`, `convertDesiredReplicasWithBehaviorRate`.
+    """
     if desired > current or bounds.up is None:
         rate_limit = _scale_up_limit(current, history, bounds.up, now)
         if desired > min(bounds.max_replicas, rate_limit):
@@ -165,34 +164,42 @@ _OUTSIDE = "the desired replica count is {} than the {} replica count"
 def _scale_up_limit(
     current: int, history: History, rules: HPAScalingRules | None, now: datetime
 ) -> int:
-    """Return the highest replica count that the scale-up policies allow now."""
+    """Return the highest replica count that the scale-up policies allow now.
+
+    Kubernetes: `calculateScaleUpLimit`, `calculateScaleUpLimitWithScalingRules`.
+    """
     if rules is None:
         return max(2 * current, SCALE_UP_LIMIT_MIN)
 
-    def reach(policy: HPAScalingPolicy) -> int:
+    def limit_of(policy: HPAScalingPolicy) -> int:
         before = history.replicas_before(current, policy.period_seconds, now)
         if policy.type == "Pods":
             return before + policy.value
         # round up, or a single pod would never scale
         return math.ceil(before * (1 + policy.value / 100))
 
-    return max(current, _select_policy(rules, map(reach, rules.policies), current, max, min))
+    limits = map(limit_of, rules.policies)
+    return max(current, _select_policy(rules, limits, current, max_change=max, min_change=min))
 
 
 def _scale_down_limit(
     current: int, history: History, rules: HPAScalingRules | None, now: datetime
 ) -> int:
-    """Return the lowest replica count that the scale-down policies allow now."""
+    """Return the lowest replica count that the scale-down policies allow now.
+
+    Kubernetes: `calculateScaleDownLimitWithBehaviors`.
+    """
     if rules is None:
         return 0
 
-    def reach(policy: HPAScalingPolicy) -> int:
+    def limit_of(policy: HPAScalingPolicy) -> int:
         before = history.replicas_before(current, policy.period_seconds, now)
         if policy.type == "Pods":
             return before - policy.value
         return int(before * (1 - policy.value / 100))
 
-    return min(current, _select_policy(rules, map(reach, rules.policies), current, min, max))
+    limits = map(limit_of, rules.policies)
+    return min(current, _select_policy(rules, limits, current, max_change=min, min_change=max))
 
 
 def _select_policy(
@@ -214,4 +221,8 @@ def _select_policy(
 def _since(entries: TimedCounts, now: datetime, period_s: float) -> TimedCounts:
     """Return the entries from the last `period_s` seconds."""
     start = now - timedelta(seconds=period_s)
-    return tuple(entry for entry in entries if entry[0] > start)
+    return tuple((time, count) for time, count in entries if time > start)
+
+
+def _counts_since(entries: TimedCounts, now: datetime, period_s: float) -> list[int]:
+    return [count for _, count in _since(entries, now, period_s)]

@@ -67,8 +67,8 @@ def usage_of(checkpoint: VerticalPodAutoscalerCheckpoint) -> Usage:
     if status.version != VERSION:
         return Usage()
     return Usage(
-        cpu=_histogram(status.cpu_histogram, CPU_CORES),
-        memory=_histogram(status.memory_histogram, MEMORY_BYTES),
+        cpu=_load_histogram(status.cpu_histogram, CPU_CORES),
+        memory=_load_histogram(status.memory_histogram, MEMORY_BYTES),
         first=status.first_sample_start,
         last=status.last_sample_start,
         samples=status.total_samples_count,
@@ -100,7 +100,7 @@ def _histogram_checkpoint(histogram: Histogram) -> HistogramCheckpoint:
     )
 
 
-def _histogram(checkpoint: HistogramCheckpoint, buckets: Buckets) -> Histogram:
+def _load_histogram(checkpoint: HistogramCheckpoint, buckets: Buckets) -> Histogram:
     total = sum(checkpoint.bucket_weights.values())
     if not total or checkpoint.reference_timestamp is None:
         return Histogram(buckets)
@@ -118,6 +118,7 @@ def _histograms_patch(old: VerticalPodAutoscalerCheckpoint, new: Json) -> Json:
     patch = {}
     for name, before in parts.items():
         histogram = new.get(name, {})
+        # In a merge patch, None removes a key.
         weights = dict.fromkeys(before.bucket_weights) | histogram.get("bucketWeights", {})
         patch[name] = {**histogram, "bucketWeights": weights}
     return patch

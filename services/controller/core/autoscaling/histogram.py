@@ -1,4 +1,7 @@
-"""Decaying histograms, in which older samples weigh less.
+"""Decaying histograms, in which older samples weigh less. The VPA keeps resource usage in them.
+
+Instead of reducing all old weights as time passes, each new sample gets a larger weight: twice as
+much for each `HALF_LIFE` since a reference time.
 
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/recommender/util.
 """
@@ -55,13 +58,13 @@ class Histogram:
     since: datetime = _EPOCH
     """The reference time: a sample taken then has weight 1."""
 
-    def plus(self, value: float, at: datetime) -> "Histogram":
+    def plus(self, value: float, sampled_at: datetime) -> "Histogram":
         """Return the histogram with a sample added."""
-        return self._with_weight(value, at, 1.0)
+        return self._with_weight(value, sampled_at, 1.0)
 
-    def minus(self, value: float, at: datetime) -> "Histogram":
+    def minus(self, value: float, sampled_at: datetime) -> "Histogram":
         """Return the histogram with an existing sample removed."""
-        return self._with_weight(value, at, -1.0)
+        return self._with_weight(value, sampled_at, -1.0)
 
     def percentile(self, share: float) -> float:
         """Return a value that this share of the samples does not exceed; 0 if there is none."""
@@ -75,18 +78,20 @@ class Histogram:
                 break
         return self.buckets.start(index + 1)
 
-    def _with_weight(self, value: float, at: datetime, weight: float) -> "Histogram":
-        histogram = self if (at - self.since) / HALF_LIFE <= EXPONENT_MAX else self._rebased(at)
+    def _with_weight(self, value: float, sampled_at: datetime, weight: float) -> "Histogram":
+        histogram = self
+        if (sampled_at - self.since) / HALF_LIFE > EXPONENT_MAX:
+            histogram = self._rebased(sampled_at)
         index = self.buckets.index(value)
-        weight *= 2 ** ((at - histogram.since) / HALF_LIFE)
+        weight *= 2 ** ((sampled_at - histogram.since) / HALF_LIFE)
         weights = {**histogram.weights, index: histogram.weights.get(index, 0.0) + weight}
         if weights[index] < WEIGHT_MIN:
             del weights[index]
         return replace(histogram, weights=weights)
 
-    def _rebased(self, at: datetime) -> "Histogram":
-        """Return the same histogram with its reference time shifted towards `at`."""
-        days = math.floor((at - self.since) / HALF_LIFE)
+    def _rebased(self, sampled_at: datetime) -> "Histogram":
+        """Return the same histogram with its reference time shifted towards `sampled_at`."""
+        days = math.floor((sampled_at - self.since) / HALF_LIFE)
         scaled = {index: weight * 2.0**-days for index, weight in self.weights.items()}
         weights = {index: weight for index, weight in scaled.items() if weight >= WEIGHT_MIN}
         return replace(self, weights=weights, since=self.since + days * HALF_LIFE)

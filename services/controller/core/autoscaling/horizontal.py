@@ -1,5 +1,8 @@
 """The HorizontalPodAutoscaler (HPA) reconciler: scales to the metrics, within min and max.
 
+Each metric proposes a replica count (`metrics.py`), and the highest one wins. It is then stabilized
+and limited (`behavior.py`), and written to the target's scale subresource.
+
 Source: Kubernetes pkg/controller/podautoscaler/horizontal.go (reconcileAutoscaler).
 """
 
@@ -12,6 +15,7 @@ from pybernetes.api.autoscaling_v2 import (
     HorizontalPodAutoscaler,
     HorizontalPodAutoscalerBehavior,
     HorizontalPodAutoscalerCondition,
+    HPAScalingRules,
     MetricStatus,
 )
 from pybernetes.api.core_v1 import Pod
@@ -65,7 +69,8 @@ class Observed:
 class ReplicaProposal:
     """The replica count computed from the metrics."""
 
-    replicas: int
+    replicas: int | None
+    """None if the metrics give no count."""
     reason: str
     metrics: tuple[MetricStatus, ...]
 
@@ -79,21 +84,27 @@ def uses_metrics(hpa: HorizontalPodAutoscaler, replicas: int, release: releases.
 
 
 def _is_scaled_to_zero(hpa: HorizontalPodAutoscaler) -> bool:
-    return any((x.type, x.status) == ("ScaledToZero", "True") for x in hpa.status.conditions)
+    return any(
+        (condition.type, condition.status) == ("ScaledToZero", "True")
+        for condition in hpa.status.conditions
+    )
 
 
 def reconcile(observed: Observed) -> Generator[Action, None, History]:
-    """Scale the target if needed and update the status; return the new history."""
+    """Scale the target if needed and update the status; return the new history.
+
+    Kubernetes: `reconcileAutoscaler`.
+    """
     builder = _StatusBuilder(observed.hpa, observed.settings.release, observed.now)
     history = observed.history
     if observed.scale is None:
         text = f"the HPA controller was unable to get the target's current scale: {observed.error}"
         yield RecordEvent(observed.hpa, "Warning", "FailedGetScale", observed.error)
-        builder.set_condition("AbleToScale", False, "FailedGetScale", text)
+        builder.set_condition("AbleToScale", "False", "FailedGetScale", text)
         yield from builder.write({})
     else:
         text = "the HPA controller was able to get the target's current scale"
-        builder.set_condition("AbleToScale", True, "SucceededGetScale", text)
+        builder.set_condition("AbleToScale", "True", "SucceededGetScale", text)
         history = yield from _scale(observed, observed.scale, builder)
     yield RecheckAt(observed.now + timedelta(seconds=observed.settings.period_s))
     return history
@@ -112,9 +123,12 @@ class _StatusBuilder:
         self._now = now
         self._conditions = {condition.type: condition for condition in hpa.status.conditions}
 
-    def set_condition(self, type_: str, is_true: bool, reason: str, message: str) -> None:
+    def set_condition(self, type_: str, status: str, reason: str, message: str) -> None:
+        """Set a condition; its transition time changes only with its status.
+
+        Kubernetes: `setConditionInList`.
+        """
         old = self._conditions.get(type_)
-        status = str(is_true)
         is_same = old is not None and old.status == status
         self._conditions[type_] = HorizontalPodAutoscalerCondition(
             type=type_,
@@ -130,10 +144,10 @@ class _StatusBuilder:
             self._conditions.pop("ScaledToZero", None)
         elif is_true:
             text = "the HPA controller scaled the workload to zero"
-            self.set_condition("ScaledToZero", True, "ScaledToZero", text)
+            self.set_condition("ScaledToZero", "True", "ScaledToZero", text)
         else:
             text = "the HPA controller did not scale the workload to zero"
-            self.set_condition("ScaledToZero", False, "NotScaledToZero", text)
+            self.set_condition("ScaledToZero", "False", "NotScaledToZero", text)
 
     def write_counts(
         self,
@@ -143,24 +157,29 @@ class _StatusBuilder:
         *,
         is_scaled: bool = False,
     ) -> Iterator[Action]:
-        """Write the status with these replica counts and metrics."""
-        return self.write(
-            {
-                "observed_generation": self._generation,
-                "current_replicas": current,
-                "desired_replicas": desired,
-                "current_metrics": tuple(metrics),
-                **({"last_scale_time": self._now.replace(microsecond=0)} if is_scaled else {}),
-            }
-        )
+        """Write the status with these replica counts and metrics. Kubernetes: `setStatus`."""
+        changed: Json = {
+            "observed_generation": self._generation,
+            "current_replicas": current,
+            "desired_replicas": desired,
+            "current_metrics": tuple(metrics),
+        }
+        if is_scaled:
+            changed["last_scale_time"] = self._now.replace(microsecond=0)
+        return self.write(changed)
 
     def write(self, changed: Json) -> Iterator[Action]:
-        """Write the status, if it differs."""
+        """Write the conditions and the `changed` attributes, if the status then differs.
+
+        Kubernetes: `updateStatusIfNeeded`.
+        """
         old = self._status
         conditions = tuple(self._conditions.values())
         self._status = new = msgspec.structs.replace(old, conditions=conditions, **changed)
         if new != old:
-            current_metrics = [{"type": each.type, **tree_of(each)} for each in new.current_metrics]
+            current_metrics = [
+                {"type": metric.type, **tree_of(metric)} for metric in new.current_metrics
+            ]
             tree = replacement_patch(new) | {
                 "desiredReplicas": new.desired_replicas,
                 "currentMetrics": current_metrics or None,
@@ -175,11 +194,7 @@ def _scale(
     hpa = observed.hpa
     current = scale.spec.replicas
     bounds = bounds_of(hpa, observed.settings.down_window_s)
-    history = (
-        observed.history
-        if observed.history.recommendations
-        else History(((observed.now, current),))
-    )
+    history = _initial_history(observed, current)
     metrics: tuple[MetricStatus, ...] = ()
     is_active = uses_metrics(hpa, current, observed.settings.release)
     if current and _is_scaled_to_zero(hpa):
@@ -187,7 +202,7 @@ def _scale(
         builder.set_scaled_to_zero(False)
     if current == 0 and not is_active:
         text = "scaling is disabled since the replica count of the target is zero"
-        builder.set_condition("ScalingActive", False, "ScalingDisabled", text)
+        builder.set_condition("ScalingActive", "False", "ScalingDisabled", text)
         yield from builder.write_counts(current, current, ())
         return history
     if current > bounds.max_replicas:
@@ -198,7 +213,7 @@ def _scale(
         reason = _BELOW_MIN
     else:
         proposal = yield from _compute_replicas(observed, scale, builder)
-        if proposal.replicas < 0:
+        if proposal.replicas is None:
             yield from builder.write_counts(current, hpa.status.desired_replicas, proposal.metrics)
             return history
         reason = proposal.reason
@@ -224,15 +239,25 @@ def _scale(
     if outcome.error:
         yield RecordEvent(hpa, "Warning", "FailedRescale", f"{size}; error: {outcome.error}")
         text = f"the HPA controller was unable to update the target scale: {outcome.error}"
-        builder.set_condition("AbleToScale", False, "FailedUpdateScale", text)
+        builder.set_condition("AbleToScale", "False", "FailedUpdateScale", text)
         yield from builder.write_counts(current, hpa.status.desired_replicas, metrics)
         return history
     yield RecordEvent(hpa, "Normal", "SuccessfulRescale", size)
     builder.set_scaled_to_zero(desired == 0)
     text = f"the HPA controller was able to update the target scale to {desired}"
-    builder.set_condition("AbleToScale", True, "SucceededRescale", text)
+    builder.set_condition("AbleToScale", "True", "SucceededRescale", text)
     yield from builder.write_counts(current, desired, metrics, is_scaled=True)
     return history.with_scale_event(desired - current, observed.now, bounds.period_s)
+
+
+def _initial_history(observed: Observed, current: int) -> History:
+    """Return the history, seeded with the current count so that a first scale-down waits too.
+
+    Kubernetes: `recordInitialRecommendation`.
+    """
+    if observed.history.recommendations:
+        return observed.history
+    return History(recommendations=((observed.now, current),))
 
 
 def _normalize(
@@ -243,19 +268,25 @@ def _normalize(
     builder: _StatusBuilder,
     now: datetime,
 ) -> int:
-    """Apply stabilization, policies and min/max to a recommendation, and set the conditions."""
+    """Apply stabilization, policies and min/max to a recommendation, and set the conditions.
+
+    Kubernetes: `normalizeDesiredReplicas`, `normalizeDesiredReplicasWithBehaviors`.
+    """
     stabilized: ScaleDecision = stabilize(current, recommendation, history, bounds, now)
-    builder.set_condition("AbleToScale", True, stabilized.reason, stabilized.message)
+    builder.set_condition("AbleToScale", "True", stabilized.reason, stabilized.message)
     allowed = limit(current, stabilized.replicas, history, bounds, now)
     is_limited = allowed.replicas != stabilized.replicas
-    builder.set_condition("ScalingLimited", is_limited, allowed.reason, allowed.message)
+    builder.set_condition("ScalingLimited", str(is_limited), allowed.reason, allowed.message)
     return allowed.replicas
 
 
 def _compute_replicas(
     observed: Observed, scale: TargetScale, builder: _StatusBuilder
 ) -> Generator[Action, None, ReplicaProposal]:
-    """Return the highest proposal of any metric; -1 replicas if it cannot be computed."""
+    """Return the highest proposal of any metric. If any metric fails, there is no scale-down.
+
+    Kubernetes: `computeReplicasForMetrics`.
+    """
     if (error := _selector_failure(observed, scale)) is not None:
         yield RecordEvent(observed.hpa, "Warning", error.reason, error.message)
         reason = error.reason
@@ -263,9 +294,9 @@ def _compute_replicas(
         if reason == "SelectorRequired":
             reason = "InvalidSelector"
             text = "the HPA target's scale is missing a selector"
-        builder.set_condition("ScalingActive", False, reason, text)
+        builder.set_condition("ScalingActive", "False", reason, text)
         yield RecordEvent(observed.hpa, "Warning", "FailedComputeMetricsReplicas", error.message)
-        return ReplicaProposal(-1, "", ())
+        return ReplicaProposal(replicas=None, reason="", metrics=())
     target = Target(
         namespace=observed.hpa.metadata.namespace,
         spec_replicas=scale.spec.replicas,
@@ -277,26 +308,31 @@ def _compute_replicas(
         release=observed.settings.release,
     )
     metric_specs = observed.hpa.spec.metrics
-    results = [propose(*each, target) for each in zip(metric_specs, observed.readings, strict=True)]
-    metrics = tuple(one.status if isinstance(one, Proposal) else MetricStatus() for one in results)
-    failures = [one for one in results if isinstance(one, Failure)]
+    results = [
+        propose(spec, reading, target)
+        for spec, reading in zip(metric_specs, observed.readings, strict=True)
+    ]
+    metrics = tuple(
+        result.status if isinstance(result, Proposal) else MetricStatus() for result in results
+    )
+    failures = [result for result in results if isinstance(result, Failure)]
     if len(failures) == len(metric_specs) and _is_new(observed):
-        return ReplicaProposal(-1, "", ())
+        return ReplicaProposal(replicas=None, reason="", metrics=())
     for failure in failures:
         yield RecordEvent(observed.hpa, "Warning", failure.reason, failure.message)
-    proposals = [one for one in results if isinstance(one, Proposal)]
-    best = max(proposals, key=lambda one: one.replicas, default=None)
+    proposals = [result for result in results if isinstance(result, Proposal)]
+    best = max(proposals, key=lambda result: result.replicas, default=None)
     current = scale.spec.replicas
     if best is None or (failures and best.replicas < current):
         text = f"the HPA was unable to compute the replica count: {failures[0].message}"
-        builder.set_condition("ScalingActive", False, failures[0].reason, text)
+        builder.set_condition("ScalingActive", "False", failures[0].reason, text)
         count = f"({len(failures)} invalid out of {len(metric_specs)})"
         first = f"{failures[0].context}{failures[0].message}"
         text = f"invalid metrics {count}, first error is: {first}"
         yield RecordEvent(observed.hpa, "Warning", "FailedComputeMetricsReplicas", text)
-        return ReplicaProposal(-1, "", metrics)
+        return ReplicaProposal(replicas=None, reason="", metrics=metrics)
     text = f"the HPA was able to successfully calculate a replica count from {best.name}"
-    builder.set_condition("ScalingActive", True, "ValidMetricFound", text)
+    builder.set_condition("ScalingActive", "True", "ValidMetricFound", text)
     rescale_reason = f"{best.name} above target" if best.replicas > current else ""
     if best.replicas < current:
         rescale_reason = "All metrics below target"
@@ -312,7 +348,10 @@ def _is_new(observed: Observed) -> bool:
 
 
 def _selector_failure(observed: Observed, scale: TargetScale) -> Failure | None:
-    """Return a failure if the scale's selector is missing, invalid or ambiguous."""
+    """Return a failure if the scale's selector is missing, invalid or ambiguous.
+
+    Kubernetes: `validateAndParseSelector`.
+    """
     selector = scale.status.selector
     if not selector:
         return Failure("SelectorRequired", "selector is required", "")
@@ -328,12 +367,12 @@ def _selector_failure(observed: Observed, scale: TargetScale) -> Failure | None:
 
 
 def _tolerance(hpa: HorizontalPodAutoscaler, default: float) -> Tolerance:
-    """Return the scale-down and scale-up tolerances."""
+    """Return the scale-down and scale-up tolerances. Kubernetes: `tolerancesForHpa`."""
     behavior = hpa.spec.behavior or HorizontalPodAutoscalerBehavior()
-    down, up = (
-        default
-        if rules is None or rules.tolerance is None
-        else float(quantity.parse(rules.tolerance))
-        for rules in (behavior.scale_down, behavior.scale_up)
-    )
-    return Tolerance(down, up)
+
+    def tolerance_of(rules: HPAScalingRules | None) -> float:
+        if rules is None or rules.tolerance is None:
+            return default
+        return float(quantity.parse(rules.tolerance))
+
+    return Tolerance(down=tolerance_of(behavior.scale_down), up=tolerance_of(behavior.scale_up))

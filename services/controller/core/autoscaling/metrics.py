@@ -32,7 +32,7 @@ from pybernetes.primitives.dataclass import dataclass
 from . import replicas
 from .replicas import MetricError, ReadinessDelays, Sample, Samples, Tolerance
 
-_NANOS = 1_000_000_000
+_NS_PER_S = 1_000_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,10 @@ class Failure:
 
 
 def propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal | Failure:
-    """Return the replica count that one metric proposes, or the failure."""
+    """Return the replica count that one metric proposes, or the failure.
+
+    Kubernetes: `computeReplicasForMetric`.
+    """
     match metric:
         case MetricSpec(type="Resource", resource=ResourceMetricSource(name=name)):
             reason = "FailedGetResourceMetric"
@@ -154,9 +157,12 @@ def _propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal:
 def _propose_resource(
     resource: str, container: str, metric_target: MetricTarget, reading: Reading, target: Target
 ) -> tuple[int, str, MetricValueStatus]:
-    """Return the replica count, the metric's description and its value. Raises MetricError."""
+    """Return the replica count, the metric's description and its value. Raises MetricError.
+
+    Kubernetes: `computeStatusForResourceMetricGeneric`.
+    """
     is_utilization = metric_target.average_value is None
-    with_context = f"failed to get {resource} {'utilization' if is_utilization else 'usage'}: "
+    error_prefix = f"failed to get {resource} {'utilization' if is_utilization else 'usage'}: "
     try:
         if reading.samples is None:
             raise MetricError(f"unable to get metrics for resource {resource}: {reading.error}")
@@ -172,20 +178,24 @@ def _propose_resource(
             )
             return desired, f"{resource} resource", value
         requested = replicas.requests(target.pods, resource, container)
-        share = replicas.Utilization(metric_target.average_utilization or 0, requested)
-        desired = replicas.for_pods(target.spec_replicas, groups, share, target.tolerance)
+        utilization = replicas.Utilization(metric_target.average_utilization or 0, requested)
+        desired = replicas.for_pods(target.spec_replicas, groups, utilization, target.tolerance)
         matched = {pod: used for pod, used in milli.items() if pod in requested}
         value = MetricValueStatus(
-            average_utilization=share.percent(milli),
+            average_utilization=utilization.percent(milli),
             average_value=_format_quantity(resource, replicas.Average.average(matched)),
         )
     except MetricError as error:
-        raise MetricError(f"{with_context}{error}") from None
+        raise MetricError(f"{error_prefix}{error}") from None
     part = "container resource" if container else "resource"
     return desired, f"{resource} {part} utilization (percentage of request)", value
 
 
 def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) -> Proposal:
+    """Evaluate a metric of type Pods. Raises MetricError.
+
+    Kubernetes: `computeStatusForPodsMetric`.
+    """
     if reading.samples is None:
         raise MetricError(f"unable to get metric {source.metric.name}: {reading.error}")
     groups = replicas.group_pods(
@@ -201,6 +211,10 @@ def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) ->
 
 
 def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target) -> Proposal:
+    """Evaluate a metric of type Object. Raises MetricError.
+
+    Kubernetes: `computeStatusForObjectMetric`.
+    """
     name = source.metric.name
     object_ref = source.described_object
     is_average = source.target.type == "AverageValue"
@@ -223,6 +237,10 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target
 
 
 def _propose_external(source: ExternalMetricSource, reading: Reading, target: Target) -> Proposal:
+    """Evaluate a metric of type External. Raises MetricError.
+
+    Kubernetes: `computeStatusForExternalMetric`.
+    """
     name = source.metric.name
     selector = _format_selector(source.metric.selector)
     if reading.error:
@@ -242,9 +260,11 @@ def _propose_single_value(
     if metric_target.average_value is not None and (
         metric_target.type != "Value" or metric_target.value is None
     ):
-        each = quantity.milli(metric_target.average_value)
-        desired = replicas.for_average_value(target.status_replicas, total, each, target.tolerance)
-        mean = -(-total // (target.status_replicas or 1))
+        per_pod = quantity.milli(metric_target.average_value)
+        desired = replicas.for_average_value(
+            target.status_replicas, total, per_pod, target.tolerance
+        )
+        mean = -(-total // (target.status_replicas or 1))  # rounds up
         return desired, MetricValueStatus(average_value=_format_quantity("", mean))
     ratio = total / quantity.milli(metric_target.value or "0")
     desired = replicas.for_value(target.spec_replicas, target.pods, ratio, target.tolerance)
@@ -252,14 +272,17 @@ def _propose_single_value(
 
 
 def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> dict[str, Sample]:
-    """Return the resource usage of each pod, or of one container; skip incomplete metrics."""
+    """Return the resource usage of each pod, or of one container; skip incomplete metrics.
+
+    Kubernetes: `getPodMetrics`, `getContainerMetrics`.
+    """
     samples: dict[str, Sample] = {}
-    for each in metrics:
-        usages = [part.usage for part in each.containers if container in ("", part.name)]
-        if usages and each.timestamp and all(resource in usage for usage in usages):
+    for pod_metrics in metrics:
+        usages = [part.usage for part in pod_metrics.containers if container in ("", part.name)]
+        if usages and pod_metrics.timestamp and all(resource in usage for usage in usages):
             milli = sum(quantity.milli(usage[resource]) for usage in usages)
-            window_s = durations.parse(each.window or "0s") / _NANOS
-            samples[each.metadata.name] = Sample(milli, each.timestamp, window_s)
+            window_s = durations.parse(pod_metrics.window or "0s") / _NS_PER_S
+            samples[pod_metrics.metadata.name] = Sample(milli, pod_metrics.timestamp, window_s)
     return samples
 
 
@@ -273,9 +296,9 @@ def _format_selector(selector: LabelSelector | None) -> str:
     if selector is None:
         return "nil"
     parts = (
-        f"LabelSelectorRequirement{{Key:{each.key},Operator:{each.operator},"
-        f"Values:[{' '.join(each.values)}],}},"
-        for each in selector.match_expressions
+        f"LabelSelectorRequirement{{Key:{requirement.key},Operator:{requirement.operator},"
+        f"Values:[{' '.join(requirement.values)}],}},"
+        for requirement in selector.match_expressions
     )
     return (
         f"&LabelSelector{{MatchLabels:{_format_map(selector.match_labels)},"
@@ -284,4 +307,5 @@ def _format_selector(selector: LabelSelector | None) -> str:
 
 
 def _format_map(labels: Mapping[str, str]) -> str:
-    return f"map[string]string{{{''.join(f'{key}: {labels[key]},' for key in sorted(labels))}}}"
+    entries = "".join(f"{key}: {labels[key]}," for key in sorted(labels))
+    return "map[string]string{" + entries + "}"

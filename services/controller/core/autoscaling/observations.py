@@ -47,7 +47,9 @@ def update_history(
                 used = quantity.value(container.usage["memory"])
                 builder.add_sample(key, cores, used, pod_metrics.timestamp)
     for pod in pods_by_name.values():
-        requests = {each.name: each.resources.requests for each in pod.spec.containers}
+        requests = {
+            container.name: container.resources.requests for container in pod.spec.containers
+        }
         for status in pod.status.container_statuses:
             killed_at = oom_killed_at(status.last_state.terminated)
             if killed_at is not None:
@@ -74,26 +76,34 @@ class _HistoryBuilder:
         self._measured = _for_pods(uids, history.measured)
         self._killed = _for_pods(uids, history.killed)
 
-    def add_sample(self, key: ContainerKey, cores: float, used: int, at: datetime) -> None:
+    def add_sample(
+        self, key: ContainerKey, cores: float, memory_bytes: int, sampled_at: datetime
+    ) -> None:
         """Add a sample, unless it was already counted."""
-        if key in self._measured and at <= self._measured[key]:
+        if key in self._measured and sampled_at <= self._measured[key]:
             return
-        self._measured[key] = at
-        usage = self._usage.get(key[1], Usage()).with_cpu(cores, at)
-        self._store(key, *with_memory(usage, self._peaks.get(key), used, at))
+        self._measured[key] = sampled_at
+        usage = self._usage_of(key).with_cpu(cores, sampled_at)
+        usage, peak = with_memory(usage, self._peaks.get(key), memory_bytes, sampled_at)
+        self._store(key, usage, peak)
 
-    def add_oom_kill(self, key: ContainerKey, requested: int, at: datetime) -> None:
+    def add_oom_kill(self, key: ContainerKey, requested: int, killed_at: datetime) -> None:
         """Add an OOM kill, unless it was already counted."""
-        if key in self._killed and at <= self._killed[key]:
+        if key in self._killed and killed_at <= self._killed[key]:
             return
-        self._killed[key] = at
-        usage = self._usage.get(key[1], Usage())
+        self._killed[key] = killed_at
         peak = self._peaks.get(key)
         needed = needed_after_oom(requested, peak)
-        self._store(key, *with_memory(usage, peak, needed, at, is_oom=True))
+        usage, peak = with_memory(self._usage_of(key), peak, needed, killed_at, is_oom=True)
+        self._store(key, usage, peak)
+
+    def _usage_of(self, key: ContainerKey) -> Usage:
+        _, container = key
+        return self._usage.get(container, Usage())
 
     def _store(self, key: ContainerKey, usage: Usage, peak: Peak) -> None:
-        self._usage[key[1]] = usage
+        _, container = key
+        self._usage[container] = usage
         self._peaks[key] = peak
 
     def build(self) -> UsageHistory:
@@ -101,4 +111,4 @@ class _HistoryBuilder:
 
 
 def _for_pods(uids: set[str], by_container: Mapping[ContainerKey, T]) -> dict[ContainerKey, T]:
-    return {key: value for key, value in by_container.items() if key[0] in uids}
+    return {(uid, name): value for (uid, name), value in by_container.items() if uid in uids}

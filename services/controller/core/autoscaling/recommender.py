@@ -17,8 +17,9 @@ from .histogram import Buckets, Histogram
 CPU_CORES = Buckets(first=0.001, max_value=1_000)
 MEMORY_BYTES = Buckets(first=1e7, max_value=1e12)
 
-TARGET, LOWER, UPPER = 0.9, 0.5, 0.95
-"""The usage percentiles for the target, the lower bound and the upper bound."""
+TARGET_PERCENTILE = 0.9
+LOWER_PERCENTILE = 0.5
+UPPER_PERCENTILE = 0.95
 MARGIN = 0.15
 POD_CPU_MILLI_MIN = 25
 POD_MEMORY_BYTES_MIN = 250 << 20
@@ -43,21 +44,20 @@ class Usage:
     cpu: Histogram = field(default_factory=lambda: Histogram(CPU_CORES))
     memory: Histogram = field(default_factory=lambda: Histogram(MEMORY_BYTES))
     first: datetime | None = None
+    """The time of the first sample."""
     last: datetime | None = None
     samples: int = 0
 
-    def with_cpu(self, cores: float, at: datetime) -> "Usage":
+    def with_cpu(self, cores: float, sampled_at: datetime) -> "Usage":
         """Return the usage with a CPU sample added."""
-        first = min(self.first or at, at)
-        last = max(self.last or at, at)
-        cpu = self.cpu.plus(cores, at)
+        first = min(self.first or sampled_at, sampled_at)
+        last = max(self.last or sampled_at, sampled_at)
+        cpu = self.cpu.plus(cores, sampled_at)
         return replace(self, cpu=cpu, first=first, last=last, samples=self.samples + 1)
 
     @property
     def days(self) -> float:
-        """Return the history length in days, capped by the sample count at one sample per
-        minute.
-        """
+        """The history's length in days. A sample counts for at most one minute."""
         if self.first is None or self.last is None:
             return 0.0
         return min((self.last - self.first) / timedelta(days=1), self.samples / SAMPLES_A_DAY)
@@ -78,13 +78,14 @@ class Peak:
 
 
 def with_memory(
-    usage: Usage, peak: Peak | None, used: int, at: datetime, *, is_oom: bool = False
+    usage: Usage, peak: Peak | None, used: int, sampled_at: datetime, *, is_oom: bool = False
 ) -> tuple[Usage, Peak]:
     """Add a memory sample; the histogram holds one peak per container and day."""
-    peak = peak or Peak(at)
+    peak = peak or Peak(sampled_at)
     memory = usage.memory
-    if at >= peak.until:
-        peak = Peak(peak.until + ((at - peak.until) // PEAK_PERIOD + 1) * PEAK_PERIOD)
+    if sampled_at >= peak.until:
+        periods = (sampled_at - peak.until) // PEAK_PERIOD + 1
+        peak = Peak(peak.until + periods * PEAK_PERIOD)
     elif used <= peak.bytes:
         return usage, peak
     elif peak.bytes:
@@ -111,26 +112,25 @@ class Recommendation:
 def recommend(usage: Usage, containers: int) -> Recommendation:
     """Return the recommendation for one container of a pod with `containers` containers."""
     days = usage.days
-    widened = 1 + 1 / days if days else float("inf")
-    narrowed = (1 + 0.001 / days) ** -2 if days else 0.0
+    # Both factors approach 1 as the history grows; after one day they are 2 and 0.998.
+    upper_factor = 1 + 1 / days if days else float("inf")
+    lower_factor = (1 + 0.001 / days) ** -2 if days else 0.0
     return Recommendation(
-        target=_resources(usage, TARGET, 1, containers),
-        lower=_resources(usage, LOWER, narrowed, containers),
-        upper=_resources(usage, UPPER, widened, containers),
+        target=_resources(usage, TARGET_PERCENTILE, 1, containers),
+        lower=_resources(usage, LOWER_PERCENTILE, lower_factor, containers),
+        upper=_resources(usage, UPPER_PERCENTILE, upper_factor, containers),
     )
 
 
 def _resources(usage: Usage, share: float, factor: float, containers: int) -> Resources:
-    amounts = (
-        (usage.cpu.percentile(share) * 1_000, POD_CPU_MILLI_MIN),
-        (usage.memory.percentile(share), POD_MEMORY_BYTES_MIN),
-    )
-    cpu, memory = (
-        max(_scaled(amount * (1 + MARGIN), factor), minimum // containers)
-        for amount, minimum in amounts
-    )
+    """Return a usage percentile with the margin, times `factor`, but at least the minimum."""
+    cpu_milli = usage.cpu.percentile(share) * 1_000 * (1 + MARGIN)
+    memory_bytes = usage.memory.percentile(share) * (1 + MARGIN)
+    cpu = max(_scaled(cpu_milli, factor), POD_CPU_MILLI_MIN // containers)
+    memory = max(_scaled(memory_bytes, factor), POD_MEMORY_BYTES_MIN // containers)
     return {"cpu": quantity.canonical(f"{cpu}m"), "memory": quantity.canonical(memory)}
 
 
 def _scaled(amount: float, factor: float) -> int:
+    """Multiply, up to AMOUNT_MAX. Zero stays zero even if the factor is infinite."""
     return int(min(amount * factor, AMOUNT_MAX)) if amount else 0

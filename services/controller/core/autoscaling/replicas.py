@@ -76,7 +76,7 @@ class UsageTarget(Protocol):
     """Compares usage with a metric's target."""
 
     def ratio(self, milli: Mapping[str, int]) -> float:
-        """Return current / target. Raises MetricError."""
+        """Return current / target, given each pod's usage in milli-units. Raises MetricError."""
         ...
 
     def fallback_usage(self, pod: str) -> int:
@@ -116,7 +116,10 @@ class Utilization:
         return self.requests_milli[pod] * max(100, self.target_percent) // 100
 
     def percent(self, milli: Mapping[str, int]) -> int:
-        """Return usage as a percentage of requests. Raises MetricError."""
+        """Return usage as a percentage of requests. Raises MetricError.
+
+        Kubernetes: `GetResourceUtilizationRatio`.
+        """
         matched = [pod for pod in milli if pod in self.requests_milli]
         requested = sum(self.requests_milli[pod] for pod in matched)
         if not requested:
@@ -127,7 +130,10 @@ class Utilization:
 def group_pods(
     selected: Sequence[Pod], samples: Samples, resource: str, delays: ReadinessDelays, now: datetime
 ) -> PodGroups:
-    """Group pods into ready, unready and missing. Raises MetricError if no sample is usable."""
+    """Group pods into ready, unready and missing. Raises MetricError if no sample is usable.
+
+    Kubernetes: `groupPods`.
+    """
     if not selected:
         raise MetricError("no pods returned by selector while calculating replica count")
     ready = 0
@@ -168,7 +174,10 @@ def _is_starting(pod: Pod, sample: Sample, delays: ReadinessDelays, now: datetim
 
 
 def for_pods(current: int, groups: PodGroups, target: UsageTarget, tolerance: Tolerance) -> int:
-    """Return the replica count that brings per-pod usage to the target. Raises MetricError."""
+    """Return the replica count that brings per-pod usage to the target. Raises MetricError.
+
+    Kubernetes: `GetResourceReplicas`, `calcPlainMetricReplicas`.
+    """
     milli = {pod: sample.milli for pod, sample in groups.samples.items()}
     ratio = target.ratio(milli)
     waits_for_unready = bool(groups.unready) and ratio > 1.0
@@ -181,7 +190,8 @@ def for_pods(current: int, groups: PodGroups, target: UsageTarget, tolerance: To
     if waits_for_unready:
         milli |= dict.fromkeys(groups.unready, 0)
     adjusted_ratio = target.ratio(milli)
-    if tolerance.contains(adjusted_ratio) or (ratio - 1.0) * (adjusted_ratio - 1.0) < 0:
+    has_crossed_target = (ratio - 1.0) * (adjusted_ratio - 1.0) < 0
+    if tolerance.contains(adjusted_ratio) or has_crossed_target:
         return current
     desired = _ceil(adjusted_ratio * len(milli))
     is_reversed = (adjusted_ratio < 1.0 and desired > current) or (
@@ -191,7 +201,10 @@ def for_pods(current: int, groups: PodGroups, target: UsageTarget, tolerance: To
 
 
 def for_value(current: int, selected: Sequence[Pod], ratio: float, tolerance: Tolerance) -> int:
-    """Return the replica count for a Value target. Raises MetricError."""
+    """Return the replica count for a Value target. Raises MetricError.
+
+    Kubernetes: `getUsageRatioReplicaCount`, `GetObjectMetricReplicas`, `GetExternalMetricReplicas`.
+    """
     if current == 0:
         return _ceil(ratio)
     if tolerance.contains(ratio):
@@ -206,37 +219,53 @@ def for_value(current: int, selected: Sequence[Pod], ratio: float, tolerance: To
 def for_average_value(
     running: int, total_milli: int, target_milli: int, tolerance: Tolerance
 ) -> int:
-    """Return the replica count for an AverageValue target of an Object or External metric."""
+    """Return the replica count for an AverageValue target of an Object or External metric.
+
+    Kubernetes: `GetObjectPerPodMetricReplicas`, `GetExternalPerPodMetricReplicas`.
+    """
     if running and tolerance.contains(total_milli / (target_milli * running)):
         return running
     return _ceil(total_milli / target_milli)
 
 
 def requests(selected: Iterable[Pod], resource: str, container: str) -> dict[str, int]:
-    """Return each pod's request, or one container's. Raises MetricError if one is missing."""
+    """Return each pod's request, or one container's. Raises MetricError if one is missing.
+
+    Kubernetes: `calculateRequests`.
+    """
     return {pod.metadata.name: _request(pod, resource, container) for pod in selected}
 
 
-def _request(pod: Pod, resource: str, container: str) -> int:
+def _request(pod: Pod, resource: str, container_name: str) -> int:
+    """Return a pod's request in milli-units; only one container's if `container_name` is set.
+
+    Kubernetes: `calculatePodRequestsFromContainers`.
+    """
     name = pod.metadata.name
-    if pod.spec.resources and pod.spec.resources.requests and not container:
+    if pod.spec.resources and pod.spec.resources.requests and not container_name:
         amount = pod_resources.requested(pod.spec).get(resource)
         if amount is None:
             raise MetricError(f"missing pod-level request for {resource} in Pod {name}")
         return amount if resource == pod_resources.CPU else amount * 1000
-    containers = [each for each in _long_running_containers(pod) if container in ("", each.name)]
-    if container and not containers:
-        raise MetricError(f"container {container} not found in Pod {name}")
-    for each in containers:
-        if resource not in each.resources.requests:
-            text = f"missing request for {resource} in container {each.name} of Pod {name}"
+    containers = [
+        container
+        for container in _long_running_containers(pod)
+        if container_name in ("", container.name)
+    ]
+    if container_name and not containers:
+        raise MetricError(f"container {container_name} not found in Pod {name}")
+    for container in containers:
+        if resource not in container.resources.requests:
+            text = f"missing request for {resource} in container {container.name} of Pod {name}"
             raise MetricError(text)
-    return sum(quantity.milli(each.resources.requests[resource]) for each in containers)
+    return sum(quantity.milli(container.resources.requests[resource]) for container in containers)
 
 
 def _long_running_containers(pod: Pod) -> list[Container]:
     """Return the regular containers and the sidecars (restartable init containers)."""
-    sidecars = [each for each in pod.spec.init_containers if each.restart_policy == "Always"]
+    sidecars = [
+        container for container in pod.spec.init_containers if container.restart_policy == "Always"
+    ]
     return [*pod.spec.containers, *sidecars]
 
 

@@ -76,8 +76,7 @@ def update(
     live = [pod for pod in candidates if pods.is_active(pod) and controller_of(pod.metadata)]
     evictions = _Evictions(context, live, configured)
     priorities = [(update_priority(pod, context), pod) for pod in live]
-    priorities.sort(key=lambda each: (each[0].grows, each[0].difference), reverse=True)
-    for priority, pod in priorities:
+    for priority, pod in sorted(priorities, key=_urgency, reverse=True):
         if mode == "InPlaceOrRecreate" and context.can_resize:
             if is_stuck(pod, now):
                 yield from evictions.evict(pod)
@@ -85,6 +84,11 @@ def update(
                 yield from _resize(pod, context, evictions)
         elif should_evict(priority, pod, now):
             yield from evictions.evict(pod)
+
+
+def _urgency(candidate: tuple[UpdatePriority, Pod]) -> tuple[bool, float]:
+    priority, _ = candidate
+    return priority.grows, priority.difference
 
 
 def update_priority(pod: Pod, context: UpdateContext) -> UpdatePriority:
@@ -101,7 +105,8 @@ def update_priority(pod: Pod, context: UpdateContext) -> UpdatePriority:
             recommended[name] = recommended.get(name, 0) + target
             requested[name] = requested.get(name, 0) + request
             grows |= target > request
-            lower, upper = (bounds.get(key, {}).get(name) for key in ("lowerBound", "upperBound"))
+            lower = bounds.get("lowerBound", {}).get(name)
+            upper = bounds.get("upperBound", {}).get(name)
             is_outside |= name not in requests
             is_outside |= lower is not None and request < quantity.milli(lower)
             is_outside |= upper is not None and request > quantity.milli(upper)
@@ -139,7 +144,7 @@ def is_stuck(pod: Pod, now: datetime) -> bool:
 
 def _is_resizing(pod: Pod) -> bool:
     conditions = (pods.condition(pod, name) for name in ("PodResizePending", "PodResizeInProgress"))
-    return any(each is not None and each.status == "True" for each in conditions)
+    return any(condition is not None and condition.status == "True" for condition in conditions)
 
 
 def _had_quick_oom(pod: Pod) -> bool:
@@ -158,7 +163,7 @@ def _had_quick_oom(pod: Pod) -> bool:
 
 def _bounds(tree: Json, container: str) -> Mapping[str, Mapping[str, str]]:
     recommended = tree["status"]["recommendation"]["containerRecommendations"]
-    return next(one for one in recommended if one["containerName"] == container)
+    return next(entry for entry in recommended if entry["containerName"] == container)
 
 
 def _resize(pod: Pod, context: UpdateContext, evictions: "_Evictions") -> Iterator[Action]:
@@ -167,8 +172,11 @@ def _resize(pod: Pod, context: UpdateContext, evictions: "_Evictions") -> Iterat
         container["name"]: resources for container, resources in context.resources_of(pod)
     }
     containers = [
-        {**each, "resources": recommended.get(each["name"], each.get("resources") or {})}
-        for each in tree_of(pod.spec)["containers"]
+        {
+            **container,
+            "resources": recommended.get(container["name"], container.get("resources") or {}),
+        }
+        for container in tree_of(pod.spec)["containers"]
     ]
     outcome = Outcome()
     change = {"spec": {"containers": containers}}
@@ -186,7 +194,7 @@ class _Evictions:
     def __init__(self, context: UpdateContext, live: Sequence[Pod], configured: int) -> None:
         policy = context.vpa.spec.update_policy
         min_replicas = policy.min_replicas if policy else None
-        self._advice = context
+        self._context = context
         self._running = sum(pod.status.phase != "Pending" for pod in live)
         self._configured = configured
         self._has_min_replicas = len(live) >= (
@@ -199,7 +207,7 @@ class _Evictions:
         if (
             not self._has_min_replicas
             or not self._is_within_tolerance(pod)
-            or not _meets_eviction_requirements(self._advice, pod)
+            or not _meets_eviction_requirements(self._context, pod)
         ):
             return
         outcome = Outcome()
@@ -211,7 +219,7 @@ class _Evictions:
         text = "Pod was evicted by VPA Updater to apply resource recommendation."
         yield RecordEvent(pod, "Normal", "EvictedByVPA", text)
         text = f"VPA Updater evicted Pod {pod.metadata.name} to apply resource recommendation."
-        yield RecordEvent(self._advice.vpa, "Normal", "EvictedPod", text)
+        yield RecordEvent(self._context.vpa, "Normal", "EvictedPod", text)
 
     def _is_within_tolerance(self, pod: Pod) -> bool:
         """Whether enough other pods are running to evict this one."""
@@ -220,6 +228,7 @@ class _Evictions:
         tolerated = int(self._configured * TOLERANCE)
         if self._running - self._evicted > self._configured - tolerated:
             return True
+        # If the tolerance rounds down to zero, one pod may still be evicted while all are running.
         return not tolerated and not self._evicted and self._running == self._configured
 
 
@@ -232,10 +241,15 @@ def _meets_eviction_requirements(context: UpdateContext, pod: Pod) -> bool:
         requests = (container.get("resources") or {}).get("requests") or {}
         for name, target in resources["requests"].items():
             change = quantity.parse(target) - quantity.parse(requests.get(name, "0"))
-            if change:
-                (increased if change > 0 else decreased).add(name)
-    return all(
-        (increased if each.change_requirement == "TargetHigherThanRequests" else decreased)
-        & set(each.resources)
-        for each in (policy.eviction_requirements if policy else ())
-    )
+            if change > 0:
+                increased.add(name)
+            elif change < 0:
+                decreased.add(name)
+    if policy is None:
+        return True
+    for requirement in policy.eviction_requirements:
+        needs_increase = requirement.change_requirement == "TargetHigherThanRequests"
+        changed = increased if needs_increase else decreased
+        if changed.isdisjoint(requirement.resources):
+            return False
+    return True

@@ -6,8 +6,6 @@ Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/recommender/routines/
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
-import msgspec
-
 from pybernetes.api.autoscaling_k8s_io_v1 import (
     RecommendedContainerResources,
     RecommendedPodResources,
@@ -66,43 +64,37 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _status(observed: Observed, tree: Json) -> VerticalPodAutoscalerStatus:
-    old = {condition.type: condition for condition in observed.vpa.status.conditions}
+    """Return the new status; without new usage, the last recommendation stays."""
     recommendation = _recommendation(observed, tree) or observed.vpa.status.recommendation
     reason = ""
     message = ""
     conditions = []
     if observed.error:
-        conditions.append(("ConfigUnsupported", True, "", observed.error))
+        conditions.append(_condition(observed, "ConfigUnsupported", "True", message=observed.error))
     elif not observed.pods:
         reason = "NoPodsMatched"
         message = "No pods match this VPA object"
-        conditions.append(("NoPodsMatched", True, reason, message))
-    if recommendation is not None:
-        reason = ""
-        message = ""
-    conditions.append(("RecommendationProvided", recommendation is not None, reason, message))
-    return VerticalPodAutoscalerStatus(
-        recommendation=recommendation,
-        conditions=tuple(
-            _condition(old.get(each[0]), *each, observed.now) for each in sorted(conditions)
-        ),
-    )
+        conditions.append(_condition(observed, "NoPodsMatched", "True", reason, message))
+    if recommendation is None:
+        conditions.append(_condition(observed, "RecommendationProvided", "False", reason, message))
+    else:
+        conditions.append(_condition(observed, "RecommendationProvided", "True"))
+    return VerticalPodAutoscalerStatus(recommendation=recommendation, conditions=tuple(conditions))
 
 
 def _condition(
-    old: VerticalPodAutoscalerCondition | None,
-    type_: str,
-    is_true: bool,
-    reason: str,
-    message: str,
-    now: datetime,
+    observed: Observed, type_: str, status: str, reason: str = "", message: str = ""
 ) -> VerticalPodAutoscalerCondition:
-    new = VerticalPodAutoscalerCondition(
-        type=type_, status=str(is_true), reason=reason, message=message
+    """Build a condition; it keeps the stored transition time unless its status changes."""
+    stored = {condition.type: condition for condition in observed.vpa.status.conditions}
+    old = stored.get(type_)
+    if old is not None and old.status == status:
+        since = old.last_transition_time
+    else:
+        since = observed.now.replace(microsecond=0)
+    return VerticalPodAutoscalerCondition(
+        type=type_, status=status, reason=reason, message=message, last_transition_time=since
     )
-    is_same = old is not None and old.status == new.status
-    since = old.last_transition_time if old is not None and is_same else now.replace(microsecond=0)
-    return msgspec.structs.replace(new, last_transition_time=since)
 
 
 def _recommendation(observed: Observed, tree: Json) -> RecommendedPodResources | None:
@@ -113,10 +105,9 @@ def _recommendation(observed: Observed, tree: Json) -> RecommendedPodResources |
         if not vertical_scaling.is_scaled(policy):
             continue
         recommended = recommend(observed.usage[name], len(observed.usage))
-        target, lower, upper = (
-            vertical_scaling.clamp(amounts, policy)
-            for amounts in (recommended.target, recommended.lower, recommended.upper)
-        )
+        target = vertical_scaling.clamp(recommended.target, policy)
+        lower = vertical_scaling.clamp(recommended.lower, policy)
+        upper = vertical_scaling.clamp(recommended.upper, policy)
         recommendations.append(
             RecommendedContainerResources(
                 container_name=name,

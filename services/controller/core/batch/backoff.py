@@ -33,35 +33,52 @@ class Failures:
     succeeded_at: datetime = _NEVER
 
     def with_pod(self, spec: JobSpec, pod: Pod) -> "Failures":
-        """Return the failures updated with a pod's result, if the pod has finished."""
+        """Return the failures updated with a pod's result, if the pod has finished.
+
+        Kubernetes: `newBackoffRecord`.
+        """
         if pod.status.phase == "Succeeded":
             return Failures(self.recent, max(self.succeeded_at, finish_time(pod)))
         if not has_failed(spec, pod) or was_removed(pod):
             return self
         uid = pod.metadata.uid
-        others = [failure for failure in self.recent if failure[1] != uid]
+        others = [(time, other_uid) for time, other_uid in self.recent if other_uid != uid]
         failures = sorted([*others, (finish_time(pod), uid)])
         return Failures(tuple(failures[-COUNTED_MAX:]), self.succeeded_at)
 
     def until(self) -> datetime | None:
-        """Return when the backoff expires; None if the last pod succeeded."""
+        """Return when the backoff expires; None if the last pod succeeded.
+
+        Kubernetes: `getRemainingTime`.
+        """
         consecutive = [timestamp for timestamp, _ in self.recent if timestamp > self.succeeded_at]
         return consecutive[-1] + delay(len(consecutive)) if consecutive else None
 
 
 def delay(failures: int) -> timedelta:
-    """Return the backoff after this number of consecutive failures."""
-    return min(INITIAL * (1 << min(failures, COUNTED_MAX) - 1), LONGEST)
+    """Return the backoff after this number of consecutive failures.
+
+    Kubernetes: `getRemainingTimeForFailuresCount`.
+    """
+    doublings = min(failures, COUNTED_MAX) - 1
+    return min(INITIAL * (1 << doublings), LONGEST)
 
 
 def finish_time(pod: Pod) -> datetime:
-    """Return a pod's finish time, from the most precise field available."""
-    sidecars = {each.name for each in pod.spec.init_containers if each.restart_policy == "Always"}
+    """Return a pod's finish time, from the most precise field available.
+
+    Kubernetes: `getFinishedTime`.
+    """
+    sidecars = {
+        container.name
+        for container in pod.spec.init_containers
+        if container.restart_policy == "Always"
+    }
     statuses = (
         *pod.status.container_statuses,
-        *(each for each in pod.status.init_container_statuses if each.name in sidecars),
+        *(status for status in pod.status.init_container_statuses if status.name in sidecars),
     )
-    moments = [_finished_at(each) for each in statuses]
+    moments = [_finished_at(status) for status in statuses]
     finished = [timestamp for timestamp in moments if timestamp is not None]
     if finished and len(finished) == len(moments):
         return max(finished)

@@ -64,6 +64,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
     The last two share a batch: a full quota must not stop the deletions, nor a refused deletion the
     new Job.
+
+    Kubernetes: `sync`.
     """
     pruned = tuple(_prune_history(observed.cronjob, observed.jobs))
     for action in _follow_schedule(observed):
@@ -77,6 +79,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _follow_schedule(observed: Observed) -> Iterator[Action]:
+    """Update the status, start the Job that is due, and requeue for the next one.
+
+    Kubernetes: `syncCronJob`.
+    """
     owner = observed.cronjob
     status, events = _updated_status(observed)
     yield from events
@@ -106,12 +112,12 @@ def _follow_schedule(observed: Observed) -> Iterator[Action]:
 
 
 def name_at(owner: CronJob, scheduled_at: datetime) -> str:
-    """Return the deterministic Job name for a scheduled time."""
+    """Return the deterministic Job name for a scheduled time. Kubernetes: `getJobName`."""
     return f"{owner.metadata.name}-{int(scheduled_at.timestamp()) // 60}"
 
 
 def due_name(owner: CronJob, now: datetime, set_at: datetime | None = None) -> str:
-    """Return the name of the Job that is due; empty if none is."""
+    """Return the name of the Job that is due, or "". `set_at` is when the schedule last changed."""
     try:
         due = schedules.due(owner, now, set_at)
     except ValueError:
@@ -120,7 +126,10 @@ def due_name(owner: CronJob, now: datetime, set_at: datetime | None = None) -> s
 
 
 def _updated_status(observed: Observed) -> tuple[CronJobStatus, list[RecordEvent]]:
-    """Return the status updated from the current Jobs, and the Events to record."""
+    """Return the status updated from the current Jobs, and the Events to record.
+
+    Kubernetes: `cleanupFinishedJobs`.
+    """
     owner = observed.cronjob
     status = observed.cronjob.status
     active_uids = {ref.uid for ref in status.active}
@@ -131,7 +140,7 @@ def _updated_status(observed: Observed) -> tuple[CronJobStatus, list[RecordEvent
     for job in observed.jobs:
         uid = job.metadata.uid
         name = job.metadata.name
-        finished = job_conditions.finished(job)
+        finished = job_conditions.final_condition(job)
         existing_uids.add(uid)
         is_expected = uid in active_uids or _is_unrecorded(owner, job)
         if finished is not None:
@@ -210,7 +219,7 @@ def _start(observed: Observed, due: schedules.Due, status: CronJobStatus) -> Ite
 
 
 def new_job(owner: CronJob, scheduled_at: datetime) -> Json:
-    """Return the Job manifest for a scheduled time."""
+    """Return the Job manifest for a scheduled time. Kubernetes: `getJobFromTemplate2`."""
     template = owner.spec.job_template
     zone = schedules.zone_of(owner.spec.time_zone)
     stamp = scheduled_at.astimezone(zone).isoformat(timespec="seconds").replace("+00:00", "Z")
@@ -254,10 +263,13 @@ def _reference(job: Job) -> ObjectReference:
 
 
 def _prune_history(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Delete]:
-    """Delete finished Jobs beyond the history limits, once the status records their start."""
+    """Delete finished Jobs beyond the history limits, once the status records their start.
+
+    Kubernetes: `removeOldestJobs`.
+    """
     finished: dict[str, list[Job]] = {"Complete": [], "Failed": []}
     for job in jobs:
-        final = job_conditions.finished(job)
+        final = job_conditions.final_condition(job)
         is_terminating = job.metadata.deletion_timestamp is not None
         if final is not None and not is_terminating and not _is_unrecorded(owner, job):
             finished[final.type].append(job)
@@ -268,16 +280,17 @@ def _prune_history(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Delete]:
     for type_, finished_jobs in finished.items():
         limit = limits[type_]
         if limit is not None and len(finished_jobs) > limit:
-            oldest = sorted(finished_jobs, key=_age)[: len(finished_jobs) - limit]
+            oldest = sorted(finished_jobs, key=_oldest_first)[: len(finished_jobs) - limit]
             yield from _delete(owner, oldest)
 
 
-def _age(job: Job) -> tuple[bool, datetime, str]:
+def _oldest_first(job: Job) -> tuple[bool, datetime, str]:
     start = job.status.start_time
     return start is None, start or _MIN_TIME, job.metadata.name
 
 
 def _delete(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Delete]:
+    """Delete Jobs, and in the background their pods. Kubernetes: `deleteJob`."""
     events = WriteEvents(
         owner, "SuccessfulDelete", "Deleted job {name}", "FailedDelete", "Deleted job: {error}"
     )

@@ -13,31 +13,44 @@ Ranges: TypeAlias = tuple[tuple[int, int], ...]
 
 
 def parse(text: str | None, completions: int) -> Ranges:
-    """Parse the indexes below `completions`; malformed parts are skipped."""
+    """Parse the indexes below `completions`; malformed parts are skipped.
+
+    Kubernetes: `parseIndexesFromString`.
+    """
+    if not text:
+        return ()
     ranges = []
-    for part in text.split(",") if text else ():
+    for part in text.split(","):
         first, _, last = part.partition("-")
-        if first.isdecimal() and (last or first).isdecimal():
-            ranges.append((int(first), min(int(last or first), completions - 1)))
+        last = last or first
+        if first.isdecimal() and last.isdecimal():
+            ranges.append((int(first), min(int(last), completions - 1)))
     return union((first, last) for first, last in ranges if first <= last)
 
 
 def format(ranges: Ranges) -> str:
     """Format ranges as in a Job's status: two adjacent indexes are `1,2`, not `1-2`."""
-    return ",".join(
-        str(first) if first == last else f"{first}{',' if last == first + 1 else '-'}{last}"
-        for first, last in ranges
-    )
+    parts = []
+    for first, last in ranges:
+        if first == last:
+            parts.append(str(first))
+        elif last == first + 1:
+            parts.append(f"{first},{last}")
+        else:
+            parts.append(f"{first}-{last}")
+    return ",".join(parts)
 
 
 def union(ranges: Iterable[tuple[int, int]]) -> Ranges:
-    """Merge overlapping and adjacent ranges."""
+    """Merge overlapping and adjacent ranges. Kubernetes: `merge`."""
     joined: list[tuple[int, int]] = []
     for first, last in sorted(ranges):
-        if joined and first <= joined[-1][1] + 1:
-            joined[-1] = (joined[-1][0], max(last, joined[-1][1]))
-        else:
-            joined.append((first, last))
+        if joined:
+            previous_first, previous_last = joined[-1]
+            if first <= previous_last + 1:
+                joined[-1] = (previous_first, max(last, previous_last))
+                continue
+        joined.append((first, last))
     return tuple(joined)
 
 
@@ -47,8 +60,13 @@ def of(indexes: Iterable[int]) -> Ranges:
 
 
 def has(ranges: Ranges, index: int) -> bool:
+    """Whether any range contains the index."""
+    # Find the last range that starts at or before the index.
     position = bisect_right(ranges, (index + 1,)) - 1
-    return position >= 0 and index <= ranges[position][1]
+    if position < 0:
+        return False
+    _, last = ranges[position]
+    return index <= last
 
 
 def total(ranges: Ranges) -> int:

@@ -1,7 +1,8 @@
 """The Job reconciler: runs pods until enough have succeeded, and counts them exactly.
 
 Each reconcile removes the finalizer from pods that the status accounts for, writes the status once,
-and then creates or deletes pods.
+and then creates or deletes pods. A Job ends in two steps: it gets an interim condition
+(FailureTarget or SuccessCriteriaMet), and the final one once all its pods have terminated.
 
 Source: Kubernetes pkg/controller/job/job_controller.go.
 
@@ -18,7 +19,17 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
-from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, RecordEvent, WriteEvents
+from ..actions import (
+    Action,
+    Batch,
+    Create,
+    Delete,
+    Patch,
+    RecheckAt,
+    RecordEvent,
+    pod_create_events,
+    pod_delete_events,
+)
 from ..ownership import claim, controller_of, without_finalizer
 from . import indexes, job_conditions, tracking
 from .backoff import Failures, delay, finish_time
@@ -52,14 +63,14 @@ class Observed:
 
 
 def is_managed(job: Job) -> bool:
-    """Whether no other controller manages the Job."""
+    """Whether no other controller manages the Job. Kubernetes: `managedByExternalController`."""
     return job.spec.managed_by in (None, MANAGER)
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Count the pods, update the status, then create or delete pods."""
+    """Count the pods, update the status, then create or delete pods. Kubernetes: `syncJob`."""
     job = observed.job
-    if job_conditions.finished(job) is not None or not is_managed(job):
+    if job_conditions.final_condition(job) is not None or not is_managed(job):
         return
     if job.spec.completion_mode not in (None, "NonIndexed", "Indexed"):
         text = "Skipped Job sync because completion mode is unknown"
@@ -69,9 +80,12 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if any(controller_of(pod.metadata) is None for pod in owned):
         return  # adopted pods are counted once the cache shows their ownerReference
     counts = tracking.count(job, owned)
-    interim = job_conditions.interim(job)
-    new = None if interim else job_conditions.decide(job, owned, counts, observed.now)
-    target = "FailureTarget" if job_conditions.is_failure(new) else interim.type if interim else ""
+    interim = job_conditions.interim_condition(job)
+    new_interim = None if interim else job_conditions.decide(job, owned, counts, observed.now)
+    if job_conditions.is_failure(new_interim):
+        target = "FailureTarget"
+    else:
+        target = interim.type if interim else ""
     steps = {
         pod.metadata.uid: tracking.next_step(job, pod, counts, target=target)
         for pod in owned
@@ -80,19 +94,22 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     yield from _remove_finalizers(
         pod for pod in owned if steps.get(pod.metadata.uid) is Step.RELEASE
     )
-    yield from write_status(job, owned, steps, counts, new, observed.now)
+    yield from write_status(job, owned, steps, counts, new_interim, observed.now)
     if interim:
         tracked = {uid for uid, step in steps.items() if step is not Step.RELEASE}
         active = (pod for pod in owned if pods.is_active(pod) and pod.metadata.uid not in tracked)
         yield from _delete(job, active)
-    elif new is None and job.metadata.deletion_timestamp is None:
+    elif new_interim is None and job.metadata.deletion_timestamp is None:
         yield from _scale(observed, owned, counts)
         if (deadline := job_conditions.deadline(job)) is not None:
             yield RecheckAt(deadline)
 
 
 def _scale(observed: Observed, owned: list[Pod], counts: Counts) -> Iterator[Action]:
-    """Keep as many pods active as parallelism allows and the remaining completions need."""
+    """Keep as many pods active as parallelism allows and the remaining completions need.
+
+    Kubernetes: `manageJob`.
+    """
     job = observed.job
     spec = observed.job.spec
     active = [pod for pod in owned if pods.is_active(pod)]
@@ -113,14 +130,25 @@ def _scale(observed: Observed, owned: list[Pod], counts: Counts) -> Iterator[Act
         if until is not None and until > observed.now:
             yield RecheckAt(until)
             return
-    if not is_indexed(spec):
-        yield Batch((Create(Pod, new_pod(job), _create_events(job)),) * missing)
-        return
-    pending = list(_pending_indexes(job, [*active, *terminating], counts, missing))
+    if is_indexed(spec):
+        pending = _pending_indexes(job, [*active, *terminating], counts, missing)
+        yield from _create_indexed_pods(observed, pending, counts)
+    else:
+        yield Batch((Create(Pod, new_pod(job), pod_create_events(job)),) * missing)
+
+
+def _create_indexed_pods(
+    observed: Observed, pending: Iterable[int], counts: Counts
+) -> Iterator[Action]:
+    """Create a pod for each pending index whose backoff has expired; requeue for the others.
+
+    Kubernetes: `getPodCreationInfoForIndependentIndexes`.
+    """
+    job = observed.job
     backoffs = {index: _index_backoff_until(counts.replaced.get(index)) for index in pending}
     later = [until for until in backoffs.values() if until is not None and until > observed.now]
     creates = tuple(
-        Create(Pod, new_pod(job, index, counts.replaced.get(index)), _create_events(job))
+        Create(Pod, new_pod(job, index, counts.replaced.get(index)), pod_create_events(job))
         for index, until in backoffs.items()
         if until is None or until <= observed.now
     )
@@ -140,7 +168,10 @@ def _desired_active(job: Job, active: int, counts: Counts) -> int:
 
 
 def _pending_indexes(job: Job, busy: Iterable[Pod], counts: Counts, missing: int) -> Iterator[int]:
-    """Yield the lowest unfinished indexes that have no active pod."""
+    """Yield the lowest unfinished indexes that have no active pod.
+
+    Kubernetes: `firstPendingIndexes`.
+    """
     busy_indexes = indexes.of(index for pod in busy if (index := index_of(pod)) is not None)
     unavailable = indexes.union(
         (*counts.completed_indexes, *(counts.failed_indexes or ()), *busy_indexes)
@@ -149,7 +180,10 @@ def _pending_indexes(job: Job, busy: Iterable[Pod], counts: Counts, missing: int
 
 
 def _index_backoff_until(replaced: Pod | None) -> datetime | None:
-    """Return when the backoff of a failed pod's index expires."""
+    """Return when the backoff of a failed pod's index expires.
+
+    Kubernetes: `getRemainingTimePerIndex`.
+    """
     return (
         None
         if replaced is None
@@ -158,6 +192,10 @@ def _index_backoff_until(replaced: Pod | None) -> datetime | None:
 
 
 def _remove_finalizers(job_pods: Iterable[Pod]) -> Iterator[Action]:
+    """Remove the tracking finalizer from these pods.
+
+    Kubernetes: `removeTrackingFinalizerFromPods`.
+    """
     patches = tuple(
         Patch(pod, {"metadata": without_finalizer(pod, TRACKING)})
         for pod in job_pods
@@ -168,14 +206,7 @@ def _remove_finalizers(job_pods: Iterable[Pod]) -> Iterator[Action]:
 
 
 def _delete(job: Job, job_pods: Iterable[Pod]) -> Iterator[Action]:
-    events = WriteEvents(
-        job, "SuccessfulDelete", "Deleted pod: {name}", "FailedDelete", "Error deleting: {error}"
-    )
+    """Delete pods of the Job. Kubernetes: `deleteJobPods`, `deleteActivePods`."""
+    events = pod_delete_events(job)
     if deletes := tuple(Delete(pod, events=events) for pod in job_pods):
         yield Batch(deletes)
-
-
-def _create_events(job: Job) -> WriteEvents:
-    return WriteEvents(
-        job, "SuccessfulCreate", "Created pod: {name}", "FailedCreate", "Error creating: {error}"
-    )

@@ -19,18 +19,22 @@ from .job_pods import has_failed, is_indexed
 from .tracking import Counts
 
 FINAL = {"FailureTarget": "Failed", "SuccessCriteriaMet": "Complete"}
+"""The final condition that follows each interim condition."""
 _DEFAULT_BACKOFF_LIMIT = 6
 
 
-def finished(job: Job) -> JobCondition | None:
-    """Return the Job's Complete or Failed condition, if it has one."""
+def final_condition(job: Job) -> JobCondition | None:
+    """Return the Job's Complete or Failed condition, if it has one.
+
+    Kubernetes: `FinishedCondition`.
+    """
     return next(
         (condition for condition in job.status.conditions if _is_true(condition, FINAL.values())),
         None,
     )
 
 
-def interim(job: Job) -> JobCondition | None:
+def interim_condition(job: Job) -> JobCondition | None:
     """Return the Job's SuccessCriteriaMet or FailureTarget condition, if it has one."""
     for type_ in ("SuccessCriteriaMet", "FailureTarget"):
         for condition in job.status.conditions:
@@ -66,7 +70,9 @@ def decide(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> JobCond
     """Return the condition that a Job reaches now, if any."""
     if failure := _failure(job, owned, counts, now):
         return condition("FailureTarget", *failure, now)
-    if is_indexed(job.spec) and (rule := policies.success(job.spec, counts.completed_indexes)):
+    if is_indexed(job.spec) and (
+        rule := policies.match_success_policy(job.spec, counts.completed_indexes)
+    ):
         return condition("SuccessCriteriaMet", "SuccessPolicy", rule, now)
     if has_enough_successes(job, counts) and not any(map(pods.is_active, owned)):
         text = "Reached expected number of succeeded pods"
@@ -75,11 +81,14 @@ def decide(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> JobCond
 
 
 def _failure(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> tuple[str, str] | None:
-    """Return the reason and the message of a Job's failure."""
+    """Return the reason and the message of a Job's failure; None if it has not failed.
+
+    Kubernetes: `getFailJobMessage`.
+    """
     spec = job.spec
     if spec.pod_failure_policy is not None:
         for pod in owned:
-            verdict = policies.failure(spec.pod_failure_policy, pod)
+            verdict = policies.match_failure_policy(spec.pod_failure_policy, pod)
             if verdict.message and has_failed(spec, pod):
                 return "PodFailurePolicy", verdict.message
     limit = _DEFAULT_BACKOFF_LIMIT if spec.backoff_limit is None else spec.backoff_limit
@@ -99,7 +108,10 @@ def _failure(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> tuple
 
 
 def _restart_count(job: Job, owned: list[Pod]) -> int:
-    """Return the total container restarts of unfinished pods, with restartPolicy OnFailure."""
+    """Return the total container restarts of unfinished pods, with restartPolicy OnFailure.
+
+    Kubernetes: `pastBackoffLimitOnFailure`.
+    """
     if job.spec.template.spec.restart_policy != "OnFailure":
         return 0
     return sum(
@@ -111,7 +123,10 @@ def _restart_count(job: Job, owned: list[Pod]) -> int:
 
 
 def deadline(job: Job) -> datetime | None:
-    """Return when activeDeadlineSeconds expires; None if unset, not started or suspended."""
+    """Return when activeDeadlineSeconds expires; None if unset, not started or suspended.
+
+    Kubernetes: `pastActiveDeadline`.
+    """
     seconds = job.spec.active_deadline_seconds
     start = job.status.start_time
     if seconds is None or start is None or job.spec.suspend:

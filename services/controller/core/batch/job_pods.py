@@ -31,7 +31,7 @@ def is_job_reference(ref: OwnerReference | None) -> bool:
 
 
 def is_tracked(pod: Pod) -> bool:
-    """Whether the pod still has the tracking finalizer."""
+    """Whether the pod still has the tracking finalizer. Kubernetes: `hasJobTrackingFinalizer`."""
     return TRACKING in pod.metadata.finalizers
 
 
@@ -46,12 +46,18 @@ def was_removed(pod: Pod) -> bool:
 
 
 def replaces_failed_only(spec: JobSpec) -> bool:
-    """Whether a pod must reach a terminal phase before it is replaced."""
+    """Whether a pod must reach a terminal phase before it is replaced.
+
+    Kubernetes: `onlyReplaceFailedPods`.
+    """
     return spec.pod_replacement_policy == "Failed" or spec.pod_failure_policy is not None
 
 
 def has_failed(spec: JobSpec, pod: Pod) -> bool:
-    """Whether the pod counts as failed; a terminating pod does unless `replaces_failed_only`."""
+    """Whether the pod counts as failed; a terminating pod does unless `replaces_failed_only`.
+
+    Kubernetes: `isPodFailed`.
+    """
     if pods.is_terminal(pod):
         return pod.status.phase == "Failed"
     return pod.metadata.deletion_timestamp is not None and not replaces_failed_only(spec)
@@ -62,13 +68,16 @@ def is_indexed(spec: JobSpec) -> bool:
 
 
 def index_of(pod: Pod) -> int | None:
-    """Return the pod's completion index."""
+    """Return the pod's completion index. Kubernetes: `getCompletionIndex`."""
     text = pod.metadata.annotations.get(well_known.COMPLETION_INDEX, "")
     return int(text) if text.isdecimal() else None
 
 
 def failures_before(pod: Pod, annotation: str = FAILURES) -> int:
-    """Return how often the pod's index had failed before the pod was created."""
+    """Return how often the pod's index had failed before the pod was created.
+
+    Kubernetes: `getIndexFailureCount`.
+    """
     text = pod.metadata.annotations.get(annotation, "")
     return int(text) if text.isdecimal() and int(text) < 2**31 else 0
 
@@ -93,7 +102,7 @@ def new_pod(job: Job, index: int | None = None, replaced: Pod | None = None) -> 
         spec["hostname"] = f"{name}-{index}"
         for containers in ("initContainers", "containers"):
             if containers in spec:
-                spec[containers] = [_with_index_env(each) for each in spec[containers]]
+                spec[containers] = [_with_index_env(container) for container in spec[containers]]
         if job.spec.backoff_limit_per_index is not None:
             annotations |= _failure_counts(job.spec, replaced)
     finalizers = [finalizer for finalizer in template.metadata.finalizers if finalizer != TRACKING]
@@ -109,25 +118,41 @@ def new_pod(job: Job, index: int | None = None, replaced: Pod | None = None) -> 
 
 
 def _with_index_env(container: Json) -> Json:
-    """Add JOB_COMPLETION_INDEX to the container's env, unless it is already set."""
+    """Add JOB_COMPLETION_INDEX to the container's env, unless it is already set.
+
+    Kubernetes: `addCompletionIndexEnvVariables`.
+    """
     variables = container.get("env") or []
-    if any(each["name"] == _VARIABLE for each in variables):
+    if any(variable["name"] == _VARIABLE for variable in variables):
         return container
     source = {"fieldRef": {"fieldPath": f"metadata.labels['{well_known.COMPLETION_INDEX}']"}}
     return {**container, "env": [*variables, {"name": _VARIABLE, "valueFrom": source}]}
 
 
 def _failure_counts(spec: JobSpec, replaced: Pod | None) -> dict[str, str]:
+    """Return the annotations that pass an index's failure counts on to its next pod.
+
+    Kubernetes: `addIndexFailureCountAnnotation`.
+    """
     if replaced is None:
         return {FAILURES: "0"}
-    counts = policies.failure(spec.pod_failure_policy, replaced).counts
-    ignored = failures_before(replaced, IGNORED_FAILURES) + (not counts)
-    annotations = {FAILURES: str(failures_before(replaced) + counts)}
-    return annotations | ({IGNORED_FAILURES: str(ignored)} if ignored else {})
+    counted = failures_before(replaced)
+    ignored = failures_before(replaced, IGNORED_FAILURES)
+    if policies.match_failure_policy(spec.pod_failure_policy, replaced).counts:
+        counted += 1
+    else:
+        ignored += 1
+    annotations = {FAILURES: str(counted)}
+    if ignored:
+        annotations[IGNORED_FAILURES] = str(ignored)
+    return annotations
 
 
 def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
-    """Return the pods to delete: invalid or duplicate indexes first, then by deletion rank."""
+    """Return the pods to delete: invalid or duplicate indexes first, then by deletion rank.
+
+    Kubernetes: `activePodsForRemoval`.
+    """
     ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, {}))
     invalid = list(_invalid_or_duplicate(spec, ranked)) if is_indexed(spec) else []
     uids = {pod.metadata.uid for pod in invalid}
@@ -136,7 +161,10 @@ def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
 
 
 def _invalid_or_duplicate(spec: JobSpec, ranked: list[Pod]) -> Iterator[Pod]:
-    """Yield pods without a valid index, and all but the highest-ranked pod of each index."""
+    """Yield pods without a valid index, and all but the highest-ranked pod of each index.
+
+    Kubernetes: `appendDuplicatedIndexPodsForRemoval`.
+    """
     used_indexes: set[int] = set()
     for pod in reversed(ranked):
         index = index_of(pod)

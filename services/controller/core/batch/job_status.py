@@ -32,8 +32,9 @@ def write_status(
 ) -> Iterator[Action]:
     """Write the status if it changed, and record Events for the transitions.
 
-    Pods whose step is RELEASE have already lost their finalizer. `new` is the condition that the
-    Job has just reached.
+    `steps` has the next step of `tracking.py` for each pod, by uid. Pods whose step is RELEASE have
+    already lost their finalizer. `new` is the interim condition (FailureTarget or
+    SuccessCriteriaMet) that the Job has just reached, if any.
     """
     now = now.replace(microsecond=0)
     active = [pod for pod in owned if pods.is_active(pod)]
@@ -45,7 +46,7 @@ def write_status(
     )
     if status.start_time is None and not job.spec.suspend:
         status = msgspec.structs.replace(status, start_time=now)
-    interim = job_conditions.interim(job)
+    interim = job_conditions.interim_condition(job)
     events: list[RecordEvent] = []
     if new is not None:
         status = _with_condition(status, new)
@@ -63,20 +64,23 @@ def write_status(
 
 
 def _with_counts(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStatus:
-    """Move released pods into the counters, and add finished pods to the uncounted lists."""
+    """Move released pods into the counters, and add finished pods to the uncounted lists.
+
+    Kubernetes: `flushUncountedAndRemoveFinalizers`, `cleanUncountedPodsWithoutFinalizers`.
+    """
     recorded = uncounted(job)
     tracked = {uid for uid, step in steps.items() if step is not Step.RELEASE}
     succeeded = [uid for uid in recorded.succeeded if uid in tracked]
     failed = [uid for uid in recorded.failed if uid in tracked]
     now_succeeded = job.status.succeeded + len(recorded.succeeded) - len(succeeded)
     now_failed = job.status.failed + len(recorded.failed) - len(failed)
-    capacity = UNCOUNTED_MAX - len(succeeded) - len(failed)
     for uid, step in steps.items():
-        uids = {Step.SUCCEEDED: succeeded, Step.FAILED: failed}.get(step)
-        if uids is None or capacity <= 0 or (uids is succeeded and is_indexed(job.spec)):
-            continue
-        uids.append(uid)
-        capacity -= 1
+        if len(succeeded) + len(failed) >= UNCOUNTED_MAX:
+            break
+        if step is Step.FAILED:
+            failed.append(uid)
+        elif step is Step.SUCCEEDED and not is_indexed(job.spec):
+            succeeded.append(uid)  # an Indexed Job records successes in completedIndexes instead
     failed_indexes = None
     if counts.failed_indexes is not None:
         failed_indexes = indexes.format(counts.failed_indexes)
@@ -95,6 +99,10 @@ def _with_counts(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStat
 def _finish(
     job: Job, status: JobStatus, interim: JobCondition, now: datetime
 ) -> tuple[JobStatus, list[RecordEvent]]:
+    """Return the status with its Complete or Failed condition, and the Events for it.
+
+    Kubernetes: `enactJobFinished`, `recordJobFinished`.
+    """
     type_ = job_conditions.FINAL[interim.type]
     status = _with_condition(
         status, job_conditions.condition(type_, interim.reason, interim.message, now)
@@ -131,7 +139,7 @@ def _sync_suspension(
 
 def _with_condition(status: JobStatus, new: JobCondition) -> JobStatus:
     """Return the status with a condition set, keeping its position if it exists."""
-    conditions = [new if each.type == new.type else each for each in status.conditions]
+    conditions = [new if old.type == new.type else old for old in status.conditions]
     if new not in conditions:
         conditions.append(new)
     return msgspec.structs.replace(status, conditions=tuple(conditions))

@@ -26,11 +26,14 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Remove the finalizer, unless a Job still has to count the pod."""
+    """Remove the finalizer, unless a Job still has to count the pod.
+
+    Kubernetes: `syncOrphanPod`, `handleSingleOrphanPod`.
+    """
     ref = controller_of(observed.pod.metadata)
     if not is_tracked(observed.pod) or (ref is not None and not is_job_reference(ref)):
         return
     if observed.job is None or (
-        is_managed(observed.job) and job_conditions.finished(observed.job) is not None
+        is_managed(observed.job) and job_conditions.final_condition(observed.job) is not None
     ):
         yield Patch(observed.pod, {"metadata": without_finalizer(observed.pod, TRACKING)})

@@ -31,16 +31,19 @@ class Failure:
         return self.action != "Ignore"
 
 
-def failure(policy: PodFailurePolicy | None, pod: Pod) -> Failure:
-    """Return the result of the first matching rule; the default action is Count."""
+def match_failure_policy(policy: PodFailurePolicy | None, pod: Pod) -> Failure:
+    """Return the result of the first matching rule; the default action is Count.
+
+    Kubernetes: `matchPodFailurePolicy`.
+    """
     for number, rule in enumerate(policy.rules if policy else ()):
-        if description := _matches(rule, pod):
+        if description := _describe_match(rule, pod):
             message = f"{description} matching {rule.action} rule at index {number}"
             return Failure(rule.action, message if rule.action == "FailJob" else "")
     return Failure()
 
 
-def _matches(rule: PodFailurePolicyRule, pod: Pod) -> str:
+def _describe_match(rule: PodFailurePolicyRule, pod: Pod) -> str:
     """Describe how the rule matches the pod; empty if it does not match."""
     name = f"{pod.metadata.namespace}/{pod.metadata.name}"
     if rule.on_exit_codes is not None:
@@ -70,8 +73,11 @@ def _matches_exit_code(
     return (code in requirement.values) == (requirement.operator == "In")
 
 
-def success(spec: JobSpec, succeeded: Ranges) -> str:
-    """Describe which successPolicy rule is met; empty if none is."""
+def match_success_policy(spec: JobSpec, succeeded: Ranges) -> str:
+    """Describe which successPolicy rule is met; empty if none is.
+
+    Kubernetes: `matchSuccessPolicy`.
+    """
     if spec.success_policy is None or not succeeded:
         return ""
     for number, rule in enumerate(spec.success_policy.rules):

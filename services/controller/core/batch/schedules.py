@@ -52,17 +52,21 @@ def due(cronjob: CronJob, now: datetime, set_at: datetime | None = None) -> Due 
     """Return the start that is due. Raises ValueError if the schedule never fires.
 
     Scheduled times before `set_at`, when the schedule was last changed, are ignored.
+
+    Kubernetes: `nextScheduleTime`, `mostRecentScheduleTime`.
     """
     schedule, zone = schedule_of(cronjob)
-    since = _since(cronjob, now)
+    since = _last_start(cronjob, now)
     earliest = max(since, set_at or since)
     seconds = cronjob.spec.starting_deadline_seconds
     if seconds is not None:
         earliest = max(earliest, now - timestamps.span(seconds))
-    if schedule.every_ns:
+    if schedule.every_ns:  # `@every <duration>`, which counts from the last start
         step = _step(schedule)
         newest = since + (now - since) // step * step
-        return Due(newest, -((earliest - newest) // step)) if newest > earliest else None
+        if newest <= earliest:
+            return None
+        return Due(newest, missed=-((earliest - newest) // step))  # the division rounds up
     first = next_time(schedule, earliest, zone)
     if first is None:
         raise ValueError("time difference between two schedules is less than 1 second")
@@ -74,12 +78,12 @@ def due(cronjob: CronJob, now: datetime, set_at: datetime | None = None) -> Due 
 
 
 def next_start(cronjob: CronJob, now: datetime) -> datetime | None:
-    """Return the first start after now."""
+    """Return the first start after now. Kubernetes: `nextScheduleTimeDuration`."""
     schedule, zone = schedule_of(cronjob)
     if not schedule.every_ns:
         return next_time(schedule, now, zone)
     step = _step(schedule)
-    since = _since(cronjob, now)
+    since = _last_start(cronjob, now)
     return since + ((now - since) // step + 1) * step
 
 
@@ -99,9 +103,10 @@ def _newest(schedule: cron.Schedule, zone: tzinfo, first: datetime, now: datetim
 
 
 def _step(schedule: cron.Schedule) -> timedelta:
+    """Return the interval of an `@every` schedule in whole seconds, at least one."""
     return timedelta(seconds=max(1, schedule.every_ns // 10**9))
 
 
-def _since(cronjob: CronJob, now: datetime) -> datetime:
+def _last_start(cronjob: CronJob, now: datetime) -> datetime:
     """Return the last schedule time, or else the CronJob's creation time."""
     return cronjob.status.last_schedule_time or cronjob.metadata.creation_timestamp or now

@@ -50,13 +50,14 @@ class Counts:
     failed_indexes: Ranges | None = None
     """The failed indexes; None if the Job has no backoffLimitPerIndex."""
     replaced: Mapping[int, Pod] = field(default_factory=dict)
-    """The last failed pod of each index awaiting a replacement, which inherits its failure
-    count.
-    """
+    """The last failed pod of each index; its replacement will inherit its failure count."""
 
 
 def count(job: Job, owned: Iterable[Pod]) -> Counts:
-    """Count the finished pods, whether or not the status records them."""
+    """Count the finished pods, whether or not the status records them.
+
+    Kubernetes: `getNewFinishedPods`, `calculateSucceededIndexes`, `calculateFailedIndexes`.
+    """
     status = job.status
     spec = job.spec
     owned = [pod for pod in owned if _is_countable(job, pod)]
@@ -66,7 +67,9 @@ def count(job: Job, owned: Iterable[Pod]) -> Counts:
     failures = [pod for pod in new if has_failed(spec, pod)]
     successes = [pod for pod in new if pod.status.phase == "Succeeded"]
     failed = status.failed + len(recorded.failed)
-    failed += sum(policies.failure(spec.pod_failure_policy, pod).counts for pod in failures)
+    failed += sum(
+        policies.match_failure_policy(spec.pod_failure_policy, pod).counts for pod in failures
+    )
     if not is_indexed(spec):
         return Counts(status.succeeded + len(recorded.succeeded) + len(successes), failed)
     before = indexes.parse(status.completed_indexes, spec.completions or 0)
@@ -91,6 +94,8 @@ def next_step(job: Job, pod: Pod, counts: Counts, *, target: str) -> Step:
 
     `target` is the Job's interim condition, if any. With FailureTarget, all pods that have not
     succeeded count as failed; with SuccessCriteriaMet, running pods are not counted.
+
+    Kubernetes: `trackJobStatusAndRemoveFinalizers`, `canRemoveFinalizer`.
     """
     recorded = uncounted(job)
     uid = pod.metadata.uid
@@ -105,13 +110,14 @@ def next_step(job: Job, pod: Pod, counts: Counts, *, target: str) -> Step:
     if has_failed(job.spec, pod) or target == "FailureTarget":
         is_ending = target or job.metadata.deletion_timestamp is not None
         if not is_ending and counts.replaced.get(_index(pod)) is pod:
-            return Step.KEEP
-        is_failure = policies.failure(job.spec.pod_failure_policy, pod).counts
+            return Step.KEEP  # until its replacement has inherited its failure count
+        is_failure = policies.match_failure_policy(job.spec.pod_failure_policy, pod).counts
         return Step.FAILED if is_failure and _is_countable(job, pod) else Step.RELEASE
     return Step.RELEASE if job.metadata.deletion_timestamp is not None else Step.KEEP
 
 
 def _index(pod: Pod) -> int:
+    """Return the pod's completion index; -1 if it has none."""
     index = index_of(pod)
     return -1 if index is None else index
 
@@ -122,14 +128,20 @@ def _is_countable(job: Job, pod: Pod) -> bool:
 
 
 def _fails_index(job: Job, pod: Pod) -> bool:
-    """Whether a pod's failure marks its index as failed, with no further retry."""
-    verdict = policies.failure(job.spec.pod_failure_policy, pod)
+    """Whether a pod's failure marks its index as failed, with no further retry.
+
+    Kubernetes: `isIndexFailed`.
+    """
+    verdict = policies.match_failure_policy(job.spec.pod_failure_policy, pod)
     limit = job.spec.backoff_limit_per_index or 0
     return verdict.action == "FailIndex" or (verdict.counts and failures_before(pod) >= limit)
 
 
 def _last_failed_pods(job: Job, owned: Iterable[Pod], finished: Ranges) -> dict[int, Pod]:
-    """Return the last failed pod of each unfinished index that has no active pod."""
+    """Return the last failed pod of each unfinished index that has no active pod.
+
+    Kubernetes: `getPodsWithDelayedDeletionPerIndex`.
+    """
     owned = list(owned)
     active = {_index(pod) for pod in owned if pods.is_active(pod)}
     by_index: dict[int, Pod] = {}

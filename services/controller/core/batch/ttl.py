@@ -22,9 +22,12 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Delete a Job whose TTL has expired, with its resourceVersion as a precondition."""
+    """Delete a Job whose TTL has expired, with its resourceVersion as a precondition.
+
+    Kubernetes: `processJob`, `processTTL`, `needsCleanup`.
+    """
     job = observed.job
-    final = job_conditions.finished(observed.job)
+    final = job_conditions.final_condition(observed.job)
     seconds = job.spec.ttl_seconds_after_finished
     if seconds is None or final is None or final.last_transition_time is None:
         return

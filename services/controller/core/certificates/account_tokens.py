@@ -46,7 +46,10 @@ Observation: TypeAlias = Observed | DeletedSecret
 
 
 def reconcile(observed: Observation) -> Iterator[Action]:
-    """Populate the Secret, or delete it if its ServiceAccount does not exist."""
+    """Populate the Secret, or delete it if its ServiceAccount does not exist.
+
+    Kubernetes: `syncSecret`, `generateTokenIfNeeded`, `removeSecretReference`.
+    """
     if isinstance(observed, DeletedSecret):
         remaining = [tree_of(ref) for ref in observed.account.secrets if ref.name != observed.name]
         if len(remaining) < len(observed.account.secrets):
@@ -59,7 +62,7 @@ def reconcile(observed: Observation) -> Iterator[Action]:
     if account is None:
         yield Delete(secret)
         return
-    data = {key: _encoded(text) for key, text in _desired_data(observed).items()}
+    data = {key: _to_base64(text) for key, text in _desired_data(observed).items()}
     changed = {key: text for key, text in data.items() if secret.data.get(key) != text}
     if changed:
         annotations = {
@@ -71,7 +74,7 @@ def reconcile(observed: Observation) -> Iterator[Action]:
 
 
 def needs_token(secret: Secret) -> bool:
-    """Return whether a token has to be issued."""
+    """Return whether a token has to be issued. Kubernetes: `secretUpdateNeeded`."""
     return not secret.data.get("token") and secret.metadata.deletion_timestamp is None
 
 
@@ -97,5 +100,5 @@ def _desired_data(observed: Observed) -> Mapping[str, str]:
     return desired
 
 
-def _encoded(text: str) -> str:
+def _to_base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()

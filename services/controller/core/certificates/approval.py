@@ -17,9 +17,7 @@ from ..actions import Action, Patch, RecheckAt, tree_of
 from . import requests
 
 RECHECK_AFTER = timedelta(minutes=1)
-"""The requeue delay for an unauthorized CSR, whose requester may be granted the permission
-later.
-"""
+"""The requeue delay for an unauthorized CSR; its requester may get the permission later."""
 
 _MESSAGES = {
     "selfnodeclient": "Auto approving self kubelet client certificate after SubjectAccessReview.",
@@ -40,7 +38,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Approve the CSR, or requeue it."""
+    """Approve the CSR, or requeue it.
+
+    Kubernetes: `sarApprover.handle`, `appendApprovalCondition`.
+    """
     if not observed.permission:
         yield RecheckAt(observed.now + RECHECK_AFTER)
         return
@@ -75,6 +76,8 @@ def sufficient_permissions(request: CertificateSigningRequest, ca: bytes = b"") 
 
     Any one is sufficient. `ca` is the signer's certificate in PEM; during a rotation, the other CA
     follows it.
+
+    Kubernetes: `isNodeClientCert`, `isSelfNodeClientCert`.
     """
     signer = request.spec.signer_name
     names = requests.names_of(requests.parse(request))
@@ -98,7 +101,9 @@ def _was_issued_before(request: CertificateSigningRequest, ca: bytes) -> bool:
     pem = request.metadata.annotations.get(signers.PREVIOUS_CERTIFICATE, "")
     try:
         previous = x509.load_pem_x509_certificate(pem.encode())
-        issuers = {each.subject: each for each in x509.load_pem_x509_certificates(ca)}
+        issuers = {
+            certificate.subject: certificate for certificate in x509.load_pem_x509_certificates(ca)
+        }
         if previous.issuer not in issuers:
             return False
         previous.verify_directly_issued_by(issuers[previous.issuer])

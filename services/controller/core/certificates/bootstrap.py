@@ -24,7 +24,7 @@ INFO = "cluster-info"
 KUBECONFIG = "kubeconfig"
 SIGNATURE = "jws-kubeconfig-"
 
-_NAME = re.compile(r"bootstrap-token-([a-z0-9]{6})")
+_NAME = re.compile(r"bootstrap-token-(?P<id>[a-z0-9]{6})")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -46,7 +46,7 @@ class Signatures:
 
 
 def clean(observed: Token) -> Iterator[Action]:
-    """Delete a token when it expires."""
+    """Delete a token when it expires. Kubernetes: `evalSecret`."""
     when = _expiration(observed.secret)
     if when is not None and when <= observed.now:
         yield Delete(observed.secret)
@@ -55,16 +55,18 @@ def clean(observed: Token) -> Iterator[Action]:
 
 
 def sign(observed: Signatures) -> Iterator[Action]:
-    """Sign the cluster-info kubeconfig with each signing token, so that its holder can
-    verify it.
+    """Sign the cluster-info kubeconfig with each signing token, for its holder to verify.
+
+    Kubernetes: `signConfigMap`.
     """
     data = observed.info.data
     if KUBECONFIG not in data:
         return
-    keys = dict(_keys(observed))
+    keys = dict(_signing_keys(observed))
     desired = {f"{SIGNATURE}{id_}": _signature(data[KUBECONFIG], id_, keys[id_]) for id_ in keys}
     signatures = {key: text for key, text in data.items() if key.startswith(SIGNATURE)}
     if desired != signatures:
+        # In a merge patch, None removes the signatures that are no longer desired.
         yield Patch(observed.info, {"data": {**dict.fromkeys(signatures), **desired}})
     expirations = [
         when for secret in observed.tokens if (when := _expiration(secret)) and when > observed.now
@@ -73,14 +75,17 @@ def sign(observed: Signatures) -> Iterator[Action]:
         yield RecheckAt(min(expirations))
 
 
-def _keys(observed: Signatures) -> Iterator[tuple[str, str]]:
-    """Yield the id and secret of each valid token with usage-bootstrap-signing."""
+def _signing_keys(observed: Signatures) -> Iterator[tuple[str, str]]:
+    """Yield the id and secret of each valid token with usage-bootstrap-signing.
+
+    Kubernetes: `getTokens`, `validateSecretForSigning`.
+    """
     for secret in sorted(observed.tokens, key=lambda secret: secret.metadata.name):
         name = _NAME.fullmatch(secret.metadata.name)
         expiration = _expiration(secret)
         id_ = _text(secret.data, "token-id")
         key = _text(secret.data, "token-secret")
-        if name is None or not key or name[1] != id_:
+        if name is None or not key or name["id"] != id_:
             continue
         if expiration is not None and expiration <= observed.now:
             continue
@@ -103,10 +108,10 @@ def _text(data: Mapping[str, str], key: str) -> str:
 
 def _signature(content: str, id_: str, key: str) -> str:
     """Return a detached JWS, HS256. Source: RFC 7515, appendix F."""
-    header = _encoded(orjson.dumps({"alg": "HS256", "kid": id_}))
-    signed = f"{header}.{_encoded(content.encode())}".encode()
-    return f"{header}..{_encoded(hmac.digest(key.encode(), signed, hashlib.sha256))}"
+    header = _to_base64url(orjson.dumps({"alg": "HS256", "kid": id_}))
+    signed = f"{header}.{_to_base64url(content.encode())}".encode()
+    return f"{header}..{_to_base64url(hmac.digest(key.encode(), signed, hashlib.sha256))}"
 
 
-def _encoded(raw: bytes) -> str:
+def _to_base64url(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).rstrip(b"=").decode()

@@ -14,11 +14,11 @@ from pybernetes.primitives.dataclass import dataclass
 from ..actions import Action, Delete, Object, RecheckAt
 from . import requests
 
-DECIDED = timedelta(hours=1)
+DECIDED_RETENTION = timedelta(hours=1)
 """How long an issued, denied or failed CSR is retained."""
-PENDING = timedelta(hours=24)
+PENDING_RETENTION = timedelta(hours=24)
 """How long a CSR may wait for approval, or for its signer."""
-POD_REQUEST = timedelta(minutes=15)
+POD_REQUEST_RETENTION = timedelta(minutes=15)
 """How long a PodCertificateRequest is retained, whatever its state."""
 
 
@@ -31,26 +31,41 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Delete the CSR if it has expired; otherwise requeue it for that time."""
+    """Delete the CSR if it has expired; otherwise requeue it for that time.
+
+    Kubernetes: `CSRCleanerController.handle`.
+    """
     if (when := _delete_at(observed)) is not None:
         yield Delete(observed.request) if when <= observed.now else RecheckAt(when)
 
 
 def reconcile_pod_request(request: Object, now: datetime) -> Iterator[Action]:
-    """Delete a PodCertificateRequest if it has expired; otherwise requeue it for that time."""
+    """Delete a PodCertificateRequest if it has expired; otherwise requeue it for that time.
+
+    Kubernetes: `PCRCleanerController.handle`.
+    """
     meta = request.metadata
     if meta.creation_timestamp is not None and meta.deletion_timestamp is None:
-        when = meta.creation_timestamp + POD_REQUEST
+        when = meta.creation_timestamp + POD_REQUEST_RETENTION
         yield Delete(request) if when <= now else RecheckAt(when)
 
 
 def _delete_at(observed: Observed) -> datetime | None:
+    """Return the earliest time at which any rule lets the CSR be deleted; None if none applies.
+
+    Kubernetes: `isPendingPastDeadline`, `isIssuedPastDeadline`, `isDeniedPastDeadline`,
+    `isIssuedExpired`.
+    """
     request = observed.request
     deadlines: list[datetime] = []
     if not request.status.conditions and request.metadata.creation_timestamp is not None:
-        deadlines.append(request.metadata.creation_timestamp + PENDING)
-    approved_for = DECIDED if request.status.certificate else PENDING
-    for type_, retention in (("Approved", approved_for), ("Denied", DECIDED), ("Failed", DECIDED)):
+        deadlines.append(request.metadata.creation_timestamp + PENDING_RETENTION)
+    approved_for = DECIDED_RETENTION if request.status.certificate else PENDING_RETENTION
+    for type_, retention in (
+        ("Approved", approved_for),
+        ("Denied", DECIDED_RETENTION),
+        ("Failed", DECIDED_RETENTION),
+    ):
         condition = requests.condition(request, type_)
         if condition is not None and condition.last_update_time is not None:
             deadlines.append(condition.last_update_time + retention)

@@ -30,9 +30,9 @@ SIGNERS = (
 )
 """The signer names for which the cluster CA signs."""
 
-_NODES = ("system:nodes",)
-_NODE = "system:node:"
-_OPTIONAL = frozenset({"digital signature", "key encipherment"})
+_NODE_GROUPS = ("system:nodes",)
+_NODE_USER_PREFIX = "system:node:"
+_OPTIONAL_USAGES = frozenset({"digital signature", "key encipherment"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,16 +60,18 @@ def names_of(csr: "X509Request") -> Names:
     from cryptography.x509.oid import NameOID
 
     subject = subject_in(csr)
-    common = [str(each.value) for each in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    common = [
+        str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    ]
     organizations = subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
-    others = subject_alt_names(csr) or ()
+    alt_names = subject_alt_names(csr) or ()
 
     def of(kind: type["x509.GeneralName"]) -> tuple[str, ...]:
-        return tuple(str(each.value) for each in others if isinstance(each, kind))
+        return tuple(str(name.value) for name in alt_names if isinstance(name, kind))
 
     return Names(
         common[-1] if common else "",
-        tuple(str(each.value) for each in organizations),
+        tuple(str(attribute.value) for attribute in organizations),
         hosts=of(x509.DNSName),
         addresses=of(x509.IPAddress),
         emails=of(x509.RFC822Name),
@@ -88,7 +90,10 @@ def subject_alt_names(csr: "X509Request") -> "SubjectAlternativeName | None":
 
 
 def validation_error(signer: str, names: Names, usages: Sequence[str]) -> str:
-    """Return why the signer rejects these names or usages; empty if they are valid."""
+    """Return why the signer rejects these names or usages; empty if they are valid.
+
+    Kubernetes: `isKubeAPIServerClient`.
+    """
     if signer == well_known.CLIENT_SIGNER:
         return _client_error(usages)
     if signer == well_known.KUBELET_CLIENT_SIGNER:
@@ -116,7 +121,7 @@ def condition(
 
 def _client_error(usages: Sequence[str]) -> str:
     for usage in usages:
-        if usage != "client auth" and usage not in _OPTIONAL:
+        if usage != "client auth" and usage not in _OPTIONAL_USAGES:
             return f"invalid usage for client certificate: {usage}"
     if "client auth" not in usages:
         return "missing required usage for client certificate: client auth"
@@ -126,7 +131,8 @@ def _client_error(usages: Sequence[str]) -> str:
 def _proxy_error(names: Names, usages: Sequence[str]) -> str:
     if not names.common_name.startswith(signers.PROXY_USER) or names.organizations:
         return f"the subject must be a common name that begins with {signers.PROXY_USER}"
-    if names.emails or names.uris or {*names.hosts, *names.addresses} - {*signers.PROXY_HOSTS}:
+    other_hosts = {*names.hosts, *names.addresses} - {*signers.PROXY_HOSTS}
+    if names.emails or names.uris or other_hosts:
         return f"subjectAltNames other than {' and '.join(signers.PROXY_HOSTS)} are not allowed"
     if set(usages) != set(signers.PROXY_USAGES):
         return f"usages did not match [{' '.join(signers.PROXY_USAGES)}]"
@@ -134,20 +140,23 @@ def _proxy_error(names: Names, usages: Sequence[str]) -> str:
 
 
 def _node_error(names: Names, usages: Sequence[str], *, is_server: bool) -> str:
-    """Validate a kubelet CSR: a serving certificate needs DNS or IP SANs, a client one has none."""
-    if names.organizations != _NODES:
+    """Validate a kubelet CSR: a serving certificate needs DNS or IP SANs, a client one has none.
+
+    Kubernetes: `isKubeletClient`, `isKubeletServing`.
+    """
+    if names.organizations != _NODE_GROUPS:
         return "subject organization is not system:nodes"
     if is_server and not names.hosts and not names.addresses:
         return "DNS or IP subjectAltName is required"
-    others = {"Email": names.emails, "URI": names.uris}
+    forbidden = {"Email": names.emails, "URI": names.uris}
     if not is_server:
-        others = {"DNS": names.hosts, "Email": names.emails, "IP": names.addresses, **others}
-    for kind, values in others.items():
+        forbidden = {"DNS": names.hosts, "Email": names.emails, "IP": names.addresses, **forbidden}
+    for kind, values in forbidden.items():
         if values:
             return f"{kind} subjectAltNames are not allowed"
     required = {"digital signature", "server auth" if is_server else "client auth"}
     if set(usages) - {"key encipherment"} != required:
         return f"usages did not match [{' '.join(sorted({*required, 'key encipherment'}))}]"
-    if not names.common_name.startswith(_NODE):
+    if not names.common_name.startswith(_NODE_USER_PREFIX):
         return "subject common name does not begin with system:node:"
     return ""

@@ -31,7 +31,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Create the ConfigMap with the CA bundle, and revert changes to it."""
+    """Create the ConfigMap with the CA bundle, and revert changes to it.
+
+    Kubernetes: `Publisher.syncNamespace`.
+    """
     if observed.namespace.metadata.deletion_timestamp is not None or not observed.ca_bundle:
         return
     data = {KEY: observed.ca_bundle}

@@ -77,7 +77,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Sign an approved CSR, or mark it Failed. Raises ValueError if the CA has expired."""
+    """Sign an approved CSR, or mark it Failed. Raises ValueError if the CA has expired.
+
+    Kubernetes: `signer.handle`.
+    """
     if not needs_signing(observed.request):
         return
     csr = requests.parse(observed.request)
@@ -111,7 +114,10 @@ def needs_signing(request: CertificateSigningRequest) -> bool:
 
 
 def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest") -> bytes:
-    """Return the certificate in PEM; only the subject, SANs and key are copied from the CSR."""
+    """Return the certificate in PEM; only the subject, SANs and key are copied from the CSR.
+
+    Kubernetes: `signer.sign`.
+    """
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
 
@@ -129,7 +135,9 @@ def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest")
     )
     for extension, is_critical in _extensions(observed.request.spec.usages):
         builder = builder.add_extension(extension, critical=is_critical)
-    builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), True)
+    builder = builder.add_extension(
+        x509.BasicConstraints(ca=False, path_length=None), critical=True
+    )
     key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
     builder = builder.add_extension(key_id, critical=False)
     if names := requests.subject_alt_names(csr):
@@ -138,6 +146,7 @@ def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest")
 
 
 def _validity(observed: Observed, ca_not_after: datetime) -> tuple[datetime, datetime]:
+    """Return notBefore and notAfter. Raises ValueError if the CA has expired."""
     if observed.now >= ca_not_after:
         raise ValueError(f"the signer has expired: NotAfter={timestamps.format(ca_not_after)}")
     requested_s = observed.request.spec.expiration_seconds
@@ -150,6 +159,10 @@ def _validity(observed: Observed, ca_not_after: datetime) -> tuple[datetime, dat
 
 
 def _extensions(usages: Sequence[str]) -> "Iterator[tuple[x509.ExtensionType, bool]]":
+    """Yield the key usage extensions, each with whether it is critical.
+
+    Kubernetes: `keyUsagesFromStrings`.
+    """
     from cryptography import x509
 
     key_usages = {_USAGES[usage] for usage in usages if usage in _USAGES}

@@ -26,17 +26,22 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Publish the bundle under its hash; only then delete the signer's other bundles."""
+    """Publish the bundle under its hash; only then delete the signer's other bundles.
+
+    Kubernetes: `syncClusterTrustBundle`.
+    """
     pem = observed.ca_bundle
     if not pem:
         return
     digest = hashlib.sha256(pem.encode()).hexdigest()[:_HASH_DIGITS]
     name = f"{SIGNER.replace('/', ':')}:{digest}"
-    bundles = {each.metadata.name: each for each in observed.bundles}
+    bundles = {bundle.metadata.name: bundle for bundle in observed.bundles}
     current = bundles.pop(name, None)
     spec = {"signerName": SIGNER, "trustBundle": pem}
     if current is None:
         yield Create(ClusterTrustBundle, {"metadata": {"name": name}, "spec": spec})
     elif current.spec.trust_bundle != pem:
         yield Patch(current, {"spec": spec})
-    yield from (Delete(each) for each in bundles.values() if not each.metadata.deletion_timestamp)
+    yield from (
+        Delete(bundle) for bundle in bundles.values() if not bundle.metadata.deletion_timestamp
+    )

@@ -35,7 +35,7 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Invalidate or delete an unused token; requeue after a day."""
+    """Invalidate or delete an unused token; requeue after a day. Kubernetes: `evaluateSATokens`."""
     meta = observed.secret.metadata
     if (
         observed.tracked_since is None

@@ -29,13 +29,16 @@ class Observed:
 
 
 def needs_claims(pod: Pod) -> bool:
-    """Whether the pod's containers are running or may still run."""
+    """Whether the pod's containers are running or may still run. Kubernetes: `isPodDone`."""
     is_scheduled = bool(pod.spec.node_name)
     return not pods.is_terminal(pod) and (is_scheduled or pod.metadata.deletion_timestamp is None)
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Drop stale reservations, deallocate unused devices, then remove the finalizer."""
+    """Drop stale reservations, deallocate unused devices, then remove the finalizer.
+
+    Kubernetes: `syncClaim`.
+    """
     claim = observed.claim
     status = observed.claim.status
     is_deleted = claim.metadata.deletion_timestamp is not None
@@ -61,7 +64,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         and not remaining
         and (is_deleted or observed.was_deallocated)
     ):
-        others = [each for each in claim.metadata.finalizers if each != well_known.DRA_FINALIZER]
+        others = [name for name in claim.metadata.finalizers if name != well_known.DRA_FINALIZER]
         yield Patch(claim, {"metadata": {"finalizers": others or None}})
     if observed.is_obsolete and not remaining and not is_deleted:
         yield Delete(claim)

@@ -47,7 +47,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Delete the pod if its eviction deadline has passed; otherwise requeue for that time."""
+    """Delete the pod if its eviction deadline has passed; otherwise requeue for that time.
+
+    Kubernetes: `maybeDeletePod`, `addConditionAndDeletePod`.
+    """
     pod = observed.pod
     evict_at = deadline(observed)
     if evict_at is None:
@@ -62,18 +65,24 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def deadline(observed: Observed) -> datetime | None:
-    """Return the pod's eviction deadline; None if it has none."""
+    """Return the pod's eviction deadline; None if it has none. Kubernetes: `podEvictionTime`."""
     if not observed.pod.spec.node_name or _is_finished_or_deleted(observed.pod):
         return None
     deadlines = [
-        evict_at
-        for claim in observed.claims
-        if claim.status.allocation is not None
-        for result in claim.status.allocation.devices.results
-        for taint in observed.taints.get((result.driver, result.pool, result.device), ())
-        if (evict_at := _tolerated_until(taint, result.tolerations, observed.now)) is not None
+        evict_at for claim in observed.claims for evict_at in _claim_deadlines(observed, claim)
     ]
     return min(deadlines, default=None)
+
+
+def _claim_deadlines(observed: Observed, claim: ResourceClaim) -> Iterator[datetime]:
+    """Yield when each taint on a claim's devices evicts. Kubernetes: `claimEvictionTime`."""
+    if claim.status.allocation is None:
+        return
+    for result in claim.status.allocation.devices.results:
+        for taint in observed.taints.get((result.driver, result.pool, result.device), ()):
+            evict_at = _tolerated_until(taint, result.tolerations, observed.now)
+            if evict_at is not None:
+                yield evict_at
 
 
 def no_execute_taints(
@@ -100,9 +109,9 @@ def devices_of(claim: ResourceClaim | None) -> Iterator[DeviceId]:
 def consumers_of(claim: ResourceClaim | None) -> Iterator[tuple[str, str]]:
     """Yield the pods that a ResourceClaim is reserved for."""
     if claim is not None:
-        for each in claim.status.reserved_for:
-            if (each.api_group, each.resource) == ("", Pod.resource.plural):
-                yield claim.metadata.namespace, each.name
+        for consumer in claim.status.reserved_for:
+            if (consumer.api_group, consumer.resource) == ("", Pod.resource.plural):
+                yield claim.metadata.namespace, consumer.name
 
 
 def is_marked(pod: Pod) -> bool:
@@ -114,12 +123,12 @@ def is_marked(pod: Pod) -> bool:
 def _tolerated_until(
     taint: DeviceTaint, tolerations: tuple[DeviceToleration, ...], now: datetime
 ) -> datetime | None:
-    """Return until when a taint is tolerated; the shortest toleration wins."""
+    """Return when the shortest matching toleration expires; None if any has no limit."""
     limits = [
         # without an effect, a toleration never expires
-        each.toleration_seconds if each.effect else None
-        for each in tolerations
-        if device_claims.tolerates(each, taint)
+        toleration.toleration_seconds if toleration.effect else None
+        for toleration in tolerations
+        if device_claims.tolerates(toleration, taint)
     ]
     finite = [limit for limit in limits if limit is not None]
     if len(finite) < len(limits):

@@ -34,7 +34,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Create missing ResourceClaims, record their names in the pod status, and reserve them."""
+    """Create missing ResourceClaims, record their names in the pod status, and reserve them.
+
+    Kubernetes: `syncPod`.
+    """
     pod = observed.pod
     if pod.metadata.deletion_timestamp is not None or pods.is_terminal(pod):
         return
@@ -48,7 +51,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         else:
             claim_names[entry.name] = generated.metadata.name
     if claim_names:
-        statuses = {each.name: tree_of(each) for each in pod.status.resource_claim_statuses}
+        statuses = {stored.name: tree_of(stored) for stored in pod.status.resource_claim_statuses}
         statuses |= {
             name: {"name": name, "resourceClaimName": claim} for name, claim in claim_names.items()
         }
@@ -62,13 +65,17 @@ def _is_resolved(observed: Observed, entry: PodResourceClaim) -> bool:
     """Whether the pod's status resolves this entry, and the ResourceClaim exists."""
     name = device_claims.claim_name(observed.pod, entry)
     claim = observed.claims.get(name or "")
+    # An empty name means that the status says that the entry needs no ResourceClaim.
     return name == "" or (
         claim is not None and device_claims.is_usable_by(claim, observed.pod, entry)
     )
 
 
 def _generated_claim(observed: Observed, entry: PodResourceClaim) -> ResourceClaim | None:
-    """Return a ResourceClaim that was generated but is not in the pod's status yet."""
+    """Return a ResourceClaim that was generated but is not in the pod's status yet.
+
+    Kubernetes: `findPodResourceClaim`.
+    """
     for claim in observed.claims.values():
         is_owned = device_claims.owner_uid(claim) == observed.pod.metadata.uid
         if is_owned and claim.metadata.annotations.get(POD_CLAIM_NAME) == entry.name:
@@ -77,6 +84,10 @@ def _generated_claim(observed: Observed, entry: PodResourceClaim) -> ResourceCla
 
 
 def _create(observed: Observed, entry: PodResourceClaim, name: str) -> Create | RecordEvent:
+    """Create a ResourceClaim from the template `name`, or report that the template is missing.
+
+    Kubernetes: `handleClaim`.
+    """
     pod = observed.pod
     template = observed.templates.get(name)
     text = f"PodResourceClaim {entry.name}"
@@ -111,7 +122,10 @@ def _name_prefix(pod: str, entry: str) -> str:
 
 
 def _reserve(observed: Observed) -> Iterator[Patch]:
-    """Reserve allocated ResourceClaims for a pod that bypassed the scheduler."""
+    """Reserve allocated ResourceClaims for a pod that bypassed the scheduler.
+
+    Kubernetes: `reserveFor`.
+    """
     pod = observed.pod
     for entry in pod.spec.resource_claims:
         claim = observed.claims.get(device_claims.claim_name(pod, entry) or "")

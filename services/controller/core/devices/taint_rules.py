@@ -1,5 +1,8 @@
 """The EvictionInProgress condition of a DeviceTaintRule.
 
+A DeviceTaintRule taints the DRA devices that it selects. Its condition counts the pods that are yet
+to be evicted. With the effect None it is a dry run, which counts the pods that would be evicted.
+
 Source: Kubernetes pkg/controller/devicetainteviction. Differs: a restart of the controller changes
 neither the result of a dry run nor the condition of a completed eviction.
 """
@@ -42,7 +45,7 @@ class Observed:
 
 def update_at(rule: DeviceTaintRule, now: datetime) -> datetime | None:
     """Return when the condition may be updated; None if it is final for this generation."""
-    old = _current(rule)
+    old = _current_condition(rule)
     if old is None or old.last_transition_time is None:
         return now
     return old.last_transition_time + PERIOD if rule.spec.taint.effect == "NoExecute" else None
@@ -50,26 +53,37 @@ def update_at(rule: DeviceTaintRule, now: datetime) -> datetime | None:
 
 def evicts(rule: DeviceTaintRule, pod: Pod, claim: ResourceClaim, now: datetime) -> bool:
     """Whether the rule, with the effect NoExecute, evicts a claim's pod now or later."""
-    devices = (each for each in eviction.devices_of(claim) if device_taints.selects(rule, each))
+    devices = (
+        device for device in eviction.devices_of(claim) if device_taints.selects(rule, device)
+    )
     taint = msgspec.structs.replace(rule.spec.taint, effect="NoExecute")
-    observed = eviction.Observed(pod, (claim,), dict.fromkeys(devices, (taint,)), False, now)
+    observed = eviction.Observed(
+        pod,
+        claims=(claim,),
+        taints=dict.fromkeys(devices, (taint,)),
+        is_eviction_pending=False,
+        now=now,
+    )
     return eviction.deadline(observed) is not None
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Write the condition if it differs. Its lastTransitionTime is that of any change."""
+    """Write the condition if it differs. Its lastTransitionTime is that of any change.
+
+    Kubernetes: `maybeUpdateRuleStatus`.
+    """
     rule = observed.rule
     now = observed.now
     reason, message = _describe(observed)
     if observed.evicted:
-        evicted = _count(observed.evicted, "pod", "pods")
+        evicted = _format_count(observed.evicted, "pod", "pods")
         message = f"{message} {evicted} evicted since starting the controller.".lstrip()
-    old = _current(rule)
-    if old is not None and (
-        (old.reason, old.message) == (reason, message)
-        or (old.reason, reason) == ("Completed", "NotStarted")
-    ):
-        return
+    old = _current_condition(rule)
+    if old is not None:
+        if (old.reason, old.message) == (reason, message):
+            return
+        if old.reason == "Completed" and reason == "NotStarted":
+            return  # a restart has only reset the count of evicted pods
     new = conditions.put(
         map(tree_of, rule.status.conditions),
         CONDITION,
@@ -86,27 +100,29 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _describe(observed: Observed) -> tuple[str, str]:
-    """Return the condition's reason and message."""
+    """Return the condition's reason and message. Kubernetes: `countPendingPods`."""
     rule = observed.rule
     pending = {
         (pod.metadata.namespace, pod.metadata.name)
         for pod, claim in observed.users
         if evicts(rule, pod, claim, observed.now)
     }
-    where = _count(len({each for each, _ in pending}), "namespace", "different namespaces")
+    where = _format_count(
+        len({namespace for namespace, _ in pending}), "namespace", "different namespaces"
+    )
     match rule.spec.taint.effect:
         case "NoExecute" if pending:
-            pods = _count(len(pending), "pod needs", "pods need")
+            pods = _format_count(len(pending), "pod needs", "pods need")
             return "PodsPendingEviction", f"{pods} to be evicted in {where}."
         case "NoExecute":
-            return "Completed" if observed.evicted else "NotStarted", ""
+            return ("Completed" if observed.evicted else "NotStarted"), ""
         case "None":
-            devices = (each for claim in observed.claims for each in eviction.devices_of(claim))
-            allocated = sum(device_taints.selects(rule, each) for each in devices)
+            devices = (device for claim in observed.claims for device in eviction.devices_of(claim))
+            allocated = sum(device_taints.selects(rule, device) for device in devices)
             return "NoEffect", (
-                f"{_count(observed.published, 'published device', 'published devices')} selected. "
-                f"{_count(allocated, 'allocated device', 'allocated devices')} selected. "
-                f"{_count(len(pending), 'pod', 'pods')} would be evicted in {where} if the effect "
+                f"{_format_count(observed.published, 'published device', 'published devices')} selected. "
+                f"{_format_count(allocated, 'allocated device', 'allocated devices')} selected. "
+                f"{_format_count(len(pending), 'pod', 'pods')} would be evicted in {where} if the effect "
                 "was NoExecute. This information will not be updated again. "
                 "Recreate the DeviceTaintRule to trigger an update."
             )
@@ -114,13 +130,18 @@ def _describe(observed: Observed) -> tuple[str, str]:
             return "OtherEffect", "Eviction only happens for the NoExecute effect."
 
 
-def _current(rule: DeviceTaintRule) -> Condition | None:
+def _current_condition(rule: DeviceTaintRule) -> Condition | None:
     """Return the condition, unless it is of an earlier generation."""
     wanted = (CONDITION, rule.metadata.generation)
     return next(
-        (x for x in rule.status.conditions if (x.type, x.observed_generation) == wanted), None
+        (
+            condition
+            for condition in rule.status.conditions
+            if (condition.type, condition.observed_generation) == wanted
+        ),
+        None,
     )
 
 
-def _count(number: int, one: str, many: str) -> str:
-    return f"{number} {one if number == 1 else many}"
+def _format_count(number: int, singular: str, plural: str) -> str:
+    return f"{number} {singular if number == 1 else plural}"

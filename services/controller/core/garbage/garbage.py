@@ -43,15 +43,16 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Delete an item without live owners, or process its deletion finalizers."""
+    """Delete an item without live owners, or process its deletion finalizers.
+
+    Kubernetes: `attemptToDeleteItem`.
+    """
     meta = observed.item.metadata
     if meta.deletion_timestamp is not None:
         if ORPHAN in meta.finalizers:
             yield from _orphan_dependents(observed)
-        elif is_waiting(observed.item) and not any(
-            _blocks(dependent, meta.uid) for dependent in observed.dependents
-        ):
-            yield _without_finalizer(observed.item, FOREGROUND)
+        elif is_waiting(observed.item):
+            yield from _finish_foreground_deletion(observed)
         return
     refs = meta.owner_references
     if not refs:
@@ -63,7 +64,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     if Owner.SOLID in observed.owners:
         yield from _remove_stale_owners(observed)
     elif Owner.WAITING in observed.owners and observed.dependents:
-        if any(map(is_waiting, observed.dependents)) and any(r.block_owner_deletion for r in refs):
+        blocks_an_owner = any(ref.block_owner_deletion for ref in refs)
+        if blocks_an_owner and any(map(is_waiting, observed.dependents)):
             # break an ownership cycle, which would deadlock. The patch checks the version.
             yield _unblock(observed.item)
             yield Delete(observed.item, propagation="Foreground")
@@ -74,12 +76,29 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def is_waiting(item: Object) -> bool:
-    """Whether the item is in foreground deletion, waiting for its dependents."""
+    """Whether the item is in foreground deletion, waiting for its dependents.
+
+    Kubernetes: `isDeletingDependents`.
+    """
     meta = item.metadata
     return meta.deletion_timestamp is not None and FOREGROUND in meta.finalizers
 
 
+def _finish_foreground_deletion(observed: Observed) -> Iterator[Action]:
+    """Remove the foregroundDeletion finalizer once no dependent blocks the item.
+
+    Kubernetes: `processDeletingDependentsItem`.
+    """
+    uid = observed.item.metadata.uid
+    if not any(_blocks(dependent, uid) for dependent in observed.dependents):
+        yield _without_finalizer(observed.item, FOREGROUND)
+
+
 def _orphan_dependents(observed: Observed) -> Iterator[Action]:
+    """Remove the item from its dependents' owners, then its orphan finalizer.
+
+    Kubernetes: `attemptToOrphanWorker`, `orphanDependents`.
+    """
     uid = observed.item.metadata.uid
     for dependent in observed.dependents:
         remaining = [ref for ref in dependent.metadata.owner_references if ref.uid != uid]
@@ -98,6 +117,10 @@ def _remove_stale_owners(observed: Observed) -> Iterator[Action]:
 
 
 def _unblock(item: Object) -> Patch:
+    """Return the patch with which the item no longer blocks its owners' deletion.
+
+    Kubernetes: `unblockOwnerReferencesJSONMergePatch`.
+    """
     refs = [{**tree_of(ref), "blockOwnerDeletion": False} for ref in item.metadata.owner_references]
     return Patch(item, {"metadata": {"ownerReferences": refs}})
 

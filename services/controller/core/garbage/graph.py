@@ -9,7 +9,10 @@ Uid = str
 
 
 class Graph:
-    """All objects by uid, and the dependents of each uid, even if that owner does not exist."""
+    """All objects by uid, and the dependents of each uid, even if that owner does not exist.
+
+    Kubernetes: `GraphBuilder`.
+    """
 
     def __init__(self) -> None:
         self._items: dict[Uid, Object] = {}
@@ -27,14 +30,18 @@ class Graph:
         return tuple(uid for uid, item in self._items.items() if _is_relevant(item))
 
     def change(self, old: Object | None, new: Object | None) -> list[Uid]:
-        """Apply one watch event; return the uids to enqueue."""
+        """Apply one watch event; return the uids to enqueue. Kubernetes: `processGraphChanges`."""
         if old is not None:
             self._remove(old)
         if new is not None:
             self._put(new)
-        return list(dict.fromkeys(self._affected(old, new)))
+        return list(dict.fromkeys(self._affected_uids(old, new)))
 
-    def _affected(self, old: Object | None, new: Object | None) -> Iterator[Uid]:
+    def _affected_uids(self, old: Object | None, new: Object | None) -> Iterator[Uid]:
+        """Yield the objects whose garbage collection a change may advance.
+
+        Kubernetes: `processTransitions`, `addUnblockedOwnersToDeleteQueue`.
+        """
         if new is None:
             if old is not None:
                 yield from self._dependents.get(old.metadata.uid, ())
@@ -50,6 +57,7 @@ class Graph:
             yield from self._waiting_owners(old)
 
     def _waiting_owners(self, item: Object) -> Iterator[Uid]:
+        """Yield the item's owners that are in foreground deletion."""
         for ref in item.metadata.owner_references:
             owner = self._items.get(ref.uid)
             if owner is not None and is_waiting(owner):
@@ -81,10 +89,10 @@ def _is_relevant(item: Object) -> bool:
 
 def _is_unchanged(old: Object, new: Object) -> bool:
     """Whether nothing changed that garbage collection depends on."""
-    a = old.metadata
-    b = new.metadata
+    before = old.metadata
+    after = new.metadata
     return (
-        a.owner_references == b.owner_references
-        and a.finalizers == b.finalizers
-        and (a.deletion_timestamp is None) == (b.deletion_timestamp is None)
+        before.owner_references == after.owner_references
+        and before.finalizers == after.finalizers
+        and (before.deletion_timestamp is None) == (after.deletion_timestamp is None)
     )

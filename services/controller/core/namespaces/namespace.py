@@ -53,22 +53,21 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Delete the remaining content, pods first; report what is stuck; finalize when empty."""
+    """Delete the remaining content, pods first; report what is stuck; finalize when empty.
+
+    Kubernetes: `namespacedResourcesDeleter.Delete`, `deleteAllContent`.
+    """
     namespace = observed.namespace
     if namespace.metadata.deletion_timestamp is None or FINALIZER not in namespace.spec.finalizers:
         return
     if not observed.contents and not observed.failures and not observed.undiscovered:
         if namespace.metadata.finalizers or len(namespace.spec.finalizers) > 1:
-            # it stays, and must not go on blaming its content
+            # Other finalizers keep the namespace, so clear the conditions that report content.
             yield from _write_status(namespace, _conditions(observed, {}, timedelta()))
         yield Finalize(namespace)
         return
-    current = {
-        resource: remaining
-        for resource, remaining in observed.contents.items()
-        if _is_pods(resource)
-    }
-    current = current or dict(observed.contents)
+    pods = {resource: left for resource, left in observed.contents.items() if _is_pods(resource)}
+    current = pods or dict(observed.contents)  # the other resources wait until the pods are gone
     to_delete = tuple(
         sorted(
             (resource for resource in current if not current[resource].is_terminating), key=_order
@@ -106,7 +105,10 @@ def _write_status(
 
 
 def _estimate(observed: Observed, current: Mapping[Resource, RemainingObjects]) -> timedelta:
-    """Estimate how long the remaining deletions take; zero if they are overdue."""
+    """Estimate how long the remaining deletions take; zero if they are overdue.
+
+    Kubernetes: `estimateGracefulTermination`.
+    """
     assert observed.namespace.metadata.deletion_timestamp is not None
     waited = observed.now - observed.namespace.metadata.deletion_timestamp
     grace = timestamps.span(max((remaining.grace_s for remaining in current.values()), default=0))
@@ -122,7 +124,10 @@ def _estimate(observed: Observed, current: Mapping[Resource, RemainingObjects]) 
 def _conditions(
     observed: Observed, current: Mapping[Resource, RemainingObjects], estimate: timedelta
 ) -> list[NamespaceCondition]:
-    """Return the conditions with this controller's updated and all others unchanged."""
+    """Return the conditions with this controller's updated and all others unchanged.
+
+    Kubernetes: `ProcessContentTotals`, `updateConditions`.
+    """
     name = observed.namespace.metadata.name
     failures = [*observed.failures]
     if not estimate:
@@ -133,7 +138,9 @@ def _conditions(
             if remaining.is_terminating
         ]
     # as in Kubernetes, nothing is counted until the pods are gone
-    counted = {resource: each for resource, each in current.items() if not _is_pods(resource)}
+    counted = {
+        resource: remaining for resource, remaining in current.items() if not _is_pods(resource)
+    }
     counts = [
         f"{resource.plural}.{resource.group} has {remaining.count} resource instances"
         for resource, remaining in counted.items()
@@ -144,63 +151,80 @@ def _conditions(
     finalizer_counts = [
         f"{finalizer} in {count} resource instances" for finalizer, count in finalizers.items()
     ]
+    undiscovered = [
+        f"{version}: stale GroupVersion discovery: {version}" for version in observed.undiscovered
+    ]
     updated = (
-        _condition(
-            "NamespaceDeletionDiscoveryFailure",
-            *_DISCOVERED,
-            ("DiscoveryFailed", _UNDISCOVERED),
-            [f"{each}: stale GroupVersion discovery: {each}" for each in observed.undiscovered],
-        ),
-        _condition("NamespaceDeletionGroupVersionParsingFailure", *_PARSED),
-        _condition(
-            "NamespaceDeletionContentFailure",
-            *_DELETED,
-            ("ContentDeletionFailed", "Failed to delete all resource types, %d remaining: "),
-            failures,
-        ),
-        _condition(
-            "NamespaceContentRemaining",
-            *_REMOVED,
-            ("SomeResourcesRemain", "Some resources are remaining: "),
-            counts,
-        ),
-        _condition(
-            "NamespaceFinalizersRemaining",
-            *_NO_FINALIZERS,
-            ("SomeFinalizersRemain", "Some content in the namespace has finalizers remaining: "),
-            finalizer_counts,
-        ),
+        _DISCOVERY.condition(undiscovered),
+        _PARSING.condition(()),
+        _DELETION.condition(failures),
+        _CONTENT.condition(counts),
+        _FINALIZERS.condition(finalizer_counts),
     )
-    conditions = {finalizer.type: finalizer for finalizer in observed.namespace.status.conditions}
+    conditions = {condition.type: condition for condition in observed.namespace.status.conditions}
     for new in updated:
         conditions[new.type] = _with_transition_time(conditions.get(new.type), new, observed.now)
     return [*conditions.values()]
 
 
-_DISCOVERED = ("ResourcesDiscovered", "All resources successfully discovered")
-_UNDISCOVERED = (
-    "Discovery failed for some groups, %d failing: "
-    "unable to retrieve the complete list of server APIs: "
+@dataclass(frozen=True, slots=True)
+class _ConditionTexts:
+    """The reasons and messages of one condition type, which is True if there is a problem."""
+
+    type: str
+    ok_reason: str
+    ok_message: str
+    problem_reason: str = ""
+    problem_prefix: str = ""
+    """The text before the list of problems; `{count}` stands for their number."""
+
+    def condition(self, problems: Sequence[str]) -> NamespaceCondition:
+        if not problems:
+            return NamespaceCondition(
+                type=self.type, status="False", reason=self.ok_reason, message=self.ok_message
+            )
+        message = self.problem_prefix.format(count=len(problems)) + ", ".join(sorted(problems))
+        return NamespaceCondition(
+            type=self.type, status="True", reason=self.problem_reason, message=message
+        )
+
+
+_DISCOVERY = _ConditionTexts(
+    type="NamespaceDeletionDiscoveryFailure",
+    ok_reason="ResourcesDiscovered",
+    ok_message="All resources successfully discovered",
+    problem_reason="DiscoveryFailed",
+    problem_prefix=(
+        "Discovery failed for some groups, {count} failing: "
+        "unable to retrieve the complete list of server APIs: "
+    ),
 )
-_PARSED = ("ParsedGroupVersions", "All legacy kube types successfully parsed")
-_DELETED = ("ContentDeleted", "All content successfully deleted, may be waiting on finalization")
-_REMOVED = ("ContentRemoved", "All content successfully removed")
-_NO_FINALIZERS = ("ContentHasNoFinalizers", "All content-preserving finalizers finished")
-
-
-def _condition(
-    type_: str,
-    reason: str,
-    message: str,
-    failure: tuple[str, str] = ("", ""),
-    problems: Sequence[str] = (),
-) -> NamespaceCondition:
-    """Return a True condition that lists the problems in `problems`; False if there are none."""
-    if not problems:
-        return NamespaceCondition(type=type_, status="False", reason=reason, message=message)
-    reason, head = failure
-    message = head.replace("%d", str(len(problems))) + ", ".join(sorted(problems))
-    return NamespaceCondition(type=type_, status="True", reason=reason, message=message)
+_PARSING = _ConditionTexts(
+    type="NamespaceDeletionGroupVersionParsingFailure",
+    ok_reason="ParsedGroupVersions",
+    ok_message="All legacy kube types successfully parsed",
+)
+_DELETION = _ConditionTexts(
+    type="NamespaceDeletionContentFailure",
+    ok_reason="ContentDeleted",
+    ok_message="All content successfully deleted, may be waiting on finalization",
+    problem_reason="ContentDeletionFailed",
+    problem_prefix="Failed to delete all resource types, {count} remaining: ",
+)
+_CONTENT = _ConditionTexts(
+    type="NamespaceContentRemaining",
+    ok_reason="ContentRemoved",
+    ok_message="All content successfully removed",
+    problem_reason="SomeResourcesRemain",
+    problem_prefix="Some resources are remaining: ",
+)
+_FINALIZERS = _ConditionTexts(
+    type="NamespaceFinalizersRemaining",
+    ok_reason="ContentHasNoFinalizers",
+    ok_message="All content-preserving finalizers finished",
+    problem_reason="SomeFinalizersRemain",
+    problem_prefix="Some content in the namespace has finalizers remaining: ",
+)
 
 
 def _with_transition_time(
@@ -222,7 +246,10 @@ def summarize(resource: Resource, remaining: list[Json]) -> RemainingObjects:
 
 
 def _grace_s(tree: Json) -> int:
-    """Return a pod's termination grace period; 0 if it has already terminated."""
+    """Return a pod's termination grace period; 0 if it has already terminated.
+
+    Kubernetes: `estimateGracefulTerminationForPods`.
+    """
     if tree.get("status", {}).get("phase") in ("Succeeded", "Failed"):
         return 0
     return int(tree.get("spec", {}).get("terminationGracePeriodSeconds") or 0)

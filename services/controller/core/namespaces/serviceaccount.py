@@ -13,8 +13,10 @@ from ..actions import Action, Create, RecheckAt
 
 DEFAULT = "default"
 ROOT_CA_TIMEOUT = timedelta(seconds=2)
-"""How long to wait for kube-root-ca.crt before creating the ServiceAccount anyway: a webhook may
-block the ConfigMap forever.
+"""How long to wait for kube-root-ca.crt before creating the ServiceAccount anyway.
+
+Pods are admitted once the ServiceAccount exists, and they mount that ConfigMap, so it should come
+first. But a webhook may block it forever.
 """
 
 
@@ -25,14 +27,15 @@ class Observed:
     namespace: Namespace
     account: ServiceAccount | None
     has_root_ca: bool
-    """Whether the ConfigMap that pods mount exists; pods are admitted once the
-    ServiceAccount does.
-    """
+    """Whether the ConfigMap kube-root-ca.crt exists, or is not expected."""
     now: datetime
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Create the default ServiceAccount if it is missing."""
+    """Create the default ServiceAccount if it is missing.
+
+    Kubernetes: `ServiceAccountsController.syncNamespace`.
+    """
     meta = observed.namespace.metadata
     if meta.deletion_timestamp is not None or observed.account is not None:
         return

@@ -17,7 +17,17 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
-from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, RecordEvent, WriteEvents
+from ..actions import (
+    Action,
+    Batch,
+    Create,
+    Delete,
+    Patch,
+    RecheckAt,
+    RecordEvent,
+    pod_create_events,
+    pod_delete_events,
+)
 from ..ownership import claim
 from . import daemonset_rollout, history
 from .daemonset_nodes import Fit, NodeRequirements, PodFactory, generation_of, target_node
@@ -48,7 +58,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Take one step towards a pod of the current template on every eligible node."""
+    """Take one step towards a pod of the current template on every eligible node.
+
+    Kubernetes: `syncDaemonSet`, `updateDaemonSet`.
+    """
     owner = observed.owner
     if owner.metadata.deletion_timestamp is not None:
         return
@@ -59,52 +72,70 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         return
     revisions = yield from claim(owner, selector, observed.revisions)
     owned = yield from claim(owner, selector, observed.pods)
-    same: list[ControllerRevision] = []
+    matching: list[ControllerRevision] = []
     old: list[ControllerRevision] = []
     for revision in history.in_order(revisions):
-        is_same = history.template_of(revision) == owner.spec.template
-        (same if is_same else old).append(revision)
-    revision_hash = yield from _current_revision(observed, same, history.next_number(old), owned)
+        if history.template_of(revision) == owner.spec.template:
+            matching.append(revision)
+        else:
+            old.append(revision)
+    revision_hash = yield from _sync_current_revision(
+        observed, matching, history.next_number(old), owned
+    )
     if revision_hash is None:
         return
-    daemons = _by_node(observed, revision_hash, owned)
+    daemons = _group_by_node(observed, revision_hash, owned)
     yield from write_status(daemons)
-    step = yield from _sync_nodes(observed, daemons)
+    step = yield from _plan_nodes(observed, daemons)
     if not (step.deleted or step.created):
         step = daemonset_rollout.next_step(daemons)
     yield from _step_actions(daemons, step)
     yield from _truncate_history(old, owner.spec.revision_history_limit, owned)
 
 
-def _current_revision(
-    observed: Observed, same: Sequence[ControllerRevision], number: int, owned: Sequence[Pod]
+def _sync_current_revision(
+    observed: Observed, matching: Sequence[ControllerRevision], number: int, owned: Sequence[Pod]
 ) -> Generator[Action, None, str | None]:
     """Find or create the template's ControllerRevision, and give it the highest revision number.
 
-    Return its hash; None on a name collision.
+    `matching` are the revisions with the current template, oldest first. Return the hash of the
+    current revision; None on a name collision.
+
+    Kubernetes: `constructHistory`.
     """
     owner = observed.owner
-    if not same:
+    if not matching:
         if observed.colliding_revision is not None:
             count = (owner.status.collision_count or 0) + 1
             yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
             return None
         yield history.create_revision(owner, number)
         return history.hash_of(owner)
-    *duplicates, current = same
+    *duplicates, current = matching
     revision_hash = _hash_of(current)
     if current.revision < number:
         yield Patch(current, {"revision": number})
-    for duplicate in duplicates:
-        for pod in owned:
-            if pod.metadata.labels.get(history.POD_HASH) == _hash_of(duplicate):
-                labels = {history.POD_HASH: revision_hash}
-                yield Patch(pod, {"metadata": {"labels": labels}}, is_versioned=False)
-        yield Delete(duplicate)
+    yield from _delete_duplicate_revisions(duplicates, revision_hash, owned)
     return revision_hash
 
 
-def _by_node(observed: Observed, revision_hash: str, owned: Iterable[Pod]) -> Daemons:
+def _delete_duplicate_revisions(
+    duplicates: Sequence[ControllerRevision], kept_hash: str, owned: Sequence[Pod]
+) -> Iterator[Action]:
+    """Relabel the pods of each duplicate, then delete it. Kubernetes: `dedupCurHistories`."""
+    for duplicate in duplicates:
+        for pod in owned:
+            if pod.metadata.labels.get(history.POD_HASH) == _hash_of(duplicate):
+                labels = {history.POD_HASH: kept_hash}
+                yield Patch(pod, {"metadata": {"labels": labels}}, is_versioned=False)
+        yield Delete(duplicate)
+
+
+def _group_by_node(observed: Observed, revision_hash: str, owned: Iterable[Pod]) -> Daemons:
+    """Group the pods by node, and find which nodes are eligible.
+
+    Kubernetes: `getNodesToDaemonPods`.
+    """
     requirements = NodeRequirements(observed.owner)
     fits = {node.metadata.name: requirements.of(node) for node in observed.nodes}
     by_node: dict[str, list[Pod]] = {}
@@ -118,7 +149,10 @@ def _by_node(observed: Observed, revision_hash: str, owned: Iterable[Pod]) -> Da
 
 
 def write_status(daemons: Daemons) -> Iterator[Action]:
-    """Update the DaemonSet's status."""
+    """Update the DaemonSet's status, in which each node counts by its oldest pod.
+
+    Kubernetes: `updateDaemonSetStatus`, `storeDaemonSetStatus`.
+    """
     owner = daemons.owner
     status = daemons.owner.status
     eligible = {name for name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE}
@@ -129,20 +163,17 @@ def write_status(daemons: Daemons) -> Iterator[Action]:
         if (when := pods.available_at(pod, owner.spec.min_ready_seconds)) is not None
     ]
     available = sum(when <= daemons.now for when in available_times)
-    counts = {
+    misscheduled = sum(name in daemons.fits and name not in eligible for name in daemons.pods)
+    if auto_rollback.is_rejected(status.conditions):
+        updated = 0  # no pod will get the spec's template
+    else:
+        updated = sum(map(daemons.is_current, oldest))
+    counts = {  # field: (stored value, new value)
         "currentNumberScheduled": (status.current_number_scheduled, len(oldest)),
-        "numberMisscheduled": (
-            status.number_misscheduled,
-            sum(name in daemons.fits and name not in eligible for name in daemons.pods),
-        ),
+        "numberMisscheduled": (status.number_misscheduled, misscheduled),
         "desiredNumberScheduled": (status.desired_number_scheduled, len(eligible)),
         "numberReady": (status.number_ready, len(available_times)),
-        "updatedNumberScheduled": (
-            status.updated_number_scheduled,
-            0
-            if auto_rollback.is_rejected(status.conditions)
-            else sum(map(daemons.is_current, oldest)),
-        ),
+        "updatedNumberScheduled": (status.updated_number_scheduled, updated),
         "numberAvailable": (status.number_available, available),
         "numberUnavailable": (status.number_unavailable, len(eligible) - available),
         "observedGeneration": (status.observed_generation, owner.metadata.generation),
@@ -166,11 +197,14 @@ def _recheck_availability(daemons: Daemons) -> Iterator[Action]:
         yield RecheckAt(min(pending))
 
 
-def _sync_nodes(observed: Observed, daemons: Daemons) -> Generator[Action, None, Step]:
-    """Return the pods to create and to delete so that each node has the right pods."""
+def _plan_nodes(observed: Observed, daemons: Daemons) -> Generator[Action, None, Step]:
+    """Return the pods to create and to delete so that each node has the right pods.
+
+    Kubernetes: `manage`, `podsShouldBeOnNode`.
+    """
     deleted: list[Pod] = []
     created: list[str] = []
-    allows_surge = daemonset_rollout.max_surge(daemons.owner, 1) > 0
+    allows_surge = daemonset_rollout.max_surge(daemons.owner, desired=1) > 0
     for name, fit in daemons.fits.items():
         on_node = daemons.pods.get(name, ())
         undeleted = [pod for pod in on_node if pod.metadata.deletion_timestamp is None]
@@ -180,13 +214,20 @@ def _sync_nodes(observed: Observed, daemons: Daemons) -> Generator[Action, None,
         terminated = [pod for pod in undeleted if pods.is_terminal(pod)]
         deleted += yield from _replaceable_pods(observed, name, terminated)
         running = [pod for pod in undeleted if not pods.is_terminal(pod)]
-        if fit is Fit.ELIGIBLE and not (running if allows_surge and not terminated else on_node):
+        # With maxSurge, a new pod need not wait for one that is being deleted.
+        blocking_pods = running if allows_surge and not terminated else on_node
+        if fit is Fit.ELIGIBLE and not blocking_pods:
             created.append(name)
         deleted += _surplus_pods(daemons, running) if allows_surge else running[1:]
-    for name, on_node in daemons.pods.items():
-        if name not in daemons.fits:  # delete unscheduled pods whose target node does not exist
-            deleted += [pod for pod in on_node if not pod.spec.node_name]
+    deleted += _unscheduled_pods_without_node(daemons)
     return Step(deleted, created)
+
+
+def _unscheduled_pods_without_node(daemons: Daemons) -> Iterator[Pod]:
+    """Yield the pods that wait for a missing node. Kubernetes: `getUnscheduledPodsWithoutNode`."""
+    for name, on_node in daemons.pods.items():
+        if name not in daemons.fits:
+            yield from (pod for pod in on_node if not pod.spec.node_name)
 
 
 def _replaceable_pods(
@@ -210,9 +251,7 @@ def _replaceable_pods(
 
 
 def _surplus_pods(daemons: Daemons, running: Sequence[Pod]) -> Iterator[Pod]:
-    """Yield a node's surplus pods with maxSurge: duplicates, and the old pod once it is not
-    needed.
-    """
+    """Yield a node's surplus pods with maxSurge: duplicates, and an old pod that is replaced."""
     new = [pod for pod in running if daemons.is_current(pod)]
     old = [pod for pod in running if not daemons.is_current(pod)]
     yield from new[1:]
@@ -222,25 +261,16 @@ def _surplus_pods(daemons: Daemons, running: Sequence[Pod]) -> Iterator[Pod]:
 
 
 def _step_actions(daemons: Daemons, step: Step) -> Iterator[Action]:
-    """Delete, then create, so that a rejected create does not block the deletes."""
+    """Delete, then create, so that a rejected create does not block the deletes.
+
+    Kubernetes: `syncNodes`.
+    """
     owner = daemons.owner
     if step.deleted:
-        events = WriteEvents(
-            owner,
-            "SuccessfulDelete",
-            "Deleted pod: {name}",
-            "FailedDelete",
-            "Error deleting: {error}",
-        )
+        events = pod_delete_events(owner)
         yield Batch(tuple(Delete(pod, events=events) for pod in step.deleted[:BURST]))
     if step.created:
-        events = WriteEvents(
-            owner,
-            "SuccessfulCreate",
-            "Created pod: {name}",
-            "FailedCreate",
-            "Error creating: {error}",
-        )
+        events = pod_create_events(owner)
         factory = PodFactory(owner, daemons.revision_hash)
         nodes = step.created[:BURST]
         yield Batch(tuple(Create(Pod, factory.pod(node), events) for node in nodes))
@@ -249,7 +279,10 @@ def _step_actions(daemons: Daemons, step: Step) -> Iterator[Action]:
 def _truncate_history(
     old: Sequence[ControllerRevision], limit: int | None, owned: Iterable[Pod]
 ) -> Iterator[Action]:
-    """Delete the oldest unused ControllerRevisions beyond revisionHistoryLimit."""
+    """Delete the oldest unused ControllerRevisions beyond revisionHistoryLimit.
+
+    Kubernetes: `cleanupHistory`.
+    """
     if limit is None or len(old) <= limit:
         return
     in_use = {pod.metadata.labels.get(history.POD_HASH) for pod in owned}

@@ -50,22 +50,25 @@ class Failures:
             self._nodes.clear()
         due: dict[str, datetime] = {}
         for pod in failed:
-            due[pod.metadata.uid] = self._due(target_node(pod) or "", pod.metadata.uid, now)
+            due[pod.metadata.uid] = self._schedule_replacement(
+                target_node(pod) or "", pod.metadata.uid, now
+            )
         self._prune(due, now)
         return due
 
-    def _due(self, name: str, uid: str, now: datetime) -> datetime:
-        node = self._nodes.get(name)
-        if node is None:
-            node = self._nodes[name] = _NodeBackoff(now)
-        elif uid not in node.due:
-            node.last = max(now, node.last + node.delay)
-            node.delay = min(2 * node.delay, MAXIMUM)
-        return node.due.setdefault(uid, node.last)
+    def _schedule_replacement(self, node_name: str, uid: str, now: datetime) -> datetime:
+        """Return when a failed pod may be replaced; each further failure doubles the delay."""
+        backoff = self._nodes.get(node_name)
+        if backoff is None:
+            backoff = self._nodes[node_name] = _NodeBackoff(now)
+        elif uid not in backoff.due:
+            backoff.last = max(now, backoff.last + backoff.delay)
+            backoff.delay = min(2 * backoff.delay, MAXIMUM)
+        return backoff.due.setdefault(uid, backoff.last)
 
     def _prune(self, due: Mapping[str, datetime], now: datetime) -> None:
         """Drop deleted pods, and nodes without a recent failure."""
-        for name, node in [*self._nodes.items()]:
-            node.due = {uid: when for uid, when in node.due.items() if uid in due}
-            if not node.due and now - node.last > 2 * MAXIMUM:
+        for name, backoff in [*self._nodes.items()]:
+            backoff.due = {uid: when for uid, when in backoff.due.items() if uid in due}
+            if not backoff.due and now - backoff.last > 2 * MAXIMUM:
                 del self._nodes[name]

@@ -22,7 +22,7 @@ GENERATION = "deprecated.daemonset.template.generation"
 POD_GENERATION = "pod-template-generation"
 """Pod label: the template generation that the pod was created from."""
 
-_NAME = "metadata.name"
+_NODE_NAME_FIELD = "metadata.name"
 _NO_EXECUTE_TAINTS = (well_known.NOT_READY, well_known.UNREACHABLE)
 _NO_SCHEDULE_TAINTS = (
     well_known.DISK_PRESSURE,
@@ -51,7 +51,10 @@ class NodeRequirements:
         self._tolerations = tolerations(self._spec)
 
     def of(self, node: Node) -> Fit:
-        """Return whether the node should, may or must not run a pod."""
+        """Return whether the node should, may or must not run a pod.
+
+        Kubernetes: `NodeShouldRunDaemonPod`.
+        """
         name = node.metadata.name
         if self._spec.node_name not in ("", name):
             return Fit.EXCLUDED
@@ -59,14 +62,19 @@ class NodeRequirements:
             return Fit.EXCLUDED
         if not node.spec.taints:
             return Fit.ELIGIBLE
-        untolerated = {t.effect for t in node.spec.taints if not tolerates(self._tolerations, t)}
+        untolerated = {
+            taint.effect for taint in node.spec.taints if not tolerates(self._tolerations, taint)
+        }
         if "NoExecute" in untolerated:
             return Fit.EXCLUDED
         return Fit.KEEP_EXISTING if "NoSchedule" in untolerated else Fit.ELIGIBLE
 
 
 def tolerations(spec: PodSpec) -> tuple[Toleration, ...]:
-    """Return the template's tolerations, and those that every pod of a DaemonSet has."""
+    """Return the template's tolerations, and those that every pod of a DaemonSet has.
+
+    Kubernetes: `AddOrUpdateDaemonPodTolerations`.
+    """
     added = [(key, "NoExecute") for key in _NO_EXECUTE_TAINTS]
     added += [(key, "NoSchedule") for key in _NO_SCHEDULE_TAINTS]
     if spec.host_network:
@@ -75,13 +83,13 @@ def tolerations(spec: PodSpec) -> tuple[Toleration, ...]:
     from_template = [
         toleration
         for toleration in spec.tolerations
-        if not any(_is_same(toleration, t) for t in defaults)
+        if not any(_is_same(toleration, default) for default in defaults)
     ]
     return (*from_template, *defaults)
 
 
 class PodFactory:
-    """Builds the pods of one template."""
+    """Builds the pods of one template. Kubernetes: `CreatePodTemplate`."""
 
     def __init__(self, owner: DaemonSet, revision_hash: str) -> None:
         """`revision_hash` is the controller-revision-hash of the pods."""
@@ -104,29 +112,38 @@ class PodFactory:
         ]
 
     def pod(self, node: str) -> Json:
-        """Return a pod that is pinned to this node by node affinity."""
+        """Return a pod that is pinned to this node by node affinity.
+
+        Kubernetes: `ReplaceDaemonSetPodNodeNameNodeAffinity`.
+        """
         affinity: Json = self._spec.get("affinity") or {}
         node_affinity: Json = affinity.get("nodeAffinity") or {}
-        term = {"matchFields": [{"key": _NAME, "operator": "In", "values": [node]}]}
+        term = {"matchFields": [{"key": _NODE_NAME_FIELD, "operator": "In", "values": [node]}]}
         required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}
         affinity = {**affinity, "nodeAffinity": {**node_affinity, **required}}
         return {"metadata": self._meta, "spec": {**self._spec, "affinity": affinity}}
 
 
 def generation_of(owner: DaemonSet) -> str | None:
-    """Return the template generation; None if the annotation is missing or invalid."""
+    """Return the template generation; None if the annotation is missing or invalid.
+
+    Kubernetes: `GetTemplateGeneration`.
+    """
     text = owner.metadata.annotations.get(GENERATION, "")
     return str(int(text)) if text.removeprefix("-").isdecimal() else None
 
 
 def target_node(pod: Pod) -> str | None:
-    """Return the node that a pod is bound or pinned to; None if there is none."""
+    """Return the node that a pod is bound or pinned to; None if there is none.
+
+    Kubernetes: `GetTargetNodeName`.
+    """
     if pod.spec.node_name:
         return pod.spec.node_name
-    for term in _required(pod.spec) or ():
+    for term in _required_affinity_terms(pod.spec) or ():
         for requirement in term.match_fields:
             if (
-                requirement.key == _NAME
+                requirement.key == _NODE_NAME_FIELD
                 and requirement.operator == "In"
                 and len(requirement.values) == 1
             ):
@@ -134,7 +151,7 @@ def target_node(pod: Pod) -> str | None:
     return None
 
 
-def _required(spec: PodSpec) -> tuple[NodeSelectorTerm, ...] | None:
+def _required_affinity_terms(spec: PodSpec) -> tuple[NodeSelectorTerm, ...] | None:
     node_affinity = spec.affinity and spec.affinity.node_affinity
     required = node_affinity and node_affinity.required_during_scheduling_ignored_during_execution
     return required.node_selector_terms if required else None

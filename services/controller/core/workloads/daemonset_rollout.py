@@ -40,7 +40,7 @@ class Daemons:
         return sum(fit is Fit.ELIGIBLE for fit in self.fits.values())
 
     def is_current(self, pod: Pod) -> bool:
-        """Whether a pod was created from the current template."""
+        """Whether a pod was created from the current template. Kubernetes: `IsPodUpdated`."""
         labels = pod.metadata.labels
         return labels.get(POD_HASH) == self.revision_hash or (
             self.generation is not None and labels.get(POD_GENERATION) == self.generation
@@ -62,7 +62,7 @@ class Step:
 
 
 def max_surge(owner: DaemonSet, desired: int) -> int:
-    """Resolve maxSurge to a number of nodes."""
+    """Resolve maxSurge to a number of nodes. Kubernetes: `SurgeCount`."""
     rolling = owner.spec.update_strategy.rolling_update
     if not is_rolling(owner) or rolling is None or rolling.max_surge is None:
         return 0
@@ -70,13 +70,18 @@ def max_surge(owner: DaemonSet, desired: int) -> int:
 
 
 def max_unavailable(owner: DaemonSet, desired: int) -> int:
-    """Resolve maxUnavailable to a number of nodes; 1 if it and maxSurge are both 0."""
+    """Resolve maxUnavailable to a number of nodes; 1 if it and maxSurge are both 0.
+
+    Kubernetes: `UnavailableCount`, `updatedDesiredNodeCounts`.
+    """
     rolling = owner.spec.update_strategy.rolling_update
     configured = (
         1 if rolling is None or rolling.max_unavailable is None else rolling.max_unavailable
     )
     allowed = intstr.scaled(configured, desired, round_up=True)
-    return allowed or int(max_surge(owner, desired) == 0)
+    if allowed == 0 and max_surge(owner, desired) == 0:
+        return 1
+    return allowed
 
 
 def is_rolling(owner: DaemonSet) -> bool:
@@ -85,14 +90,17 @@ def is_rolling(owner: DaemonSet) -> bool:
 
 
 def next_step(daemons: Daemons) -> Step:
-    """Return the next step of the rolling update, within the strategy's limits."""
+    """Return the next step of the rolling update, within the strategy's limits.
+
+    Kubernetes: `rollingUpdate`.
+    """
     if not is_rolling(daemons.owner):
         return Step()
     surge = max_surge(daemons.owner, daemons.desired)
-    return _surge(daemons, surge) if surge else _delete_old(daemons)
+    return _step_with_surge(daemons, surge) if surge else _step_without_surge(daemons)
 
 
-def _delete_old(daemons: Daemons) -> Step:
+def _step_without_surge(daemons: Daemons) -> Step:
     """Delete all unavailable old pods, and available ones up to maxUnavailable."""
     unavailable = 0
     unavailable_old = []
@@ -110,18 +118,19 @@ def _delete_old(daemons: Daemons) -> Step:
     return Step(deleted=[*unavailable_old, *available_old[: max(0, spare)]])
 
 
-def _surge(daemons: Daemons, surge: int) -> Step:
+def _step_with_surge(daemons: Daemons, surge_left: int) -> Step:
     """Create new pods beside old ones, and delete old ones whose successor is available."""
     available = 0
     deleted = []
-    misscheduled = []
-    created = []
-    candidates = []
+    misscheduled = []  # available old pods on nodes that are no longer eligible
+    created = []  # nodes whose old pod is unavailable, which get a new pod regardless of maxSurge
+    candidates = []  # nodes whose old pod is available, which get a new pod within maxSurge
     for name, new, old in _by_node(daemons):
         if len(new) > 1 or len(old) > 1:
-            surge -= 1
+            surge_left -= 1
             continue
-        available += any(map(daemons.is_available, old or new))
+        if any(map(daemons.is_available, old or new)):
+            available += 1
         if not old:
             continue
         is_eligible = daemons.fits.get(name) is Fit.ELIGIBLE
@@ -129,7 +138,7 @@ def _surge(daemons: Daemons, surge: int) -> Step:
             if daemons.is_available(new[0]):
                 deleted.append(old[0])
             else:
-                surge -= 1
+                surge_left -= 1
         elif daemons.is_available(old[0]):
             if is_eligible:
                 candidates.append(name)
@@ -140,19 +149,28 @@ def _surge(daemons: Daemons, surge: int) -> Step:
         else:
             deleted.append(old[0])
     spare = max(0, available - daemons.desired)
-    return Step([*deleted, *misscheduled[:spare]], [*created, *candidates[: max(0, surge)]])
+    return Step(
+        deleted=[*deleted, *misscheduled[:spare]],
+        created=[*created, *candidates[: max(0, surge_left)]],
+    )
 
 
 def _by_node(daemons: Daemons) -> Iterator[tuple[str, list[Pod], list[Pod]]]:
     """Yield each node that has or should have a pod, with its new and old pods.
 
     Pods that are being deleted are left out.
+
+    Kubernetes: `findUpdatedPodsOnNode`.
     """
     eligible = (name for name, fit in daemons.fits.items() if fit is Fit.ELIGIBLE)
     for name in dict.fromkeys((*daemons.pods, *eligible)):
         new: list[Pod] = []
         old: list[Pod] = []
         for pod in daemons.pods.get(name, ()):
-            if pod.metadata.deletion_timestamp is None:
-                (new if daemons.is_current(pod) else old).append(pod)
+            if pod.metadata.deletion_timestamp is not None:
+                continue
+            if daemons.is_current(pod):
+                new.append(pod)
+            else:
+                old.append(pod)
         yield name, new, old

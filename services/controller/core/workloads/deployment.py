@@ -26,12 +26,6 @@ from ..ownership import claim, controller_reference
 from . import progress, revisions, rollout
 from .templates import equal_ignoring_hash, template_hash, with_hash_label, without_hash
 
-UNLIMITED = 2**31 - 1
-"""The "no limit" value of `revisionHistoryLimit` and `progressDeadlineSeconds`.
-
-Source: MaxInt32.
-"""
-
 NAME_CHARACTERS_MAX = 253
 
 
@@ -65,13 +59,17 @@ class Sets:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Take one rollout step, and update the status."""
+    """Take one rollout step, and update the status.
+
+    Kubernetes: `syncDeployment`, `getReplicaSetsForDeployment`.
+    """
     deployment = observed.owner
     if _selects_everything(deployment.spec.selector):
         return
     owned = yield from claim(deployment, deployment.spec.selector, observed.sets)
     sets = split_sets(deployment, owned)
-    if (yield from _sync_new(deployment, sets)):
+    has_patched_new = yield from _sync_new(deployment, sets)
+    if has_patched_new:
         return  # the write triggers another reconcile with the updated ReplicaSet
     update = None
     if sets.new is not None and not progress.has_progressing_condition(deployment):
@@ -87,30 +85,35 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         if observed.colliding_set is not None:
             yield progress.collision_patch(deployment)
             return
-        if observed.last_error:  # first, because the next rejection ends the reconcile too
+        if observed.last_error:
+            # Report it before the retry, because another rejection would end this reconcile too.
             error = _create_error(new_name(deployment), observed.last_error)
             yield from progress.write_create_error(deployment, error, observed.now)
         sets, update = yield from _create_new(deployment, sets)
-        yield from _roll(observed, sets)
+        yield from _roll_out(observed, sets)
     else:
-        yield from _roll(observed, sets)
+        yield from _roll_out(observed, sets)
     yield from _write_status(observed, sets, update)
 
 
 def new_name(deployment: Deployment) -> str:
     """Return the name of the ReplicaSet that a new template gets."""
     pod_hash = template_hash(deployment.spec.template, deployment.status.collision_count)
-    return _set_name(deployment, pod_hash)
+    return _replica_set_name(deployment, pod_hash)
 
 
-def _set_name(deployment: Deployment, pod_hash: str) -> str:
-    return f"{deployment.metadata.name[: NAME_CHARACTERS_MAX - 1 - len(pod_hash)]}-{pod_hash}"
+def _replica_set_name(deployment: Deployment, pod_hash: str) -> str:
+    suffix = f"-{pod_hash}"
+    return deployment.metadata.name[: NAME_CHARACTERS_MAX - len(suffix)] + suffix
 
 
 def split_sets(deployment: Deployment, owned: Sequence[ReplicaSet]) -> Sets:
     """Split the ReplicaSets; if several have the current template, the oldest is the new one.
 
-    One with the same notation comes first, because releases up to 0.3 made one for each notation.
+    Equal templates may spell a quantity differently, as in `1` and `1000m`. A ReplicaSet with the
+    Deployment's spelling is preferred, because Pybernetes up to 0.3 created one for each spelling.
+
+    Kubernetes: `FindNewReplicaSet`, `FindOldReplicaSets`.
     """
     template = without_hash(deployment.spec.template)
     ordered = sorted(owned, key=rollout.by_creation)
@@ -120,9 +123,12 @@ def split_sets(deployment: Deployment, owned: Sequence[ReplicaSet]) -> Sets:
 
 
 def truncate_history(deployment: Deployment, old: Sequence[ReplicaSet]) -> Iterator[Action]:
-    """Delete the oldest empty ReplicaSets beyond revisionHistoryLimit."""
+    """Delete the oldest empty ReplicaSets beyond revisionHistoryLimit.
+
+    Kubernetes: `cleanupDeployment`.
+    """
     limit = deployment.spec.revision_history_limit
-    if limit is None or limit == UNLIMITED:
+    if limit is None or limit == progress.UNLIMITED:
         return
     alive = [rs for rs in old if rs.metadata.deletion_timestamp is None]
     surplus = len(alive) - limit
@@ -135,14 +141,14 @@ def truncate_history(deployment: Deployment, old: Sequence[ReplicaSet]) -> Itera
 def _create_new(
     deployment: Deployment, sets: Sets
 ) -> Generator[Action, None, tuple[Sets, progress.ProgressUpdate]]:
-    """Create the ReplicaSet for the current template."""
+    """Create the ReplicaSet for the current template. Kubernetes: `getNewReplicaSet`."""
     pod_hash = template_hash(deployment.spec.template, deployment.status.collision_count)
-    name = _set_name(deployment, pod_hash)
+    name = _replica_set_name(deployment, pod_hash)
     template = deployment.spec.template
     labels = with_hash_label(template.metadata.labels, pod_hash)
     selector = deployment.spec.selector or LabelSelector()
-    size = rollout.new_size(deployment, sets.all, 0)
-    annotations = revisions.annotations(deployment, None, sets.old)
+    size = rollout.new_size(deployment, sets.all, current=0)
+    annotations = revisions.annotations(deployment, new=None, old=sets.old)
     new_set = ReplicaSet(
         metadata=ObjectMeta(
             name=name,
@@ -164,7 +170,7 @@ def _create_new(
     )
     tree = tree_of(new_set)
     tree["metadata"]["ownerReferences"] = [controller_reference(deployment)]
-    events = _scaling_events(deployment, "up", "{name}", 0, size)
+    events = _scaling_events(deployment, "up", "{name}", before=0, size=size)
     events = replace(
         events,
         reason=events.reason if size else "",
@@ -180,7 +186,10 @@ def _create_error(name: str, error: str) -> str:
 
 
 def _sync_new(deployment: Deployment, sets: Sets) -> Generator[Action, None, bool]:
-    """Sync the new ReplicaSet's annotations and minReadySeconds; return whether it changed."""
+    """Sync the new ReplicaSet's annotations and minReadySeconds; return whether it changed.
+
+    Kubernetes: `getAllReplicaSetsAndSyncRevision`, `getNewReplicaSet`.
+    """
     new = sets.new
     if new is None:
         return False
@@ -199,6 +208,8 @@ def _is_resized(deployment: Deployment, sets: Sets) -> bool:
     """Whether spec.replicas changed since the ReplicaSets were last scaled.
 
     With Recreate only a single active ReplicaSet is scaled; old ones must be scaled down first.
+
+    Kubernetes: `isScalingEvent`.
     """
     desired = rollout.replicas(deployment)
     active = [rs for rs in sets.all if rollout.replicas(rs) > 0]
@@ -209,21 +220,31 @@ def _is_resized(deployment: Deployment, sets: Sets) -> bool:
 
 
 def _resize(deployment: Deployment, sets: Sets) -> Iterator[Action]:
-    """Apply a change of spec.replicas without advancing the rollout."""
+    """Apply a change of spec.replicas without advancing the rollout.
+
+    Kubernetes: `sync`, `scale`.
+    """
     active = [rs for rs in sets.all if rollout.replicas(rs) > 0]
     desired = rollout.replicas(deployment)
     if len(active) <= 1:
-        latest = active[0] if active else sets.new or (sets.old[-1] if sets.old else None)
+        latest = _active_or_latest(sets, active)
         if latest is not None:
             yield from _set_size(deployment, latest, desired)
     elif rollout.is_saturated(deployment, sets.new):
-        for rs in sets.old:
-            if rollout.replicas(rs) > 0:
-                yield from _set_size(deployment, rs, 0)
+        yield from _scale_to_zero(deployment, sets.old)
     elif rollout.is_rolling(deployment):
         sizes = rollout.proportional(deployment, sets.all)
         for rs in active:
             yield from _set_size(deployment, rs, sizes[rs.metadata.name])
+
+
+def _active_or_latest(sets: Sets, active: Sequence[ReplicaSet]) -> ReplicaSet | None:
+    """Return the ReplicaSet to scale if at most one is active. Kubernetes: `FindActiveOrLatest`."""
+    if active:
+        return active[0]
+    if sets.new is not None:
+        return sets.new
+    return sets.old[-1] if sets.old else None
 
 
 def _may_create_new(observed: Observed, sets: Sets) -> bool:
@@ -233,37 +254,84 @@ def _may_create_new(observed: Observed, sets: Sets) -> bool:
     )
 
 
-def _roll(observed: Observed, sets: Sets) -> Iterator[Action]:
-    """Scale the new ReplicaSet up, then the old ones down."""
-    deployment = observed.owner
-    if rollout.is_rolling(deployment):
-        if sets.new is None:
-            return
-        size = rollout.replicas(sets.new)
-        grown = min(rollout.new_size(deployment, sets.all, size), rollout.replicas(deployment))
-        if grown != size:
-            yield from _set_size(deployment, sets.new, grown)
-            return
-        shrunk = rollout.shrink_old(deployment, sets.old, sets.new)
-        for rs in sets.old:
-            if rs.metadata.name in shrunk:
-                yield from _set_size(deployment, rs, shrunk[rs.metadata.name])
-        if shrunk:
-            return
+def _roll_out(observed: Observed, sets: Sets) -> Iterator[Action]:
+    """Take the next step of the Deployment's strategy."""
+    if rollout.is_rolling(observed.owner):
+        yield from _roll_out_gradually(observed.owner, sets)
     else:
-        active = [rs for rs in sets.old if rollout.replicas(rs) > 0]
-        for rs in active:
-            yield from _set_size(deployment, rs, 0)
-        if active or sets.new is None or _has_old_pods(observed, sets):
-            return
-        if rollout.replicas(sets.new) != rollout.replicas(deployment):
-            yield from _set_size(deployment, sets.new, rollout.replicas(deployment))
-            return
-    if progress.is_complete(deployment, deployment.status):
+        yield from _recreate(observed, sets)
+
+
+def _roll_out_gradually(deployment: Deployment, sets: Sets) -> Iterator[Action]:
+    """Scale the new ReplicaSet up, or else the old ones down. Kubernetes: `rolloutRolling`."""
+    if sets.new is None:
+        return
+    has_scaled = yield from _scale_new(deployment, sets.all, sets.new)
+    if not has_scaled:
+        has_scaled = yield from _scale_down_old(deployment, sets.old, sets.new)
+    if not has_scaled and progress.is_complete(deployment, deployment.status):
         yield from truncate_history(deployment, sets.old)
 
 
+def _scale_new(
+    deployment: Deployment, all_sets: Sequence[ReplicaSet], new: ReplicaSet
+) -> Generator[Action, None, bool]:
+    """Scale the new ReplicaSet towards spec.replicas within maxSurge; return whether it changed.
+
+    Kubernetes: `reconcileNewReplicaSet`.
+    """
+    size = rollout.replicas(new)
+    next_size = min(rollout.new_size(deployment, all_sets, size), rollout.replicas(deployment))
+    if next_size == size:
+        return False
+    yield from _set_size(deployment, new, next_size)
+    return True
+
+
+def _scale_down_old(
+    deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSet
+) -> Generator[Action, None, bool]:
+    """Scale the old ReplicaSets down within maxUnavailable; return whether any changed.
+
+    Kubernetes: `reconcileOldReplicaSets`.
+    """
+    sizes = rollout.shrink_old(deployment, old, new)
+    for rs in old:
+        if rs.metadata.name in sizes:
+            yield from _set_size(deployment, rs, sizes[rs.metadata.name])
+    return bool(sizes)
+
+
+def _recreate(observed: Observed, sets: Sets) -> Iterator[Action]:
+    """Scale the old ReplicaSets to zero, and the new one up once their pods are gone.
+
+    Kubernetes: `rolloutRecreate`, `scaleUpNewReplicaSetForRecreate`.
+    """
+    deployment = observed.owner
+    has_scaled = yield from _scale_to_zero(deployment, sets.old)
+    if has_scaled or sets.new is None or _has_old_pods(observed, sets):
+        return
+    if rollout.replicas(sets.new) != rollout.replicas(deployment):
+        yield from _set_size(deployment, sets.new, rollout.replicas(deployment))
+    elif progress.is_complete(deployment, deployment.status):
+        yield from truncate_history(deployment, sets.old)
+
+
+def _scale_to_zero(
+    deployment: Deployment, old: Sequence[ReplicaSet]
+) -> Generator[Action, None, bool]:
+    """Scale the old ReplicaSets to zero; return whether any had replicas.
+
+    Kubernetes: `scaleDownOldReplicaSetsForRecreate`.
+    """
+    active = [rs for rs in old if rollout.replicas(rs) > 0]
+    for rs in active:
+        yield from _set_size(deployment, rs, 0)
+    return bool(active)
+
+
 def _has_old_pods(observed: Observed, sets: Sets) -> bool:
+    """Whether a pod of an old ReplicaSet may still be running. Kubernetes: `oldPodsRunning`."""
     if any(rs.status.replicas > 0 for rs in sets.old):
         return True
     new_uid = sets.new.metadata.uid if sets.new else ""
@@ -275,7 +343,10 @@ def _has_old_pods(observed: Observed, sets: Sets) -> bool:
 
 
 def _set_size(deployment: Deployment, rs: ReplicaSet, size: int) -> Iterator[Action]:
-    """Scale one ReplicaSet, and update its desired-replicas and max-replicas annotations."""
+    """Scale one ReplicaSet, and update its desired-replicas and max-replicas annotations.
+
+    Kubernetes: `scaleReplicaSet`.
+    """
     before = rollout.replicas(rs)
     sizes = rollout.size_annotations(deployment)
     if before == size and sizes.items() <= rs.metadata.annotations.items():
@@ -291,7 +362,10 @@ def _set_size(deployment: Deployment, rs: ReplicaSet, size: int) -> Iterator[Act
 def _write_status(
     observed: Observed, sets: Sets, update: progress.ProgressUpdate | None
 ) -> Iterator[Action]:
-    """Update the Deployment's status and revision; requeue for the progress deadline."""
+    """Update the Deployment's status and revision; requeue for the progress deadline.
+
+    Kubernetes: `syncDeploymentStatus`, `syncStatusOnly`.
+    """
     deployment = observed.owner
     status = progress.status(deployment, sets.all, sets.new, update, observed.now)
     if status != deployment.status:
@@ -301,7 +375,8 @@ def _write_status(
     if sets.new is not None and _has_other_revision(deployment, sets.new):
         annotations = {well_known.REVISION: sets.new.metadata.annotations[well_known.REVISION]}
         tree = {"metadata": {"annotations": annotations}}
-        yield Patch(deployment, tree, "status", is_versioned=False)  # does not bump the generation
+        # A write through the status subresource does not bump the generation.
+        yield Patch(deployment, tree, subresource="status", is_versioned=False)
 
 
 def _has_other_revision(deployment: Deployment, new: ReplicaSet) -> bool:

@@ -30,44 +30,52 @@ _MIN_TIME = datetime.min.replace(tzinfo=UTC)
 
 
 def in_order(revisions: Iterable[ControllerRevision]) -> list[ControllerRevision]:
-    """Return the revisions, the oldest first."""
-    return sorted(revisions, key=_age)
+    """Return the revisions, the oldest first. Kubernetes: `SortControllerRevisions`."""
+    return sorted(revisions, key=_oldest_first)
 
 
 def template_of(revision: ControllerRevision) -> PodTemplateSpec:
-    """Return the pod template stored in a revision."""
+    """Return the pod template stored in a revision. Kubernetes: `ApplyRevision`."""
     return msgspec.convert(revision.data["spec"]["template"], PodTemplateSpec)
 
 
 def find(
     revisions: Iterable[ControllerRevision], template: PodTemplateSpec
 ) -> ControllerRevision | None:
-    """Return the newest revision of a template."""
+    """Return the newest revision of a template. Kubernetes: `FindEqualRevisions`."""
     same = [revision for revision in revisions if template_of(revision) == template]
-    return max(same, key=_age, default=None)
+    return max(same, key=_oldest_first, default=None)
 
 
 def next_number(revisions: Iterable[ControllerRevision]) -> int:
-    """Return the next revision number."""
+    """Return the next revision number. Kubernetes: `nextRevision`."""
     return max((revision.revision for revision in revisions), default=0) + 1
 
 
 def name_of(owner: StatefulSet | DaemonSet) -> str:
-    """Return the name that a revision of the owner's template gets."""
+    """Return the name that a revision of the owner's template gets.
+
+    Kubernetes: `ControllerRevisionName`.
+    """
     return f"{owner.metadata.name}-{hash_of(owner)}"
 
 
 def hash_of(owner: StatefulSet | DaemonSet) -> str:
-    """Return the hash of the owner's template and collisionCount."""
+    """Return the hash of the owner's template and collisionCount.
+
+    Kubernetes: `HashControllerRevision`.
+    """
     count = owner.status.collision_count
-    # a StatefulSet's first status sets the count to 0, which must not change the hash
-    return template_hash(
-        owner.spec.template, count or 0 if isinstance(owner, StatefulSet) else count
-    )
+    if isinstance(owner, StatefulSet) and count is None:
+        count = 0  # its first status sets the count to 0, which must not change the hash
+    return template_hash(owner.spec.template, count)
 
 
 def create_revision(owner: StatefulSet | DaemonSet, number: int) -> Create:
-    """Return the action that creates a ControllerRevision for the owner's template."""
+    """Return the action that creates a ControllerRevision for the owner's template.
+
+    Kubernetes: `newRevision`, `snapshot`, `getPatch`.
+    """
     template = _sort_keys({**tree_of(owner.spec.template), "$patch": "replace"})
     label = POD_HASH if isinstance(owner, DaemonSet) else HASH
     labels = {**owner.spec.template.metadata.labels, label: hash_of(owner)}
@@ -75,7 +83,9 @@ def create_revision(owner: StatefulSet | DaemonSet, number: int) -> Create:
         "name": name_of(owner),
         "namespace": owner.metadata.namespace,
         "labels": labels,
-        "annotations": {k: v for k, v in owner.metadata.annotations.items() if k != STATE},
+        "annotations": {
+            key: value for key, value in owner.metadata.annotations.items() if key != STATE
+        },
         "ownerReferences": [controller_reference(owner)],
     }
     tree = {"metadata": metadata, "data": {"spec": {"template": template}}, "revision": number}
@@ -88,9 +98,13 @@ def surplus(
     """Return the oldest revisions beyond the history limit; those in use do not count.
 
     A negative limit keeps all.
+
+    Kubernetes: `truncateHistory`.
     """
     past = [revision for revision in in_order(revisions) if revision.metadata.name not in in_use]
-    return past[: len(past) - limit] if limit is not None and 0 <= limit < len(past) else ()
+    if limit is None or limit < 0 or len(past) <= limit:
+        return ()
+    return past[: len(past) - limit]
 
 
 def _sort_keys(value: Any) -> Any:
@@ -104,6 +118,6 @@ def _sort_keys(value: Any) -> Any:
             return value
 
 
-def _age(revision: ControllerRevision) -> tuple[int, datetime, str]:
+def _oldest_first(revision: ControllerRevision) -> tuple[int, datetime, str]:
     meta = revision.metadata
     return (revision.revision, meta.creation_timestamp or _MIN_TIME, meta.name)

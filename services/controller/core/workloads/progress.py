@@ -24,7 +24,7 @@ from . import rollout
 from .replicaset import FAILURE
 
 UNLIMITED = 2**31 - 1
-"""The `progressDeadlineSeconds` value that means no deadline. Source: HasProgressDeadline."""
+"""The value of `progressDeadlineSeconds` or `revisionHistoryLimit` that means no limit."""
 
 RECHECK_AFTER = timedelta(seconds=1)
 """Requeue this long after the progress deadline, so that it has certainly passed."""
@@ -65,7 +65,12 @@ def status(
     update: ProgressUpdate | None,
     now: datetime,
 ) -> DeploymentStatus:
-    """Compute the Deployment's status."""
+    """Compute the Deployment's status.
+
+    `update` is for the Progressing condition if this reconcile created or found the new ReplicaSet.
+
+    Kubernetes: `syncRolloutStatus`.
+    """
     new_status = _with_counts(deployment, all_sets, new)
     timestamp = now.replace(microsecond=0)
     conditions = new_status.conditions
@@ -85,7 +90,7 @@ def status(
         conditions = _set_condition(conditions, "Progressing", failed, timestamp)
         return msgspec.structs.replace(new_status, conditions=conditions)
     if is_rolling_out and not _has_deadline(deployment):
-        conditions = tuple(found for found in conditions if found.type != "Progressing")
+        conditions = tuple(condition for condition in conditions if condition.type != "Progressing")
     new_status = msgspec.structs.replace(new_status, conditions=conditions)
     if is_terminating or not _has_deadline(deployment):
         return new_status
@@ -95,7 +100,7 @@ def status(
         )
         if deployment.spec.paused:
             return msgspec.structs.replace(new_status, conditions=conditions)
-    conditions = _progress(deployment, new_status, conditions, new, timestamp)
+    conditions = _update_progressing(deployment, new_status, conditions, new, timestamp)
     return msgspec.structs.replace(new_status, conditions=conditions)
 
 
@@ -121,7 +126,10 @@ def collision_patch(deployment: Deployment) -> Patch:
 
 
 def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
-    """Return whether all replicas are of the current template, and available."""
+    """Return whether all replicas are of the current template, and available.
+
+    Kubernetes: `DeploymentComplete`.
+    """
     desired = rollout.replicas(deployment)
     return (
         status.updated_replicas == desired
@@ -132,7 +140,10 @@ def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
 
 
 def deadline(deployment: Deployment) -> datetime | None:
-    """Return the progress deadline of an ongoing rollout; None if there is none."""
+    """Return the progress deadline of an ongoing rollout; None if there is none.
+
+    Kubernetes: `requeueStuckDeployment`.
+    """
     progressing = _find(deployment.status.conditions, "Progressing")
     if (
         not _has_deadline(deployment)
@@ -150,6 +161,7 @@ def deadline(deployment: Deployment) -> datetime | None:
 def _with_counts(
     deployment: Deployment, all_sets: Sequence[ReplicaSet], new: ReplicaSet | None
 ) -> DeploymentStatus:
+    """Return the status with the ReplicaSets' counts summed up. Kubernetes: `calculateStatus`."""
     available = rollout.available(all_sets)
     return msgspec.structs.replace(
         deployment.status,
@@ -159,12 +171,15 @@ def _with_counts(
         ready_replicas=sum(rs.status.ready_replicas for rs in all_sets),
         available_replicas=available,
         unavailable_replicas=max(0, rollout.total(all_sets) - available),
-        terminating_replicas=_terminating(all_sets),
+        terminating_replicas=_count_terminating(all_sets),
     )
 
 
-def _terminating(all_sets: Sequence[ReplicaSet]) -> int | None:
-    """Return the number of terminating pods; None if a ReplicaSet does not report it."""
+def _count_terminating(all_sets: Sequence[ReplicaSet]) -> int | None:
+    """Return the number of terminating pods; None if a ReplicaSet does not report it.
+
+    Kubernetes: `GetTerminatingReplicaCountForReplicaSets`.
+    """
     counts = [rs.status.terminating_replicas for rs in all_sets if rs.status.observed_generation]
     reported = [count for count in counts if count is not None]
     return sum(reported) if len(reported) == len(counts) else None
@@ -180,15 +195,20 @@ def _availability(deployment: Deployment, status: DeploymentStatus) -> ProgressU
 
 
 def _copy_replica_failure(conditions: Conditions, sets: Sequence[ReplicaSet]) -> Conditions:
-    """Copy the ReplicaFailure condition from the first ReplicaSet that has one."""
-    failures = [found for rs in sets for found in rs.status.conditions if found.type == FAILURE]
+    """Copy the ReplicaFailure condition from the first ReplicaSet that has one.
+
+    Kubernetes: `getReplicaFailures`.
+    """
+    failures = [
+        condition for rs in sets for condition in rs.status.conditions if condition.type == FAILURE
+    ]
     if not failures:
-        return tuple(found for found in conditions if found.type != FAILURE)
+        return tuple(condition for condition in conditions if condition.type != FAILURE)
     update = ProgressUpdate(failures[0].reason, failures[0].message, failures[0].status)
     return _set_condition(conditions, FAILURE, update, failures[0].last_transition_time)
 
 
-def _progress(
+def _update_progressing(
     deployment: Deployment,
     status: DeploymentStatus,
     conditions: Conditions,
@@ -211,8 +231,8 @@ def _progress(
         return _set_condition(conditions, "Progressing", update, now)
     if _has_progressed(deployment.status, status):
         update = ProgressUpdate("ReplicaSetUpdated", f"{subject} is progressing.")
-        return _set_condition(conditions, "Progressing", update, now, is_update=True)
-    if _timed_out(deployment, current, now):
+        return _set_condition(conditions, "Progressing", update, now, force_refresh=True)
+    if _has_timed_out(deployment, current, now):
         update = ProgressUpdate(
             "ProgressDeadlineExceeded", f"{subject} has timed out progressing.", "False"
         )
@@ -221,6 +241,10 @@ def _progress(
 
 
 def _has_progressed(before: DeploymentStatus, after: DeploymentStatus) -> bool:
+    """Whether there are more new, ready or available pods, or fewer old ones.
+
+    Kubernetes: `DeploymentProgressing`.
+    """
     return (
         after.updated_replicas > before.updated_replicas
         or after.replicas - after.updated_replicas < before.replicas - before.updated_replicas
@@ -229,7 +253,13 @@ def _has_progressed(before: DeploymentStatus, after: DeploymentStatus) -> bool:
     )
 
 
-def _timed_out(deployment: Deployment, current: DeploymentCondition | None, now: datetime) -> bool:
+def _has_timed_out(
+    deployment: Deployment, current: DeploymentCondition | None, now: datetime
+) -> bool:
+    """Whether the `current` Progressing condition is older than the deadline.
+
+    Kubernetes: `DeploymentTimedOut`.
+    """
     if current is None or current.reason == "NewReplicaSetAvailable":
         return False
     if current.reason == "ProgressDeadlineExceeded":
@@ -244,7 +274,10 @@ def _was_paused(conditions: Conditions) -> bool:
 
 
 def _pause_update(deployment: Deployment, conditions: Conditions) -> ProgressUpdate:
-    """Return the paused or resumed update; ProgressDeadlineExceeded is kept."""
+    """Return the paused or resumed update; ProgressDeadlineExceeded is kept.
+
+    Kubernetes: `checkPausedConditions`.
+    """
     current = _find(conditions, "Progressing")
     if current is not None and current.reason == "ProgressDeadlineExceeded":
         return ProgressUpdate(current.reason, current.message, current.status)
@@ -259,12 +292,15 @@ def _set_condition(
     update: ProgressUpdate,
     now: datetime | None,
     *,
-    is_update: bool = False,
+    force_refresh: bool = False,
 ) -> Conditions:
-    """Set a condition. One with the same status and reason is kept, unless `is_update`."""
+    """Set a condition. One with the same status and reason is kept, unless `force_refresh`.
+
+    Kubernetes: `SetDeploymentCondition`.
+    """
     old = _find(conditions, type_)
     same_status = old is not None and old.status == update.status
-    if old is not None and same_status and old.reason == update.reason and not is_update:
+    if old is not None and same_status and old.reason == update.reason and not force_refresh:
         return conditions
     since = old.last_transition_time if old is not None and same_status else now
     condition = DeploymentCondition(
@@ -275,13 +311,14 @@ def _set_condition(
         reason=update.reason,
         message=update.message,
     )
-    return (*(found for found in conditions if found.type != type_), condition)
+    return (*(other for other in conditions if other.type != type_), condition)
 
 
 def _find(conditions: Conditions, type_: str) -> DeploymentCondition | None:
-    return next((found for found in conditions if found.type == type_), None)
+    return next((condition for condition in conditions if condition.type == type_), None)
 
 
 def _has_deadline(deployment: Deployment) -> bool:
+    """Whether progressDeadlineSeconds sets a limit. Kubernetes: `HasProgressDeadline`."""
     limit = deployment.spec.progress_deadline_seconds
     return limit is not None and limit != UNLIMITED

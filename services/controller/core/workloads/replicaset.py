@@ -31,7 +31,8 @@ from ..actions import (
     Delete,
     Patch,
     RecheckAt,
-    WriteEvents,
+    pod_create_events,
+    pod_delete_events,
     replacement_patch,
     tree_of,
 )
@@ -66,27 +67,37 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     """Claim pods, update the status, then create or delete pods.
 
     The status comes first, because a rejected create or delete aborts the reconcile.
+
+    Kubernetes: `syncReplicaSet`.
     """
     owner = observed.owner
     # a finished pod is neither adopted nor released, so it is deleted with its own ReplicaSet
     active = yield from claim(owner, selector_of(owner), filter(pods.is_active, observed.pods))
-    terminating = (pod for pod in observed.pods if pods.is_terminating(pod))
-    yield from write_status(observed, active, sum(controls(owner, pod) for pod in terminating))
+    terminating = sum(pods.is_terminating(pod) and controls(owner, pod) for pod in observed.pods)
+    yield from write_status(observed, active, terminating)
     if owner.metadata.deletion_timestamp is None:
         yield from scale(owner, active, observed.related)
 
 
 def scale(owner: Owner, active: list[Pod], related: tuple[Pod, ...]) -> Iterator[Action]:
-    """Create the missing pods, or delete the surplus by deletion rank."""
+    """Create the missing pods, or delete the surplus by deletion rank.
+
+    Kubernetes: `manageReplicas`.
+    """
     missing = desired_replicas(owner) - len(active)
     if missing > 0:
-        create = Create(Pod, new_pod(owner), _create_events(owner))
+        create = Create(Pod, new_pod(owner), pod_create_events(owner))
         yield Batch((create,) * min(missing, BURST_REPLICAS))
     elif missing < 0:
-        pods_per_node = pods.neighbours(related or tuple(active))
-        ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, pods_per_node))
-        surplus = ranked[: min(-missing, BURST_REPLICAS)]
-        yield Batch(tuple(Delete(pod, events=_delete_events(owner)) for pod in surplus))
+        surplus = _pods_to_delete(active, related, count=min(-missing, BURST_REPLICAS))
+        yield Batch(tuple(Delete(pod, events=pod_delete_events(owner)) for pod in surplus))
+
+
+def _pods_to_delete(active: list[Pod], related: tuple[Pod, ...], count: int) -> list[Pod]:
+    """Return the `count` pods whose loss matters least. Kubernetes: `getPodsToDelete`."""
+    pods_per_node = pods.neighbours(related or tuple(active))
+    ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, pods_per_node))
+    return ranked[:count]
 
 
 def desired_replicas(owner: Owner) -> int:
@@ -101,7 +112,7 @@ def selector_of(owner: Owner) -> LabelSelector | None:
 
 
 def new_pod(owner: Owner) -> Json:
-    """Build a pod from the template, controlled by `owner`."""
+    """Build a pod from the template, controlled by `owner`. Kubernetes: `GetPodFromTemplate`."""
     template = owner.spec.template or PodTemplateSpec()
     meta: Json = {
         "generateName": f"{owner.metadata.name}-",
@@ -118,7 +129,10 @@ def new_pod(owner: Owner) -> Json:
 
 
 def write_status(observed: Observed, active: Sequence[Pod], terminating: int) -> Iterator[Action]:
-    """Update the status; requeue for when the next pod becomes available."""
+    """Update the status; requeue for when the next pod becomes available.
+
+    Kubernetes: `calculateStatus`, `updateReplicaSetStatus`.
+    """
     owner = observed.owner
     template = owner.spec.template or PodTemplateSpec()
     available_times = [
@@ -160,7 +174,8 @@ def _conditions(
     if any(condition.type == FAILURE for condition in existing):
         return existing
     is_replicaset = isinstance(observed.owner, ReplicaSet)
-    failure = (ReplicaSetCondition if is_replicaset else ReplicationControllerCondition)(
+    condition_type = ReplicaSetCondition if is_replicaset else ReplicationControllerCondition
+    failure = condition_type(
         type=FAILURE,
         status="True",
         last_transition_time=observed.now.replace(microsecond=0),
@@ -173,15 +188,3 @@ def _conditions(
 def _status_patch(status: ReplicaSetStatus | ReplicationControllerStatus) -> Json:
     """Return the status patch; `replicas` is written even when it is zero."""
     return replacement_patch(status) | {"replicas": status.replicas}
-
-
-def _create_events(owner: Owner) -> WriteEvents:
-    return WriteEvents(
-        owner, "SuccessfulCreate", "Created pod: {name}", "FailedCreate", "Error creating: {error}"
-    )
-
-
-def _delete_events(owner: Owner) -> WriteEvents:
-    return WriteEvents(
-        owner, "SuccessfulDelete", "Deleted pod: {name}", "FailedDelete", "Error deleting: {error}"
-    )

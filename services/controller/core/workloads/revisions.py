@@ -28,7 +28,7 @@ _NOT_COPIED = frozenset(
 
 
 def of(rs: ReplicaSet) -> int:
-    """Return the revision of a ReplicaSet; 0 if it has none."""
+    """Return the revision of a ReplicaSet; 0 if it has none. Kubernetes: `Revision`."""
     return rollout.annotation(rs, well_known.REVISION) or 0
 
 
@@ -39,6 +39,8 @@ def annotations(
 
     It gets the highest revision. A ReplicaSet that becomes current again, as after a rollback, gets
     a new revision and keeps its former ones in the revision-history annotation.
+
+    Kubernetes: `SetNewReplicaSetAnnotations`, `copyDeploymentAnnotationsToReplicaSet`.
     """
     existing = new.metadata.annotations if new else {}
     changed = {
@@ -51,13 +53,13 @@ def annotations(
     if before < revision:
         changed[well_known.REVISION] = str(revision)
         if well_known.REVISION in existing:
-            changed[well_known.REVISION_HISTORY] = _history(
+            changed[well_known.REVISION_HISTORY] = _append_to_history(
                 existing.get(well_known.REVISION_HISTORY, ""), str(before)
             )
     return changed
 
 
-def _history(earlier: str, revision: str) -> str:
+def _append_to_history(earlier: str, revision: str) -> str:
     """Append a revision to the history, dropping the oldest entries if it gets too long."""
     revisions = [part for part in earlier.split(",") if part]
     revisions.append(revision)

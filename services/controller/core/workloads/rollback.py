@@ -3,6 +3,10 @@
 Its goal is that a workload is never less available than it would be without it. So a rollback is
 only an attempt: the user's release is kept, and returns when the old revision is no better.
 
+A revision is the name of a ReplicaSet or ControllerRevision, and a release is the revision of the
+template that the user last wrote. Its window is how long it is still watched after its rollout has
+completed. The `State` is stored in an annotation of the workload, and is one of:
+
     STABLE       The spec has the `good` revision, or no revision is known to be good.
     TRIAL        The user's release, the `candidate`, is rolling out or is within its window.
     ROLLED BACK  The release is `rejected`. The good revision runs in its place, and is watched.
@@ -23,7 +27,8 @@ and therefore happens only once.
 
 Each transition is one conditional write of the state. If it changes the revision that should run,
 it records the spec's generation, and nothing else happens until the spec has been rewritten.
-The API server notices clients' writes: see its `rollbacks.py`.
+The API server notices clients' writes: see its `rollbacks.py`. This module only computes the next
+state. `rollback_evidence` decides what counts as a failure, and `rollback_actions` does the writes.
 """
 
 from collections.abc import Iterator, Mapping
@@ -41,12 +46,12 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .. import pods
 from ..actions import Patch, tree_of
-from .rollback_evidence import Due, Revision, Rollout, first_failure
+from .rollback_evidence import Revision, Rollout, TimedFailure, first_failure
 from .rollback_inputs import Inputs
 
 FAILURES_MAX: Final = 10
 """How many failures of one release are counted; the backoff has reached its maximum by then."""
-RECHECK: Final = timedelta(seconds=10)
+RECHECK_PERIOD: Final = timedelta(seconds=10)
 """Changes of nodes, ConfigMaps and admission do not requeue a workload, so it polls this often."""
 STEADY_S: Final = 15
 """A pod without a readiness probe is ready between two crashes, so it must stay ready this long."""
@@ -67,10 +72,12 @@ class Observed:
     current: str
     """The revision of the spec's template; empty until it is created."""
     desired: int
+    """How many pods the workload should have."""
     nodes: Mapping[str, Node]
     is_refused: bool
     """Whether the API server refused a write of the last reconcile, or a ReplicaSet's pods."""
     inputs: Inputs
+    """The objects and dry-run results that have been fetched for this reconcile."""
     now: datetime
 
 
@@ -99,7 +106,7 @@ def is_rolled_back(observed: Observed, state: State) -> bool:
     return observed.current == state.good or state.rejects(observed.owner.spec.template)
 
 
-def wanted(observed: Observed, state: State) -> str:
+def desired_revision(observed: Observed, state: State) -> str:
     """Return the revision that should run."""
     if is_rolled_back(observed, state):
         return state.good
@@ -110,9 +117,10 @@ def wanted(observed: Observed, state: State) -> str:
 
 
 def is_rewriting(observed: Observed, state: State) -> bool:
-    """Whether the spec has yet to follow the last transition."""
-    is_unchanged = state.last and state.last.generation == observed.owner.metadata.generation
-    return bool(is_unchanged) and wanted(observed, state) != observed.current
+    """Whether the spec's template has yet to be rewritten after the last transition."""
+    if state.last is None or state.last.generation != observed.owner.metadata.generation:
+        return False
+    return desired_revision(observed, state) != observed.current
 
 
 def rewrite(observed: Observed, name: str) -> Patch:
@@ -129,29 +137,33 @@ def _watch_release(observed: Observed, state: State) -> Step:
     """STABLE and TRIAL: record the good revision, and follow the spec with the candidate."""
     now = observed.now.replace(microsecond=0)
     current = observed.current
-    available = _fully_available(observed)
+    available_revision = _fully_available_revision(observed)
     if state.good not in observed.revisions:
-        state = _accept(observed, state, available) if available else replace(state, good="")
+        if available_revision:
+            state = _accept(observed, state, available_revision)
+        else:
+            state = replace(state, good="")
     if state.candidate and state.candidate != current:
-        was_available = state.completed is not None or available == state.candidate
-        if was_available and current != state.good and _is_sound(observed, state.candidate):
+        # The template changed again during the trial.
+        was_available = state.completed is not None or available_revision == state.candidate
+        if was_available and current != state.good and _has_run_steadily(observed, state.candidate):
             state = _accept(observed, state, state.candidate)
         state = _without_candidate(state)
-    if available and current == state.good == available:
+    if available_revision and current == state.good == available_revision:
         state = replace(state, last=None)
     if not state.good or current in ("", state.good):
         return Step(state)
-    started = None if _is_paused(observed) else state.started or now
+    started = None if _is_paused(observed) else (state.started or now)
     state = replace(state, candidate=current, started=started)
-    if state.completed is None and available == current:
+    if state.completed is None and available_revision == current:
         state = replace(state, completed=now, candidate_digests=_digests(observed, current))
-    return _judge(observed, state)
+    return _judge_candidate(observed, state)
 
 
-def _judge(observed: Observed, state: State) -> Step:
+def _judge_candidate(observed: Observed, state: State) -> Step:
     """TRIAL: roll the candidate back if it has failed; accept it once its window has passed."""
     now = observed.now
-    times = []
+    recheck_times = []
     if state.started is not None:
         due = _failure(observed, state.candidate, state.good, state.started, is_rollback=False)
         if due is not None and due.at <= now:
@@ -162,32 +174,41 @@ def _judge(observed: Observed, state: State) -> Step:
                 text = f"Not rolled back to {state.good}, which cannot run: {obstacle}."
                 text += f" The failure: {due.failure.message}"
                 state = replace(state, notice=Notice(state.candidate, auto_rollback.BLOCKED, text))
-        times.append(min(due.at, now + RECHECK) if due and due.at > now else now + RECHECK)
+        recheck = now + RECHECK_PERIOD
+        if due is not None and due.at > now:
+            recheck = min(due.at, recheck)
+        recheck_times.append(recheck)
     if state.completed is not None:
-        end = state.completed + auto_rollback.duration(observed.settings, auto_rollback.WINDOW)
-        if end <= now:
+        window_end = state.completed + auto_rollback.duration(
+            observed.settings, auto_rollback.WINDOW
+        )
+        if window_end <= now:
             return Step(_accept(observed, state, state.candidate))
-        times.append(end)
-    return Step(state, min(times, default=None))
+        recheck_times.append(window_end)
+    return Step(state, min(recheck_times, default=None))
 
 
 def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
-    before = state.last
+    """Return the state in which the candidate is rejected because of `failure`."""
+    previous = state.last
     template = observed.owner.spec.template
-    earlier = state.rejected if state.rejects(template) else ()
+    earlier_rejections = state.rejected if state.rejects(template) else ()
     digests = _digests(observed, state.good)
+    failing_since = previous.since if previous else None
     last = Rollback(
-        state.candidate,
-        failure,
-        observed.owner.metadata.generation,
+        revision=state.candidate,
+        failure=failure,
+        generation=observed.owner.metadata.generation,
         restored=state.good,
         at=observed.now.replace(microsecond=0),
-        since=(before and before.since) or state.started,
-        recovered=bool(earlier and before and before.recovered),
+        since=failing_since or state.started,
+        recovered=bool(earlier_rejections and previous and previous.recovered),
         digests=_digests(observed, state.candidate),
-        changed=tuple(x for x, digest in state.good_digests.items() if digests.get(x) != digest),
+        changed=tuple(
+            title for title, digest in state.good_digests.items() if digests.get(title) != digest
+        ),
     )
-    rejected = (*earlier, auto_rollback.fingerprint(template))[-FAILURES_MAX:]
+    rejected = (*earlier_rejections, auto_rollback.fingerprint(template))[-FAILURES_MAX:]
     state = replace(_without_candidate(state), notice=None, rollbacks=state.rollbacks + 1)
     return replace(state, rejected=rejected, last=last)
 
@@ -196,29 +217,36 @@ def _watch_rollback(observed: Observed, state: State) -> Step:
     """ROLLED BACK: return to the user's release if it is asked for, or the good one fails."""
     last = state.last
     now = observed.now
-    is_applied = observed.current != state.good
+    is_reapplied = observed.current != state.good
     if last is None or last.at is None or last.revision not in observed.revisions:
-        return Step(replace(state, rejected=()) if is_applied else state)  # nothing to return to
+        return Step(replace(state, rejected=()) if is_reapplied else state)  # nothing to return to
     if _is_paused(observed):
         return Step(state)
-    if not last.recovered and _fully_available(observed, STEADY_S) == state.good:
+    if not last.recovered and _fully_available_revision(observed, STEADY_S) == state.good:
         return Step(replace(state, last=replace(last, recovered=True)))
     due = _failure(observed, state.good, last.revision, last.at, is_rollback=True)
     failure = due.failure if due is not None and due.at <= now else None
-    if (is_applied or failure) and _may_return(observed, state, is_down=failure is not None):
+    if (is_reapplied or failure) and _may_return(observed, state, is_down=failure is not None):
         return Step(_return_to_release(observed, state, failure))
-    is_quiet = last.recovered and not is_applied and _fully_available(observed) == state.good
-    return Step(state, None if is_quiet else now + RECHECK)
+    is_quiet = (
+        last.recovered and not is_reapplied and _fully_available_revision(observed) == state.good
+    )
+    return Step(state, None if is_quiet else now + RECHECK_PERIOD)
 
 
 def _may_return(observed: Observed, state: State, *, is_down: bool) -> bool:
-    """Whether the backoff of the rejected release has passed, and it can run."""
+    """Whether the backoff of the rejected release has passed, and it can run.
+
+    `is_down` means that the good revision, which runs in its place, has failed.
+    """
     last = state.last
     assert last is not None
     assert last.at is not None
     digests = _digests(observed, last.revision)
     backoff = state.backoff
-    if (is_down and not last.recovered) or digests.keys() - last.digests.keys():
+    has_never_recovered = is_down and not last.recovered
+    has_new_configuration = bool(digests.keys() - last.digests.keys())
+    if has_never_recovered or has_new_configuration:
         backoff = timedelta()  # each of these happens only once
     elif is_down or digests != last.digests:
         backoff = min(backoff, URGENT_BACKOFF_MAX)
@@ -241,19 +269,21 @@ def _return_to_release(observed: Observed, state: State, failure: Failure | None
 
 def _failure(
     observed: Observed, name: str, other: str, started: datetime, *, is_rollback: bool
-) -> Due | None:
+) -> TimedFailure | None:
     """Return the first failure of a revision that the `other` one would not share."""
     owner = observed.owner
     revisions = observed.revisions
     deadline = auto_rollback.duration(observed.settings, auto_rollback.DEADLINE)
     if isinstance(owner, Deployment) and owner.spec.progress_deadline_seconds is not None:
         deadline = timedelta(seconds=owner.spec.progress_deadline_seconds)
-    old = [pod for each, revision in revisions.items() if each != name for pod in revision.pods]
+    other_pods = [
+        pod for key, revision in revisions.items() if key != name for pod in revision.pods
+    ]
     return first_failure(
         Rollout(
             new=revisions[name],
             old=revisions[other],
-            old_pods=() if is_rollback else old,
+            old_pods=() if is_rollback else other_pods,
             is_rollback=is_rollback,
             is_refused=observed.is_refused,
             nodes=observed.nodes,
@@ -269,17 +299,22 @@ def _obstacles(observed: Observed, name: str) -> Iterator[str]:
     """Yield why a revision cannot run, lazily: missing objects, then refusals by admission."""
     revision = observed.revisions[name]
     inputs = observed.inputs
-    yield from (each.absence for each in inputs.missing(revision.template.spec))
+    yield from (reference.absence for reference in inputs.missing(revision.template.spec))
     if refusal := inputs.refusal(revision.new_pod()):
         yield refusal
     if name != observed.current and (refusal := inputs.refusal(rewrite(observed, name))):
         yield refusal
 
 
-def _fully_available(observed: Observed, ready_s: int = 0) -> str:
-    """Return the revision that has all desired pods available and ready for so long, if any."""
+def _fully_available_revision(observed: Observed, ready_s: int = 0) -> str:
+    """Return the only revision with pods, if all desired ones are available; otherwise "".
+
+    The pods must have been ready for minReadySeconds, and for at least `ready_s`.
+    """
     ready_s = max(ready_s, observed.owner.spec.min_ready_seconds)
-    running = [(name, each.pods) for name, each in observed.revisions.items() if each.pods]
+    running = [
+        (name, revision.pods) for name, revision in observed.revisions.items() if revision.pods
+    ]
     if len(running) != 1:
         return ""
     name, members = running[0]
@@ -288,16 +323,21 @@ def _fully_available(observed: Observed, ready_s: int = 0) -> str:
     return name if count >= max(1, observed.desired) else ""
 
 
-def _is_sound(observed: Observed, name: str) -> bool:
+def _has_run_steadily(observed: Observed, name: str) -> bool:
     """Whether a revision that is replaced within its window has run without recent restarts."""
     revision = observed.revisions.get(name)
     return revision is not None and (
-        not any(map(pods.restarts, revision.pods)) or _fully_available(observed, STEADY_S) == name
+        not any(map(pods.restarts, revision.pods))
+        or _fully_available_revision(observed, STEADY_S) == name
     )
 
 
 def _accept(observed: Observed, state: State, name: str) -> State:
-    """Record a revision as good. The next release may already have changed its ConfigMaps."""
+    """Return the state in which a revision is the good one.
+
+    The digests from the end of its rollout are preferred, because the next release may already have
+    changed its ConfigMaps.
+    """
     is_recorded = name == state.candidate and state.completed is not None
     digests = state.candidate_digests if is_recorded else _digests(observed, name)
     return State(good=name, good_digests=digests, rollbacks=state.rollbacks, notice=state.notice)
@@ -308,6 +348,7 @@ def _without_candidate(state: State) -> State:
 
 
 def _digests(observed: Observed, name: str) -> dict[str, str]:
+    """Return a digest of each ConfigMap and Secret that a revision's pods read."""
     return observed.inputs.digests(observed.revisions[name].template.spec)
 
 

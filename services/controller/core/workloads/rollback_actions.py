@@ -1,7 +1,8 @@
-"""Carries out a step of `rollback`, in front of the workload's own reconciler.
+"""Turns a step of the automatic rollback state machine (see `rollback.py`) into actions.
 
-The state is written first, so a revision is recorded as good before the status reports it as
-complete, and before the next rollout touches its pods.
+It wraps the reconciler of a Deployment, StatefulSet or DaemonSet. The state is written first, so a
+revision is recorded as good (fit to roll back to) before the status reports it as complete, and
+before the next rollout touches its pods.
 """
 
 from collections.abc import Callable, Iterator
@@ -22,39 +23,48 @@ from .rollback_evidence import Revision
 
 
 def reconcile(
-    observed: Observed, step: Step, roll: Callable[[Any], Iterator[Action]]
+    observed: Observed, step: Step, reconcile_workload: Callable[[Any], Iterator[Action]]
 ) -> Iterator[Action]:
-    """Write the state, or else call `roll`, the kind's reconciler, with the owner to act on."""
+    """Store the step's state if it is new; otherwise run the workload's own reconciler.
+
+    `reconcile_workload` gets the workload with the template that should run, which after a rollback
+    may differ from the stored one.
+    """
     owner = observed.owner
     state = step.state
     before = auto_rollback.state_of(owner.metadata.annotations)
-    wanted = _conditions(observed, state)
-    if state != before or wanted != _stored_conditions(owner):
+    new_conditions = _conditions(observed, state)
+    if state != before or new_conditions != _stored_conditions(owner):
         is_rollback = state.rollbacks > before.rollbacks
-        yield _write(owner, state.encode(), wanted, auto_rollback.MANAGER if is_rollback else "")
+        manager = auto_rollback.MANAGER if is_rollback else ""
+        yield _state_patch(owner, state.encode(), new_conditions, manager)
         if is_rollback:
-            yield RecordEvent(owner, "Warning", ROLLED_BACK, _message(state))
+            yield RecordEvent(owner, "Warning", ROLLED_BACK, _rollback_message(state))
         elif state.notice is not None and state.notice != before.notice:
             yield RecordEvent(owner, "Warning", state.notice.reason, state.notice.message)
         return  # the write triggers another reconcile
     if step.recheck is not None:
         yield RecheckAt(step.recheck)
-    name = rollback.wanted(observed, state)
+    revision = rollback.desired_revision(observed, state)
     is_rewriting = rollback.is_rewriting(observed, state)
-    if name != observed.current:
-        owner = _with_revision(owner, observed.revisions[name])
+    if revision != observed.current:
+        owner = _with_revision(owner, observed.revisions[revision])
     if not is_rewriting or observed.is_refused:  # a refused rewrite must not block the pods
-        yield from _keeping({state.good, state.last.revision if state.last else ""}, roll(owner))
+        needed_revisions = {state.good, state.last.revision if state.last else ""}
+        yield from _protect_revisions(needed_revisions, reconcile_workload(owner))
     if is_rewriting:
-        yield rollback.rewrite(observed, name)
+        yield rollback.rewrite(observed, revision)
 
 
 def turn_off(owner: Workload) -> Patch:
     """Return the patch that removes the state and its conditions."""
-    return _write(owner, None, [x for x in _unstalled(owner) if x.get("type") != ROLLED_BACK])
+    remaining = [
+        entry for entry in _conditions_without_stall(owner) if entry.get("type") != ROLLED_BACK
+    ]
+    return _state_patch(owner, state=None, new_conditions=remaining)
 
 
-def _message(state: State) -> str:
+def _rollback_message(state: State) -> str:
     last = state.last
     assert last is not None
     text = f"Rolled back from {last.revision} to {state.good}: {last.failure.message}"
@@ -66,48 +76,63 @@ def _conditions(observed: Observed, state: State) -> list[Json]:
     owner = observed.owner
     last = state.last
     now = observed.now
-    is_applied = observed.current != state.good
-    if last and rollback.is_rolled_back(observed, state) and (is_applied or not last.acknowledged):
+    is_reapplied = observed.current != state.good
+    # A rollback is reported until a client writes the workload, unless it writes the same release.
+    is_reportable = last is not None and (is_reapplied or not last.acknowledged)
+    if last and rollback.is_rolled_back(observed, state) and is_reportable:
         stored = _stored_conditions(owner)
-        text = _message(state)
+        text = _rollback_message(state)
         reason = last.failure.reason
         stored = conditions.put(stored, ROLLED_BACK, "True", now=now, reason=reason, message=text)
-        reason = auto_rollback.REJECTED if is_applied else ROLLED_BACK
+        reason = auto_rollback.REJECTED if is_reapplied else ROLLED_BACK
         return conditions.put(stored, STALLED, "True", now=now, reason=reason, message=text)
     notice = state.notice
-    reason, text = (notice.reason, notice.message) if notice else ("AutoRollbackEnabled", "")
-    stored = _unstalled(owner)
+    reason = notice.reason if notice else "AutoRollbackEnabled"
+    text = notice.message if notice else ""
+    stored = _conditions_without_stall(owner)
     return conditions.put(stored, ROLLED_BACK, "False", now=now, reason=reason, message=text)
 
 
-def _unstalled(owner: Workload) -> list[Json]:
-    """Return the conditions without a rollback's; a Deployment's deadline then starts afresh."""
+def _conditions_without_stall(owner: Workload) -> list[Json]:
+    """Return the conditions, without Stalled and Progressing if a rollback set them.
+
+    Without Progressing, a Deployment's progress deadline starts afresh.
+    """
     stored = _stored_conditions(owner)
     if not conditions.is_true(stored, ROLLED_BACK):
         return stored
-    return [each for each in stored if each.get("type") not in (STALLED, "Progressing")]
+    return [
+        condition for condition in stored if condition.get("type") not in (STALLED, "Progressing")
+    ]
 
 
 def _stored_conditions(owner: Workload) -> list[Json]:
-    return [tree_of(each) for each in owner.status.conditions]
+    return [tree_of(condition) for condition in owner.status.conditions]
 
 
-def _write(owner: Workload, state: str | None, wanted: list[Json], manager: str = "") -> Patch:
-    tree = {"metadata": {"annotations": {STATE: state}}, "status": {"conditions": wanted or None}}
+def _state_patch(
+    owner: Workload, state: str | None, new_conditions: list[Json], manager: str = ""
+) -> Patch:
+    tree = {
+        "metadata": {"annotations": {STATE: state}},
+        "status": {"conditions": new_conditions or None},
+    }
     return Patch(owner, tree, "status", manager=manager)
 
 
 def _with_revision(owner: Any, revision: Revision) -> Any:
-    """Return the owner with another template, and without what describes its own one."""
+    """Return the owner with a revision's template, and without annotations about its own one."""
     stored = owner.metadata.annotations
     annotations = {
-        k: v for k, v in stored.items() if k not in (GENERATION, well_known.CHANGE_CAUSE)
+        key: value
+        for key, value in stored.items()
+        if key not in (GENERATION, well_known.CHANGE_CAUSE)
     }
     metadata = replace(owner.metadata, annotations=annotations)
     return replace(owner, metadata=metadata, spec=replace(owner.spec, template=revision.template))
 
 
-def _keeping(revisions: set[str], actions: Iterator[Action]) -> Iterator[Action]:
+def _protect_revisions(revisions: set[str], actions: Iterator[Action]) -> Iterator[Action]:
     """Drop the deletion of these revisions, which revisionHistoryLimit may ask for."""
 
     def is_allowed(action: Action) -> bool:

@@ -1,4 +1,12 @@
-"""Whether a revision has failed, for a reason that the one it replaces would not share."""
+"""For automatic rollback: decides whether a revision of a workload has failed.
+
+A revision fails if its containers keep crashing, if they cannot start, or if its pods stay unready
+until the progress deadline. A cause counts only if the other revision would not suffer from it too:
+switching revisions does not help against a node that is down, or a Secret that both lack.
+
+`rollback.py` calls `first_failure` in both directions: for the user's new template (the "release"),
+and after a rollback for the revision that was restored.
+"""
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -22,15 +30,19 @@ MISSING_GRACE: Final = timedelta(seconds=20)
 """How long an image, ConfigMap or Secret that is released with the workload may take to appear."""
 RECENT_CRASH: Final = timedelta(minutes=1)
 ROLLBACK_DEADLINE_MIN: Final = timedelta(minutes=1)
-"""A short progress deadline is meant to find bad releases early, not to give up on rollbacks."""
+"""The shortest progress deadline for a restored revision.
+
+A short progress deadline is meant to find bad releases early, not to give up on rollbacks.
+"""
 TIMED_OUT: Final = "ProgressDeadlineExceeded"
 
 _CONFIGURATION_REASONS: Final = ("CreateContainerConfigError", "ContainerCreating")
 _PULL_REASONS: Final = ("ErrImagePull", "ImagePullBackOff")
 _NO_IMAGE_REASONS: Final = ("ErrImageNeverPull", "InvalidImageName")
 _NO_IMAGE: Final = re.compile(r"not found|manifest unknown|does not exist|denies access")
-"""A registry's verdict exists only as text. Each phrase has a space, which no image name has.
+"""Matches a pull error that means that the image does not exist.
 
+A registry's verdict exists only as text. Each phrase has a space, so no image name can match it.
 Some registries deny access to a repository that does not exist.
 """
 
@@ -45,7 +57,7 @@ class Revision(NamedTuple):
     """Returns the write that would create one of its pods."""
 
 
-class Due(NamedTuple):
+class TimedFailure(NamedTuple):
     """A failure that counts from a time on, unless its cause goes away."""
 
     at: datetime
@@ -57,6 +69,7 @@ class Rollout:
     """A rollout of a release, or the rollback from one."""
 
     new: Revision
+    """The revision that is being judged."""
     old: Revision
     """The revision that would run instead."""
     old_pods: Sequence[Pod]
@@ -72,12 +85,16 @@ class Rollout:
 
     @property
     def needs_more_room(self) -> bool:
-        """Whether a full cluster or quota counts, since the user's release needs less."""
-        new, old = (pod_resources.requested(x.template.spec) for x in (self.new, self.old))
+        """Whether this is a rollback to pods that request more resources than the release's.
+
+        Only then is a full cluster or quota blamed on the revision.
+        """
+        new = pod_resources.requested(self.new.template.spec)
+        old = pod_resources.requested(self.old.template.spec)
         return self.is_rollback and any(amount > old.get(name, 0) for name, amount in new.items())
 
 
-def first_failure(rollout: Rollout) -> Due | None:
+def first_failure(rollout: Rollout) -> TimedFailure | None:
     """Return the failure that counts first, which may be in the future. Raises LookupNeeded."""
     old = [pod for pod in rollout.old_pods if _node_ready_since(rollout, pod)]
     if old and not rollout.is_rollback and all(_is_unhealthy(pod, rollout.now) for pod in old):
@@ -89,44 +106,52 @@ def _statuses(pod: Pod) -> tuple[ContainerStatus, ...]:
     return (*pod.status.init_container_statuses, *pod.status.container_statuses)
 
 
-def _failures(rollout: Rollout) -> Iterator[Due]:
-    progressed = max([rollout.started, *filter(None, map(pods.ready_since, rollout.new.pods))])
+def _failures(rollout: Rollout) -> Iterator[TimedFailure]:
+    """Yield every failure of the new revision, with the time from which it counts."""
+    last_progress = max([rollout.started, *filter(None, map(pods.ready_since, rollout.new.pods))])
     deadline = _deadline(rollout)
-    limit = durations.format(deadline // timedelta(microseconds=1) * 1_000)
+    deadline_ns = deadline // timedelta(microseconds=1) * 1_000
+    limit = durations.format(deadline_ns)
 
-    def timed_out(since: datetime, text: str, pod: str = "", container: str = "") -> Due:
+    def timed_out(since: datetime, text: str, pod: str = "", container: str = "") -> TimedFailure:
         failure = Failure(TIMED_OUT, f"no progress for {limit}: {text}", pod, container)
-        return Due(max(progressed, since) + deadline, failure)
+        return TimedFailure(max(last_progress, since) + deadline, failure)
 
-    if rollout.is_refused and progressed + deadline <= rollout.now:
+    if rollout.is_refused and last_progress + deadline <= rollout.now:
         new_pod = rollout.new.new_pod()
         if text := rollout.inputs.refusal(new_pod, with_quota=rollout.needs_more_room):
-            yield timed_out(progressed, text)
+            yield timed_out(last_progress, text)
     for pod in rollout.new.pods:
         name = pod.metadata.name
         created = pod.metadata.creation_timestamp or rollout.started
         if pods.is_ready(pod):
             continue
         if not pod.spec.node_name:
-            if text := _unschedulable(rollout, pod):
+            if text := _unschedulable_message(rollout, pod):
                 yield timed_out(created, f"pod {name} cannot be scheduled: {text}", name)
             continue
         node_since = _node_ready_since(rollout, pod)
-        if node_since is None or any(_is_shared(rollout, each) for each in _statuses(pod)):
+        if node_since is None or any(
+            _is_cause_shared(rollout, status) for status in _statuses(pod)
+        ):
             continue
         since = max(created, node_since, pod.status.start_time or created, rollout.started)
         for status in _statuses(pod):
-            if failure := _crash(name, status, rollout.started):
-                yield Due(rollout.started, failure)
-            elif failure := _cannot_start(rollout, name, status):
-                yield Due(since + MISSING_GRACE, failure)
-        unready = next((each.name for each in _statuses(pod) if not each.ready), "")
+            if failure := _crash_failure(name, status, rollout.started):
+                yield TimedFailure(rollout.started, failure)
+            elif failure := _start_failure(rollout, name, status):
+                yield TimedFailure(since + MISSING_GRACE, failure)
+        unready = next((status.name for status in _statuses(pod) if not status.ready), "")
         since = max(since, pods.ready_transition_time(pod) or since)
         yield timed_out(since, f"pod {name} is not ready", name, unready)
 
 
 def _deadline(rollout: Rollout) -> timedelta:
-    """Return how long pods may stay unready. Those that are down need no time to start."""
+    """Return how long pods may stay unready.
+
+    Restored pods that had started and then lost readiness need no time to start, so they get only
+    the minimum.
+    """
     if not rollout.is_rollback:
         return rollout.deadline
     is_down = rollout.new.pods and all(map(_has_lost_readiness, rollout.new.pods))
@@ -136,27 +161,31 @@ def _deadline(rollout: Rollout) -> timedelta:
 def _has_lost_readiness(pod: Pod) -> bool:
     """Whether a pod became unready after its containers had started."""
     since = None if pods.is_ready(pod) else pods.ready_transition_time(pod)
-    starts = [x.state.running and x.state.running.started_at for x in pod.status.container_statuses]
-    return bool(since and starts and all(start and start < since for start in starts))
+    if since is None:
+        return False
+    runs = [status.state.running for status in pod.status.container_statuses]
+    return bool(runs) and all(run and run.started_at and run.started_at < since for run in runs)
 
 
-def _crash(pod: str, status: ContainerStatus, started: datetime) -> Failure | None:
+def _crash_failure(pod: str, status: ContainerStatus, started: datetime) -> Failure | None:
+    """Return the failure of a container that is in a crash loop, and exited after `started`."""
     waiting = status.state.waiting
-    end = status.last_state.terminated
-    if waiting is None or waiting.reason != "CrashLoopBackOff" or end is None:
+    last_exit = status.last_state.terminated
+    if waiting is None or waiting.reason != "CrashLoopBackOff" or last_exit is None:
         return None
-    if end.finished_at is not None and end.finished_at < started:
+    if last_exit.finished_at is not None and last_exit.finished_at < started:
         return None  # its cause may have gone since
     subject = f"container {status.name} of pod {pod}"
-    if end.reason == "OOMKilled" and status.restart_count >= OOM_RESTARTS:
-        return Failure(end.reason, f"{subject} keeps running out of memory", pod, status.name)
+    if last_exit.reason == "OOMKilled" and status.restart_count >= OOM_RESTARTS:
+        return Failure(last_exit.reason, f"{subject} keeps running out of memory", pod, status.name)
     if status.restart_count >= CRASH_RESTARTS:
-        text = f"{subject} keeps exiting with code {end.exit_code}"
+        text = f"{subject} keeps exiting with code {last_exit.exit_code}"
         return Failure(waiting.reason, text, pod, status.name)
     return None
 
 
-def _cannot_start(rollout: Rollout, pod: str, status: ContainerStatus) -> Failure | None:
+def _start_failure(rollout: Rollout, pod: str, status: ContainerStatus) -> Failure | None:
+    """Return the failure of a container that lacks its image, command or configuration."""
     if (waiting := status.state.waiting) is None:
         return None
     reason = waiting.reason
@@ -168,67 +197,82 @@ def _cannot_start(rollout: Rollout, pod: str, status: ContainerStatus) -> Failur
     if reason == "RunContainerError":
         text = f"the command of container {status.name} of pod {pod} cannot be started"
         return Failure(reason, text, pod)
-    if missing := _missing(rollout, rollout.new, status):
+    if missing := _missing_configuration(rollout, rollout.new, status):
         return Failure("ConfigurationNotFound", f"pod {pod} cannot start: {min(missing)}", pod)
     return None
 
 
-def _is_shared(rollout: Rollout, status: ContainerStatus) -> bool:
+def _is_cause_shared(rollout: Rollout, status: ContainerStatus) -> bool:
     """Whether a container waits for an image or configuration that the old revision needs too."""
     spec = rollout.old.template.spec
     waiting = status.state.waiting
     if waiting is not None and waiting.reason in (*_PULL_REASONS, *_NO_IMAGE_REASONS):
-        return any(each.image == status.image for each in (*spec.init_containers, *spec.containers))
-    missing = _missing(rollout, rollout.new, status)
-    return bool(missing) and missing <= _missing(rollout, rollout.old, status)
+        containers = (*spec.init_containers, *spec.containers)
+        return any(container.image == status.image for container in containers)
+    missing = _missing_configuration(rollout, rollout.new, status)
+    return bool(missing) and missing <= _missing_configuration(rollout, rollout.old, status)
 
 
-def _missing(rollout: Rollout, revision: Revision, status: ContainerStatus) -> set[str]:
+def _missing_configuration(
+    rollout: Rollout, revision: Revision, status: ContainerStatus
+) -> set[str]:
     """Return what a revision lacks, if a container's state suggests that anything is missing."""
     waiting = status.state.waiting
     if waiting is None or waiting.reason not in _CONFIGURATION_REASONS or not waiting.message:
         return set()
-    return {each.absence for each in rollout.inputs.missing(revision.template.spec)}
+    return {reference.absence for reference in rollout.inputs.missing(revision.template.spec)}
 
 
-def _unschedulable(rollout: Rollout, pod: Pod) -> str:
+def _unschedulable_message(rollout: Rollout, pod: Pod) -> str:
     """Return the scheduler's message if the new template may be why no node fits."""
     scheduled = pods.condition(pod, "PodScheduled")
     if scheduled is None or scheduled.reason != "Unschedulable":
         return ""
     old = rollout.old.template.spec
     new = rollout.new.template.spec
-    is_own = (
+    is_template_at_fault = (
         rollout.needs_more_room
         or _placement(old) != _placement(new)
         or (not _fits_an_empty_node(new, rollout) and _fits_an_empty_node(old, rollout))
     )
-    return scheduled.message[:QUOTE_CHARACTERS_MAX] if is_own else ""
+    return scheduled.message[:QUOTE_CHARACTERS_MAX] if is_template_at_fault else ""
 
 
 def _fits_an_empty_node(spec: PodSpec, rollout: Rollout) -> bool:
     requests = pod_resources.requested(spec)
     sizes = (pod_resources.amounts(node.status.allocatable) for node in rollout.nodes.values())
-    return any(all(size.get(name, 0) >= x for name, x in requests.items()) for size in sizes)
+    return any(
+        all(size.get(name, 0) >= amount for name, amount in requests.items()) for size in sizes
+    )
 
 
 def _placement(spec: PodSpec) -> tuple[object, ...]:
-    claims = [each.persistent_volume_claim for each in spec.volumes if each.persistent_volume_claim]
+    """Return the fields that restrict a pod's nodes, for comparison."""
+    claims = [
+        volume.persistent_volume_claim for volume in spec.volumes if volume.persistent_volume_claim
+    ]
     spread = spec.topology_spread_constraints
     return spec.node_selector, spec.affinity, spec.tolerations, spread, spec.resource_claims, claims
 
 
 def _node_ready_since(rollout: Rollout, pod: Pod) -> datetime | None:
+    """Return since when the pod's node has been Ready; None if it is missing or not Ready."""
     node = rollout.nodes.get(pod.spec.node_name)
-    for each in node.status.conditions if node else ():
-        if each.type == "Ready" and each.status == "True":
-            return each.last_transition_time or rollout.started
+    if node is None:
+        return None
+    for condition in node.status.conditions:
+        if condition.type == "Ready" and condition.status == "True":
+            return condition.last_transition_time or rollout.started
     return None
 
 
 def _is_unhealthy(pod: Pod, now: datetime) -> bool:
     """Whether a pod is not ready, or is ready only between two crashes."""
-    ends = (x.last_state.terminated for x in _statuses(pod) if x.restart_count >= CRASH_RESTARTS)
+    ends = (
+        status.last_state.terminated
+        for status in _statuses(pod)
+        if status.restart_count >= CRASH_RESTARTS
+    )
     return not pods.is_ready(pod) or any(
         end and end.finished_at and now < end.finished_at + RECENT_CRASH for end in ends
     )

@@ -1,7 +1,9 @@
-"""What a revision needs in order to run: the objects that its pods refer to, and admission.
+"""For automatic rollback: whether a pod template's ConfigMaps, Secrets and so on let it run.
 
-These are read on demand, since few reconciles need them. A question that `Inputs` cannot answer
-yet raises `LookupNeeded`; the controller then adds the result and decides again.
+A template needs the objects that it refers to, and its pods must pass admission. Few reconciles ask
+about that, so nothing is fetched in advance, and this module does no I/O. A method of `Inputs` that
+lacks data raises `LookupNeeded`. `loops/workloads/rollbacks.py` then makes the API call, stores the
+result in `Inputs`, and repeats the decision.
 """
 
 from collections.abc import Iterator
@@ -31,14 +33,17 @@ class Reference(NamedTuple):
 
     @property
     def whole(self) -> "Reference":
+        """The reference to the whole object, without the key."""
         return Reference(self.kind, self.name)
 
     @property
     def title(self) -> str:
+        """The object's kind and name, as messages show them."""
         return f'{self.kind.resource.kind} "{self.name}"'
 
     @property
     def absence(self) -> str:
+        """The message that says that the object or key does not exist."""
         return f"{self.title} has no key {self.key}" if self.key else f"{self.title} is missing"
 
 
@@ -54,19 +59,20 @@ class Inputs:
     """The results of one reconcile's lookups."""
 
     objects: dict[Reference, Any] = field(default_factory=dict)
-    """None for one that does not exist."""
+    """The objects that were looked up; None for one that does not exist."""
     dry_runs: list[tuple[Create | Patch, errors.ApiError | None]] = field(default_factory=list)
+    """Each write that was tried as a dry run, with its error; None if it was accepted."""
 
     def missing(self, spec: PodSpec) -> list[Reference]:
         """Return the objects and keys that a pod requires, but that do not exist."""
-        found = []
-        for each, obj in self._resolve([*_references(spec, with_optional=False)]):
-            is_claim = each.kind is PersistentVolumeClaim
-            if obj is None or (is_claim and obj.metadata.deletion_timestamp):
-                found.append(each.whole)
-            elif each.key and each.key not in _contents(obj):
-                found.append(each)
-        return found
+        absent = []
+        for reference, obj in self._resolve([*_references(spec, with_optional=False)]):
+            is_pvc = reference.kind is PersistentVolumeClaim
+            if obj is None or (is_pvc and obj.metadata.deletion_timestamp):
+                absent.append(reference.whole)
+            elif reference.key and reference.key not in _contents(obj):
+                absent.append(reference)
+        return absent
 
     def digests(self, spec: PodSpec) -> dict[str, str]:
         """Return a digest of each ConfigMap and Secret that a pod reads.
@@ -74,27 +80,30 @@ class Inputs:
         It includes the uid, so that only those who may read a Secret can test a guess against it.
         """
         references = _references(spec, with_optional=True)
-        wanted = dict.fromkeys(x.whole for x in references if x.kind in (ConfigMap, Secret))
+        distinct = dict.fromkeys(ref.whole for ref in references if ref.kind in (ConfigMap, Secret))
         return {
-            each.title: fingerprint((obj.metadata.uid, _contents(obj)))
-            for each, obj in self._resolve([*wanted][:DIGESTS_MAX])
+            reference.title: fingerprint((obj.metadata.uid, _contents(obj)))
+            for reference, obj in self._resolve([*distinct][:DIGESTS_MAX])
             if obj is not None
         }
 
     def refusal(self, write: Create | Patch, *, with_quota: bool = False) -> str:
-        """Return why admission refuses a write. A full quota counts only if `with_quota`."""
-        results = [error for each, error in self.dry_runs if each == write]
+        """Return why admission refuses a write, or "". A full quota counts only if `with_quota`."""
+        results = [error for tried, error in self.dry_runs if tried == write]
         if not results:
             raise LookupNeeded(write)
-        if (error := results[0]) is None or isinstance(error, errors.AlreadyExists):
+        error = results[0]
+        if error is None or isinstance(error, errors.AlreadyExists):
             return ""
-        is_quota = any(x.get("reason") == OVER_QUOTA for x in error.details.get("causes") or ())
+        causes = error.details.get("causes") or ()
+        is_quota = any(cause.get("reason") == OVER_QUOTA for cause in causes)
         return "" if is_quota and not with_quota else error.message[:QUOTE_CHARACTERS_MAX]
 
     def _resolve(self, references: list[Reference]) -> list[tuple[Reference, Any]]:
-        if unknown := {each.whole for each in references} - self.objects.keys():
+        """Pair each reference with its object. Raises LookupNeeded if any is not fetched yet."""
+        if unknown := {reference.whole for reference in references} - self.objects.keys():
             raise LookupNeeded(unknown)
-        return [(each, self.objects[each.whole]) for each in references]
+        return [(reference, self.objects[reference.whole]) for reference in references]
 
 
 def _contents(obj: ConfigMap | Secret) -> dict[str, Any]:
@@ -102,6 +111,7 @@ def _contents(obj: ConfigMap | Secret) -> dict[str, Any]:
 
 
 def _references(spec: PodSpec, *, with_optional: bool) -> Iterator[Reference]:
+    """Yield the ServiceAccount, PVCs, ConfigMaps and Secrets that a pod refers to."""
     if spec.service_account_name:
         yield Reference(ServiceAccount, spec.service_account_name)
     for volume in spec.volumes:
@@ -109,6 +119,7 @@ def _references(spec: PodSpec, *, with_optional: bool) -> Iterator[Reference]:
             yield Reference(PersistentVolumeClaim, volume.persistent_volume_claim.claim_name)
     for kind, name, source in pod_configuration.references(spec):
         if with_optional or not source.optional:
-            keys = [each.key for each in getattr(source, "items", ())]
+            # A volume may list `items`, and an env var has a `key`; "" stands for the whole object.
+            keys = [item.key for item in getattr(source, "items", ())]
             for key in keys or [getattr(source, "key", "")]:
                 yield Reference(Secret if kind == "Secret" else ConfigMap, name, key)

@@ -1,4 +1,8 @@
-"""Translates what the Deployment, StatefulSet and DaemonSet reconcilers observe for `rollback`."""
+"""Gives automatic rollback (`rollback.py`) one view of Deployments, StatefulSets and DaemonSets.
+
+A Deployment keeps its revisions in ReplicaSets, and the other two in ControllerRevisions. Both
+become a `Revision` here.
+"""
 
 from collections.abc import Iterable, Mapping
 from functools import partial
@@ -38,7 +42,11 @@ def translate(
     *,
     is_refused: bool,
 ) -> rollback.Observed:
-    """Return the inputs of the state machine; `is_refused` is about the controller's own writes."""
+    """Return the inputs of the state machine.
+
+    `settings` are the annotations that configure rollback. `is_refused` says whether the API server
+    rejected a write of the workload's last reconcile.
+    """
     owner = observed.owner
     active = [pod for pod in observed.pods if pods.is_active(pod)]
     template = owner.spec.template
@@ -47,7 +55,7 @@ def translate(
         owned = [rs for rs in observed.sets if rs.metadata.name in revisions]
         if new := deployment.split_sets(observed.owner, owned).new:
             template = revisions[new.metadata.name].template  # quantities may be written otherwise
-        types = {each.type for rs in observed.sets for each in rs.status.conditions}
+        types = {condition.type for rs in observed.sets for condition in rs.status.conditions}
         is_refused = is_refused or replicaset.FAILURE in types
     else:
         revisions = _controller_revisions(observed, active)
@@ -56,13 +64,16 @@ def translate(
         desired = sum(requirements.of(node) is Fit.ELIGIBLE for node in observed.nodes)
     else:
         desired = 1 if observed.owner.spec.replicas is None else observed.owner.spec.replicas
-    current = next((name for name, x in revisions.items() if x.template == template), "")
+    current = next(
+        (name for name, revision in revisions.items() if revision.template == template), ""
+    )
     return rollback.Observed(
         owner, settings, revisions, current, desired, nodes, is_refused, Inputs(), observed.now
     )
 
 
 def _replica_sets(observed: deployment.Observed, active: Iterable[Pod]) -> dict[str, Revision]:
+    """Return a Deployment's revisions by name, oldest first."""
     by_set: dict[str, list[Pod]] = {}
     for pod in active:
         by_set.setdefault(_controller_uid(pod), []).append(pod)
@@ -71,7 +82,7 @@ def _replica_sets(observed: deployment.Observed, active: Iterable[Pod]) -> dict[
             without_hash(rs.spec.template),
             by_set.get(rs.metadata.uid, ()),
             rs.metadata.annotations.get(well_known.CHANGE_CAUSE),
-            partial(_replica, rs),
+            partial(_create_replica_set_pod, rs),
         )
         for rs in sorted(observed.sets, key=by_creation)
         if _controller_uid(rs) == observed.owner.metadata.uid
@@ -81,31 +92,35 @@ def _replica_sets(observed: deployment.Observed, active: Iterable[Pod]) -> dict[
 def _controller_revisions(
     observed: statefulset.Observed | daemonset.Observed, active: Iterable[Pod]
 ) -> dict[str, Revision]:
+    """Return a StatefulSet's or DaemonSet's revisions by name, newest first."""
     uid = observed.owner.metadata.uid
     by_label: dict[str, list[Pod]] = {}
     for pod in active:
         if _controller_uid(pod) == uid:
             by_label.setdefault(pod.metadata.labels.get(history.POD_HASH, ""), []).append(pod)
     revisions = {}
-    for each in reversed(history.in_order(observed.revisions)):
-        if _controller_uid(each) == uid:
-            meta = each.metadata
-            template = history.template_of(each)
+    for revision in reversed(history.in_order(observed.revisions)):
+        if _controller_uid(revision) == uid:
+            meta = revision.metadata
+            template = history.template_of(revision)
             label = meta.labels.get(history.POD_HASH, meta.name)
             revisions[meta.name] = Revision(
                 template,
                 by_label.get(label, ()),
                 meta.annotations.get(well_known.CHANGE_CAUSE),
-                partial(_member, observed.owner, label, template),
+                partial(_create_revision_pod, observed.owner, label, template),
             )
     return revisions
 
 
-def _replica(rs: ReplicaSet) -> Create:
+def _create_replica_set_pod(rs: ReplicaSet) -> Create:
     return Create(Pod, replicaset.new_pod(rs))
 
 
-def _member(owner: StatefulSet | DaemonSet, revision: str, template: PodTemplateSpec) -> Create:
+def _create_revision_pod(
+    owner: StatefulSet | DaemonSet, revision: str, template: PodTemplateSpec
+) -> Create:
+    """Return the creation of a typical pod of a ControllerRevision, for a dry run."""
     if isinstance(owner, StatefulSet):
         version = statefulset_identity.Version(revision, template)
         return Create(Pod, statefulset_identity.new_pod(owner, 0, version))

@@ -23,12 +23,15 @@ def replicas(owner: Deployment | ReplicaSet) -> int:
 
 
 def total(sets: Iterable[ReplicaSet]) -> int:
-    """Return the sum of spec.replicas."""
+    """Return the sum of spec.replicas. Kubernetes: `GetReplicaCountForReplicaSets`."""
     return sum(replicas(rs) for rs in sets)
 
 
 def available(sets: Iterable[ReplicaSet]) -> int:
-    """Return the available replicas of all sets."""
+    """Return the available replicas of all sets.
+
+    Kubernetes: `GetAvailableReplicaCountForReplicaSets`.
+    """
     return sum(rs.status.available_replicas for rs in sets)
 
 
@@ -42,6 +45,8 @@ def fenceposts(deployment: Deployment) -> tuple[int, int]:
 
     A maxSurge percentage rounds up, a maxUnavailable percentage down. If both are 0, maxUnavailable
     becomes 1 so that the rollout can progress.
+
+    Kubernetes: `ResolveFenceposts`.
     """
     rolling = deployment.spec.strategy.rolling_update
     desired = replicas(deployment)
@@ -53,12 +58,12 @@ def fenceposts(deployment: Deployment) -> tuple[int, int]:
 
 
 def max_surge(deployment: Deployment) -> int:
-    """Return how many pods may exist above spec.replicas."""
+    """Return how many pods may exist above spec.replicas. Kubernetes: `MaxSurge`."""
     return fenceposts(deployment)[0] if is_rolling(deployment) else 0
 
 
 def max_unavailable(deployment: Deployment) -> int:
-    """Return how many of the desired replicas may be unavailable."""
+    """Return how many of the desired replicas may be unavailable. Kubernetes: `MaxUnavailable`."""
     desired = replicas(deployment)
     if not is_rolling(deployment) or desired == 0:
         return 0
@@ -71,7 +76,10 @@ def max_replicas(deployment: Deployment) -> int:
 
 
 def new_size(deployment: Deployment, all_sets: Sequence[ReplicaSet], current: int) -> int:
-    """Return the next size of the new ReplicaSet, given its `current` size."""
+    """Return the next size of the new ReplicaSet, given its `current` size.
+
+    Kubernetes: `NewRSNewReplicas`.
+    """
     desired = replicas(deployment)
     if not is_rolling(deployment):
         return desired
@@ -86,6 +94,8 @@ def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSe
 
     Differs: a ReplicaSet's available replicas are capped at its spec.replicas. Its status may still
     count pods that it is about to delete, which would be mistaken for spare ones.
+
+    Kubernetes: `reconcileOldReplicaSets`.
     """
     minimum = replicas(deployment) - max_unavailable(deployment)
     pending = replicas(new) - new.status.available_replicas
@@ -94,19 +104,9 @@ def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSe
         return {}
     oldest_first = sorted(old, key=by_creation)
     sizes = {rs.metadata.name: replicas(rs) for rs in oldest_first}
-    for rs in oldest_first:
-        name = rs.metadata.name
-        unhealthy = max(0, sizes[name] - rs.status.available_replicas)
-        count = min(removable, unhealthy)
-        sizes[name] -= count
-        removable -= count
+    sizes = _without_unhealthy(oldest_first, sizes, removable)
     available_counts = [min(rs.status.available_replicas, replicas(rs)) for rs in (*old, new)]
-    spare = sum(available_counts) - minimum
-    for rs in oldest_first:
-        name = rs.metadata.name
-        count = max(0, min(spare, sizes[name]))
-        sizes[name] -= count
-        spare -= count
+    sizes = _without_spare(sizes, spare=sum(available_counts) - minimum)
     return {
         rs.metadata.name: sizes[rs.metadata.name]
         for rs in oldest_first
@@ -114,11 +114,38 @@ def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSe
     }
 
 
+def _without_unhealthy(oldest_first: Sequence[ReplicaSet], sizes: Sizes, removable: int) -> Sizes:
+    """Subtract up to `removable` unavailable replicas. Kubernetes: `cleanupUnhealthyReplicas`."""
+    remaining: Sizes = {}
+    for rs in oldest_first:
+        name = rs.metadata.name
+        unhealthy = max(0, sizes[name] - rs.status.available_replicas)
+        count = min(removable, unhealthy)
+        remaining[name] = sizes[name] - count
+        removable -= count
+    return remaining
+
+
+def _without_spare(sizes: Sizes, spare: int) -> Sizes:
+    """Subtract the `spare` replicas that availability does not need, in the order of `sizes`.
+
+    Kubernetes: `scaleDownOldReplicaSetsForRollingUpdate`.
+    """
+    remaining: Sizes = {}
+    for name, size in sizes.items():
+        count = max(0, min(spare, size))
+        remaining[name] = size - count
+        spare -= count
+    return remaining
+
+
 def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
     """Return the ReplicaSet sizes for proportional scaling.
 
     The rounding remainder is assigned to the largest ReplicaSet; on a tie, to the newest when
     scaling up and to the oldest when scaling down.
+
+    Kubernetes: `scale`, `GetReplicaSetProportion`.
     """
     active = [rs for rs in sets if replicas(rs) > 0]
     allowed = max_replicas(deployment) if replicas(deployment) > 0 else 0
@@ -141,7 +168,10 @@ def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> Sizes:
 
 
 def is_saturated(deployment: Deployment, new: ReplicaSet | None) -> bool:
-    """Whether the new ReplicaSet has all desired replicas, and they are available."""
+    """Whether the new ReplicaSet has all desired replicas, and they are available.
+
+    Kubernetes: `IsSaturated`.
+    """
     desired = replicas(deployment)
     return (
         new is not None
@@ -165,7 +195,10 @@ def annotation(rs: ReplicaSet, key: str) -> int | None:
 
 
 def size_annotations(deployment: Deployment) -> dict[str, str]:
-    """Return the desired-replicas and max-replicas annotations for a ReplicaSet."""
+    """Return the desired-replicas and max-replicas annotations for a ReplicaSet.
+
+    Kubernetes: `SetReplicasAnnotations`.
+    """
     return {
         well_known.DESIRED_REPLICAS: str(replicas(deployment)),
         well_known.MAX_REPLICAS: str(max_replicas(deployment)),
@@ -173,7 +206,10 @@ def size_annotations(deployment: Deployment) -> dict[str, str]:
 
 
 def _share(rs: ReplicaSet, deployment: Deployment) -> int:
-    """Return how many replicas a set gains or loses in proportion to its size."""
+    """Return how many replicas a set gains or loses in proportion to its size.
+
+    Kubernetes: `getReplicaSetFraction`.
+    """
     if replicas(deployment) == 0:
         return -replicas(rs)
     before = annotation(rs, well_known.MAX_REPLICAS) or deployment.status.replicas

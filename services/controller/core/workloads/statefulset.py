@@ -39,10 +39,14 @@ class Observed:
     """The PVCs of the set's pods."""
     now: datetime
     release: Release = DEFAULT
+    """The Kubernetes release whose behaviour applies."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Take one step towards the desired pods, and update the status."""
+    """Take one step towards the desired pods, and update the status.
+
+    Kubernetes: `syncStatefulSet`, `UpdateStatefulSet`, `performUpdate`.
+    """
     owner = observed.owner
     owned = yield from _claim_pods(owner, observed.pods)
     if owner.metadata.deletion_timestamp is not None:
@@ -54,12 +58,13 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield from statefulset_status.write_status(_replicas(observed, owned, current, update))
         return
     revisions = yield from _claim_revisions(owner, observed.revisions)
-    update_version = yield from _update_revision(observed, revisions)
+    update_version = yield from _sync_update_revision(observed, revisions)
     if update_version is None:
         return  # the write triggers another reconcile
+    # No pod may be recreated from a revision that automatic rollback has rejected.
     state = auto_rollback.state_of(owner.metadata.annotations)
     rejected = state.last.revision if state.last and state.rejected else ""
-    usable = [each for each in revisions if each.metadata.name != rejected]
+    usable = [revision for revision in revisions if revision.metadata.name != rejected]
     current_version = _current_version(owner, usable) or update_version
     replicas = _replicas(observed, owned, current_version, update_version)
     in_use = {replicas.current.name, update_version.name, *map(version_of, owned.values())}
@@ -89,7 +94,10 @@ def _with_first_step(
 def _claim_pods(
     owner: StatefulSet, candidates: Sequence[Pod]
 ) -> Generator[Action, None, dict[int, Pod]]:
-    """Adopt and release pods; return the owned ones by ordinal. Misnamed pods are released."""
+    """Adopt and release pods; return the owned ones by ordinal. Misnamed pods are released.
+
+    Kubernetes: `getPodsForStatefulSet`.
+    """
     members = []
     for pod in candidates:
         if ordinal_of(owner, pod.metadata.name) is not None:
@@ -103,19 +111,24 @@ def _claim_pods(
 def _claim_revisions(
     owner: StatefulSet, candidates: Sequence[ControllerRevision]
 ) -> Generator[Action, None, list[ControllerRevision]]:
-    """Adopt ControllerRevisions; return all owned ones, regardless of their labels."""
+    """Adopt ControllerRevisions; return all owned ones, regardless of their labels.
+
+    Kubernetes: `adoptOrphanRevisions`.
+    """
     owned = [revision for revision in candidates if controls(owner, revision)]
     orphans = [revision for revision in candidates if controller_of(revision.metadata) is None]
     adopted = yield from claim(owner, owner.spec.selector, orphans)
     return [*owned, *adopted]
 
 
-def _update_revision(
+def _sync_update_revision(
     observed: Observed, revisions: Sequence[ControllerRevision]
 ) -> Generator[Action, None, Version | None]:
     """Find or create the template's ControllerRevision, and make it the newest.
 
     Return None on a name collision.
+
+    Kubernetes: `getStatefulSetRevisions`.
     """
     owner = observed.owner
     template = owner.spec.template
@@ -146,10 +159,16 @@ def _replicas(
     observed: Observed, owned: dict[int, Pod], current: Version, update: Version
 ) -> Replicas:
     foreign_ordinals = frozenset(_by_ordinal(observed.owner, observed.pods).keys() - owned.keys())
-    owner = observed.owner
-    claims = observed.claims
-    now = observed.now
-    return Replicas(owner, owned, foreign_ordinals, claims, current, update, now, observed.release)
+    return Replicas(
+        owner=observed.owner,
+        pods=owned,
+        taken=foreign_ordinals,
+        claims=observed.claims,
+        current=current,
+        update=update,
+        now=observed.now,
+        release=observed.release,
+    )
 
 
 def _by_ordinal(owner: StatefulSet, candidates: Sequence[Pod]) -> dict[int, Pod]:

@@ -25,7 +25,10 @@ def names(owner: StatefulSet, ordinal: int) -> list[str]:
 
 
 def create_missing(owner: StatefulSet, ordinal: int, existing: Claims) -> list[Create]:
-    """Return the actions that create an ordinal's missing PVCs."""
+    """Return the actions that create an ordinal's missing PVCs.
+
+    Kubernetes: `createPersistentVolumeClaims`.
+    """
     return [
         _create_claim(owner, ordinal, template)
         for template in owner.spec.volume_claim_templates
@@ -34,7 +37,10 @@ def create_missing(owner: StatefulSet, ordinal: int, existing: Claims) -> list[C
 
 
 def are_terminating(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:
-    """Whether an ordinal's PVCs are being deleted with its old pod; a new pod must not use them."""
+    """Whether an ordinal's PVCs are being deleted with its old pod; a new pod must not use them.
+
+    Kubernetes: `PodClaimIsStale`.
+    """
     former = pod_name(owner, ordinal)
     return any(
         pvc.metadata.deletion_timestamp is not None
@@ -51,9 +57,11 @@ def sync_owners(
 
     A PVC with another controller, or with a stale reference to an earlier set or pod, is left
     alone. `pod` is None if it was just created.
+
+    Kubernetes: `UpdatePodClaimForRetentionPolicy`, `updateClaimOwnerRefForSetAndPod`.
     """
     desired_owner = _desired_owner(owner, ordinal, pod)
-    uids = {each.metadata.uid for each in (owner, pod) if each}
+    current_uids = {obj.metadata.uid for obj in (owner, pod) if obj}
     for name in names(owner, ordinal):
         if name not in existing:
             continue
@@ -66,11 +74,12 @@ def sync_owners(
             or _refers_to(ref, Pod, pod_name(owner, ordinal))
         ]
         others = [ref for ref in refs if ref not in managed]
-        if not {ref.uid for ref in managed} <= uids:
+        if any(ref.uid not in current_uids for ref in managed):
             continue
         has_conflict = desired_owner is not None and any(ref.controller for ref in others)
-        if has_conflict and (managed or not pod or pod.status.phase in ("", "Pending")):
-            yield _conflict(owner, name)
+        is_pod_new = pod is None or pod.status.phase in ("", "Pending")
+        if has_conflict and (managed or is_pod_new):
+            yield _conflict_event(owner, name)
         new_owner = None if has_conflict else desired_owner
         if _is_owned_by(new_owner, managed):
             continue
@@ -99,14 +108,15 @@ def _desired_owner(owner: StatefulSet, ordinal: int, pod: Pod | None) -> Object 
 
 
 def _is_owned_by(desired_owner: Object | None, managed: Sequence[OwnerReference]) -> bool:
-    """Whether `desired_owner` is the only owner among the set and the pod, and is the
-    controller.
+    """Whether the references to the set and the pod name just `desired_owner`, as controller.
+
+    Kubernetes: `isClaimOwnerUpToDate`, `ClaimsMatchRetentionPolicy`.
     """
     expected = [] if desired_owner is None else [(desired_owner.metadata.uid, True)]
     return [(ref.uid, bool(ref.controller)) for ref in managed] == expected
 
 
-def _conflict(owner: StatefulSet, pvc: str) -> RecordEvent:
+def _conflict_event(owner: StatefulSet, pvc: str) -> RecordEvent:
     return RecordEvent(
         owner,
         "Warning",

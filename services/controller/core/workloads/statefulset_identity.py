@@ -26,7 +26,10 @@ class Version:
 
 
 def desired_ordinals(owner: StatefulSet) -> range:
-    """Return the desired ordinals."""
+    """Return the ordinals that should have a pod.
+
+    Kubernetes: `getStartOrdinal`, `getEndOrdinal`.
+    """
     start = owner.spec.ordinals.start if owner.spec.ordinals else 0
     return range(start, start + (1 if owner.spec.replicas is None else owner.spec.replicas))
 
@@ -36,7 +39,10 @@ def pod_name(owner: StatefulSet, ordinal: int) -> str:
 
 
 def ordinal_of(owner: StatefulSet, name: str) -> int | None:
-    """Return the ordinal in a pod's name; None if the name does not belong to the set."""
+    """Return the ordinal in a pod's name; None if the name does not belong to the set.
+
+    Kubernetes: `getParentNameAndOrdinal`.
+    """
     _, _, digits = name.rpartition("-")
     if not digits.isdecimal() or name != pod_name(owner, int(digits)):
         return None
@@ -44,7 +50,7 @@ def ordinal_of(owner: StatefulSet, name: str) -> int | None:
 
 
 def version_of(pod: Pod) -> str:
-    """Return the name of the revision that a pod was created from."""
+    """Return the name of the revision that a pod was created from. Kubernetes: `getPodRevision`."""
     return pod.metadata.labels.get(history.POD_HASH, "")
 
 
@@ -54,17 +60,19 @@ def labels(owner: StatefulSet, ordinal: int) -> dict[str, str]:
 
 
 def new_pod(owner: StatefulSet, ordinal: int, version: Version) -> Json:
-    """Build an ordinal's pod from the template, with its name, hostname and PVCs."""
+    """Build an ordinal's pod from the template, with its name, hostname and PVCs.
+
+    Kubernetes: `newStatefulSetPod`, `initIdentity`, `updateStorage`.
+    """
     template = version.template
     name = pod_name(owner, ordinal)
     spec = tree_of(template.spec) | {"hostname": name}
     spec.pop("subdomain", None)
     if owner.spec.service_name:
         spec["subdomain"] = owner.spec.service_name
-    if claimed := {
-        pvc_template.metadata.name for pvc_template in owner.spec.volume_claim_templates
-    }:
-        others = [each for each in spec.get("volumes", ()) if each["name"] not in claimed]
+    claimed = {pvc_template.metadata.name for pvc_template in owner.spec.volume_claim_templates}
+    if claimed:
+        others = [volume for volume in spec.get("volumes", ()) if volume["name"] not in claimed]
         spec["volumes"] = [*_claimed_volumes(owner, ordinal), *others]
     metadata: Json = {
         "name": name,
@@ -83,7 +91,10 @@ def new_pod(owner: StatefulSet, ordinal: int, version: Version) -> Json:
 
 
 def claim_name(owner: StatefulSet, template: str, ordinal: int) -> str:
-    """Return the name of an ordinal's PVC for a volumeClaimTemplate."""
+    """Return the name of an ordinal's PVC for a volumeClaimTemplate.
+
+    Kubernetes: `getPersistentVolumeClaimName`.
+    """
     return f"{template}-{pod_name(owner, ordinal)}"
 
 
@@ -92,7 +103,10 @@ def is_terminating(pod: Pod) -> bool:
 
 
 def available_at(owner: StatefulSet, pod: Pod) -> datetime | None:
-    """Return when a pod counts as available, if it stays ready; None if it is not ready."""
+    """Return when a pod counts as available, if it stays ready; None if it is not ready.
+
+    Kubernetes: `isRunningAndAvailable`.
+    """
     if pod.status.phase != "Running":
         return None
     return pods.available_at(pod, owner.spec.min_ready_seconds)

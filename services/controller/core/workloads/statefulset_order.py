@@ -76,11 +76,14 @@ class Replicas:
 
 
 def next_steps(replicas: Replicas, rollback: State) -> Iterator[Action]:
-    """Yield the actions that podManagementPolicy allows now; later reconciles do the rest."""
+    """Yield the actions that podManagementPolicy allows now; later reconciles do the rest.
+
+    Kubernetes: `updateStatefulSet`.
+    """
     if releases := [*_release_claims(replicas)]:
         yield from releases
         return
-    broken = [*_broken(replicas, rollback)]
+    broken = [*_broken_ordinals(replicas, rollback)]
     if replicas.owner.spec.pod_management_policy != "Parallel":
         yield from _ordered_steps(replicas, broken)
     elif broken:
@@ -99,10 +102,10 @@ def _release_claims(replicas: Replicas) -> Iterator[Action]:
             yield from claims.sync_owners(replicas.owner, ordinal, pod, replicas.claims)
 
 
-def _broken(replicas: Replicas, state: State) -> Iterator[int]:
-    """Yield the outdated, unready pods that an automatic rollback must replace, or has created.
+def _broken_ordinals(replicas: Replicas, state: State) -> Iterator[int]:
+    """Yield the unready pods to replace after an automatic rollback, or after its undoing.
 
-    Waiting for them might never end.
+    An update normally waits for a pod to become ready, which one of a failed revision may never do.
     """
     if (last := state.last) is None:
         return
@@ -111,17 +114,20 @@ def _broken(replicas: Replicas, state: State) -> Iterator[int]:
         created = pod.metadata.creation_timestamp
         version = version_of(pod)
         is_recent = created and last.since and created >= last.since
-        is_failed = state.good and version == last.revision
-        if (
-            (is_failed or (is_recent and (is_rolled_back or version == last.restored)))
-            and version != version_for(replicas, ordinal).name
-            and pods.is_active(pod)
-            and not pods.is_ready(pod)
-        ):
+        is_of_failed_release = state.good and version == last.revision
+        is_left_over = is_recent and (is_rolled_back or version == last.restored)
+        if not (is_of_failed_release or is_left_over):
+            continue
+        is_outdated = version != version_for(replicas, ordinal).name
+        if is_outdated and pods.is_active(pod) and not pods.is_ready(pod):
             yield ordinal
 
 
 def _ordered_steps(replicas: Replicas, broken: Container[int]) -> Iterator[Action]:
+    """Act on the lowest ordinal that is not available; if all are, scale down, then update.
+
+    Kubernetes: `processReplica`.
+    """
     for ordinal in desired_ordinals(replicas.owner):
         pod = replicas.pods.get(ordinal)
         if pod is None:
@@ -140,20 +146,40 @@ def _ordered_steps(replicas: Replicas, broken: Container[int]) -> Iterator[Actio
         yield from _sync_identity(replicas, ordinal)
     surplus = replicas.surplus
     yield from _sync_claims(replicas, surplus)
-    if not surplus:
-        yield from _delete_pods(replicas, outdated(replicas))
-        return
-    last, *before = surplus
-    if replicas.is_available(last) or all(map(replicas.is_available, before)):
-        yield from _delete_pods(replicas, [last])
+    if surplus:
+        yield from _delete_highest_surplus(replicas, surplus)
+    else:
+        yield from _delete_pods(replicas, ordinals_to_update(replicas))
+
+
+def _delete_highest_surplus(replicas: Replicas, surplus: list[int]) -> Iterator[Action]:
+    """Delete the highest surplus pod, unless both it and a lower one are unavailable.
+
+    Kubernetes: `processCondemned`.
+    """
+    highest, *lower = surplus
+    if replicas.is_available(highest) or all(map(replicas.is_available, lower)):
+        yield from _delete_pods(replicas, [highest])
+
+
+def _first_blocked_position(replicas: Replicas, ordinals: range) -> int | None:
+    """Return the position of the first blocked ordinal, counted from 1; None if there is none."""
+    for position, ordinal in enumerate(ordinals, start=1):
+        if replicas.is_blocked(ordinal):
+            return position
+    return None
 
 
 def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
-    """Sync the ordinals in batches of 1, 2, 4 and so on; a blocked one makes its batch the last."""
+    """Sync the ordinals in batches of 1, 2, 4 and so on; a blocked one makes its batch the last.
+
+    Kubernetes: `runForAll`, `processReplica`.
+    """
     ordinals = desired_ordinals(replicas.owner)
-    blocked = next((n for n, each in enumerate(ordinals, 1) if replicas.is_blocked(each)), 0)
-    if blocked:
-        ordinals = ordinals[: (1 << blocked.bit_length()) - 1]
+    blocked = _first_blocked_position(replicas, ordinals)
+    if blocked is not None:
+        end_of_batch = 2 ** blocked.bit_length() - 1  # batches end at positions 1, 3, 7 and so on
+        ordinals = ordinals[:end_of_batch]
     existing = [ordinal for ordinal in ordinals if ordinal in replicas.pods]
     terminal = [ordinal for ordinal in existing if pods.is_terminal(replicas.pods[ordinal])]
     yield from _delete_terminal(replicas, terminal)
@@ -163,12 +189,12 @@ def _parallel_steps(replicas: Replicas) -> Iterator[Action]:
     for ordinal in existing:
         if ordinal not in terminal:
             yield from _sync_identity(replicas, ordinal)
-    if not blocked:
+    if blocked is None:
         yield from _sync_claims(replicas, replicas.surplus)
-        yield from _delete_pods(replicas, [*replicas.surplus, *outdated(replicas)])
+        yield from _delete_pods(replicas, [*replicas.surplus, *ordinals_to_update(replicas)])
 
 
-def outdated(replicas: Replicas) -> Iterator[int]:
+def ordinals_to_update(replicas: Replicas) -> Iterator[int]:
     """Choose the pods that a rolling update replaces now, from the highest ordinal down.
 
     Without `maxUnavailable`, a pod waits only for those with higher ordinals. With it, replacing
@@ -176,12 +202,14 @@ def outdated(replicas: Replicas) -> Iterator[int]:
     progress, since they may be slow to start.
 
     Differs: with `maxUnavailable`, Kubernetes never replaces such a pod.
+
+    Kubernetes: `updateStatefulSetAfterInvariantEstablished`.
     """
     owner = replicas.owner
     if owner.spec.update_strategy.type == "OnDelete":
         return
     ordinals = desired_ordinals(owner)
-    first = ordinals.start + partition(owner)
+    lowest_updatable = ordinals.start + partition(owner)
     available = set(filter(replicas.is_available, ordinals))
     stale = [
         ordinal
@@ -193,14 +221,14 @@ def outdated(replicas: Replicas) -> Iterator[int]:
     rolling = owner.spec.update_strategy.rolling_update
     if rolling is None or rolling.max_unavailable is None:
         waiting = {*stale, *(set(ordinals) - available)}
-        if stale and stale[-1] == max(waiting) >= first:
+        if stale and stale[-1] == max(waiting) >= lowest_updatable:
             yield stale[-1]
         return
     limit = max(1, intstr.scaled(rolling.max_unavailable, len(ordinals), round_up=False))
     unavailable = len(ordinals) - len(available)
     in_progress = unavailable - len(set(stale) - available)
     for ordinal in reversed(stale):
-        if in_progress >= limit or ordinal < first:
+        if in_progress >= limit or ordinal < lowest_updatable:
             return
         if ordinal in available:
             if unavailable >= limit:
@@ -217,7 +245,10 @@ def partition(owner: StatefulSet) -> int:
 
 
 def version_for(replicas: Replicas, ordinal: int) -> Version:
-    """Return the version for a new pod: the current one below the partition, else the update."""
+    """Return the version for a new pod: the current one below the partition, else the update.
+
+    Kubernetes: `newVersionedStatefulSetPod`.
+    """
     owner = replicas.owner
     strategy = owner.spec.update_strategy
     if strategy.type == "OnDelete":
@@ -233,7 +264,10 @@ def version_for(replicas: Replicas, ordinal: int) -> Version:
 
 
 def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
-    """Create the pods whose PVCs exist, and the PVCs of the others."""
+    """Create the pods whose PVCs exist, and the PVCs of the others.
+
+    Kubernetes: `CreateStatefulPod`.
+    """
     owner = replicas.owner
     ready: dict[int, Create] = {}
     claim_creates: list[Create] = []
@@ -248,12 +282,15 @@ def _create_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action
             new_pod(owner, ordinal, version_for(replicas, ordinal)),
             _pod_events(owner, "Create", pod_name(owner, ordinal)),
         )
-    yield from (Batch(tuple(batch)) for batch in (ready.values(), claim_creates) if batch)
+    if ready:
+        yield Batch(tuple(ready.values()))
+    if claim_creates:
+        yield Batch(tuple(claim_creates))
     yield from _sync_claims(replicas, ready)
 
 
 def _sync_identity(replicas: Replicas, ordinal: int) -> Iterator[Action]:
-    """Sync a pod's identity labels and PVCs."""
+    """Sync a pod's identity labels and PVCs. Kubernetes: `UpdateStatefulPod`, `updateIdentity`."""
     owner = replicas.owner
     pod = replicas.pods[ordinal]
     yield from _sync_claims(replicas, [ordinal])
@@ -298,7 +335,7 @@ def _deletable_at(pod: Pod, now: datetime) -> datetime:
 
 
 def _delete_pods(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
-    """Delete the pods that are not terminating yet."""
+    """Delete the pods that are not terminating yet. Kubernetes: `DeleteStatefulPod`."""
     condemned = [replicas.pods[ordinal] for ordinal in ordinals]
     deletes = tuple(
         Delete(pod, events=_pod_events(replicas.owner, "Delete", pod.metadata.name))

@@ -17,7 +17,10 @@ from .statefulset_order import Replicas
 
 
 def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
-    """Update the status; requeue for when the next pod becomes available."""
+    """Update the status; requeue for when the next pod becomes available.
+
+    Kubernetes: `updateStatefulSetStatus`.
+    """
     owner = replicas.owner
     status = _compute_status(replicas)
     if _is_complete(owner, status, replicas.release):
@@ -32,22 +35,26 @@ def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
         yield Patch(
             owner, {"status": _status_patch(status)}, subresource="status", is_versioned=False
         )
-    ready = [available_at(owner, pod) for pod in replicas.pods.values()]
-    if pending := [when for when in ready if when is not None and when > replicas.now]:
+    available_times = [available_at(owner, pod) for pod in replicas.pods.values()]
+    if pending := [when for when in available_times if when is not None and when > replicas.now]:
         yield RecheckAt(min(pending))
 
 
 def _compute_status(replicas: Replicas) -> StatefulSetStatus:
+    """Count the pods by readiness and by revision.
+
+    Kubernetes: `computeReplicaStatus`, `updateStatus`.
+    """
     owner = replicas.owner
     all_pods = replicas.pods.values()
-    ready = [when for pod in all_pods if (when := available_at(owner, pod)) is not None]
+    available_times = [when for pod in all_pods if (when := available_at(owner, pod)) is not None]
     versions = [version_of(pod) for pod in all_pods if not is_terminating(pod)]
     return msgspec.structs.replace(
         owner.status,
         observed_generation=owner.metadata.generation,
         replicas=len(all_pods),
-        ready_replicas=len(ready),
-        available_replicas=sum(when <= replicas.now for when in ready),
+        ready_replicas=len(available_times),
+        available_replicas=sum(when <= replicas.now for when in available_times),
         current_replicas=versions.count(replicas.current.name),
         updated_replicas=versions.count(replicas.update.name),
         current_revision=replicas.current.name,
@@ -57,11 +64,15 @@ def _compute_status(replicas: Replicas) -> StatefulSetStatus:
 
 
 def _is_complete(owner: StatefulSet, status: StatefulSetStatus, release: Release) -> bool:
-    """Whether an update is complete. Before 1.37, one with the strategy OnDelete never is."""
+    """Whether an update is complete. Before 1.37, one with the strategy OnDelete never is.
+
+    Kubernetes: `completeRollingUpdate`.
+    """
     if owner.spec.update_strategy.type == "OnDelete" and release.disables("1.37"):
         return False
     counts = (status.replicas, status.ready_replicas, status.updated_replicas)
-    return counts == (len(desired_ordinals(owner)),) * 3
+    desired = len(desired_ordinals(owner))
+    return all(count == desired for count in counts)
 
 
 def _status_patch(status: StatefulSetStatus) -> dict[str, object]:

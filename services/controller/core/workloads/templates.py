@@ -27,16 +27,21 @@ def equal_ignoring_hash(a: PodTemplateSpec, b: PodTemplateSpec) -> bool:
     """Whether two templates are equal, ignoring pod-template-hash and how quantities are written.
 
     Only Deployments compare like this. A ControllerRevision matches only the same notation.
+
+    Kubernetes: `EqualIgnoreHash`.
     """
     return _is_equal(without_hash(a), without_hash(b))
 
 
 def _is_equal(a: Any, b: Any, field: str = "") -> bool:
+    """Compare recursively, and quantities by value; `field` names the field that holds both."""
     if a == b:
         return True
     match a, b:
         case msgspec.Struct(), msgspec.Struct():
-            return all(_is_equal(getattr(a, x), getattr(b, x), x) for x in a.__struct_fields__)
+            return all(
+                _is_equal(getattr(a, name), getattr(b, name), name) for name in a.__struct_fields__
+            )
         case tuple(), tuple():
             return len(a) == len(b) and all(map(_is_equal, a, b))
         case dict(), dict() if field in _QUANTITY_FIELDS:
@@ -48,7 +53,7 @@ def _is_equal(a: Any, b: Any, field: str = "") -> bool:
 
 
 def template_hash(template: PodTemplateSpec, collisions: int | None) -> str:
-    """Return the hash of a template and its collisionCount."""
+    """Return the hash of a template and its collisionCount. Kubernetes: `ComputeHash`."""
     text = json.dumps(tree_of(template), sort_keys=True, separators=(",", ":"))
     content = text.encode()
     if collisions is not None:

@@ -46,5 +46,5 @@ class Attempts:
         await self._client.create_raw(
             Pod.resource, eviction, meta.namespace, subresource="eviction", name=meta.name
         )
-        record_write(action.obj, True)
+        record_write(action.obj, is_deleted=True)
         log.info("evicted", namespace=meta.namespace, name=meta.name)

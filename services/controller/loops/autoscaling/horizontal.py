@@ -1,4 +1,4 @@
-"""The HorizontalPodAutoscaler (HPA) controller."""
+"""Wires up the HPA controller, whose decisions are in `core/autoscaling/horizontal.py`."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -63,7 +63,7 @@ class HpaObserver:
             error = api_error.message
         release = self._settings.release
         if scale is not None and horizontal.uses_metrics(hpa, scale.spec.replicas, release):
-            pods = self._selected(key, scale.status.selector)
+            pods = self._select_pods(key, scale.status.selector)
             readings = await self._metrics.read(hpa, scale.status.selector)
         return horizontal.Observed(
             hpa=hpa,
@@ -78,21 +78,25 @@ class HpaObserver:
         )
 
     def reconcile(self, observed: horizontal.Observed) -> Iterator[Action]:
-        """Reconcile an HPA and store its new history."""
+        """Reconcile an HPA and store its new history. Kubernetes: `reconcileKey`."""
         self._histories[key_of(observed.hpa)] = yield from horizontal.reconcile(observed)
 
-    def _selected(self, key: Key, text: str) -> Sequence[Pod]:
-        """Return the target's pods; none if the selector is missing or invalid."""
+    def _select_pods(self, key: Key, text: str) -> Sequence[Pod]:
+        """Record the HPA's selector, and return its pods; none if it is missing or invalid."""
         selector = selector_of(text)
         if selector.is_nothing:
             self._selections.remove(key)
             return ()
         self._selections.put(key, selector)
-        return pods_of(self.pods, key[0], selector)
+        namespace, _ = key
+        return pods_of(self.pods, namespace, selector)
 
 
 def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Loop:
-    """Build the HPA controller; it syncs periodically, and on changes to an HPA or its target."""
+    """Build the HPA controller; it syncs periodically, and on changes to an HPA or its target.
+
+    Kubernetes: `NewHorizontalController`.
+    """
     observer = HpaObserver(context, config)
     hpas = observer.hpas
     release = config.release
@@ -113,9 +117,7 @@ def horizontal_pod_autoscalers(context: ControllerContext, config: Config) -> Lo
     )
 
     def target_changed(old: Any, new: Any) -> None:
-        """Enqueue the target's HPAs at once if it is new or out of bounds, which needs no
-        metrics.
-        """
+        """Enqueue the HPAs of a target that is new, or was scaled beyond their limits."""
         if new is None or (old is not None and old.spec.replicas == new.spec.replicas):
             return
         meta = new.metadata

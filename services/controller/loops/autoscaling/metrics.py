@@ -43,11 +43,14 @@ class MetricsClient:
         """Return a reading for each of an HPA's metrics; `selector` selects the pods."""
         namespace = hpa.metadata.namespace
         usage: list[PodMetrics] | str = ""
-        if any(one.resource or one.container_resource for one in hpa.spec.metrics):
-            usage = await self._usage(namespace, selector)
-        return [await self._reading(one, usage, namespace, selector) for one in hpa.spec.metrics]
+        if any(metric.resource or metric.container_resource for metric in hpa.spec.metrics):
+            usage = await self._fetch_usage(namespace, selector)
+        return [
+            await self._read_metric(metric, usage, namespace, selector)
+            for metric in hpa.spec.metrics
+        ]
 
-    async def _usage(self, namespace: str, selector: str) -> list[PodMetrics] | str:
+    async def _fetch_usage(self, namespace: str, selector: str) -> list[PodMetrics] | str:
         """Return the PodMetrics of the selected pods, or an error message."""
         try:
             pod_metrics = await self._client.list(PodMetrics, namespace, label_selector=selector)
@@ -55,9 +58,13 @@ class MetricsClient:
             return f"unable to fetch metrics from resource metrics API: {error.message}"
         return pod_metrics.items or "no metrics returned from resource metrics API"
 
-    async def _reading(
+    async def _read_metric(
         self, metric: MetricSpec, usage: list[PodMetrics] | str, namespace: str, selector: str
     ) -> Reading:
+        """Fetch one metric. Resource metrics are taken from `usage`, the result of `_fetch_usage`.
+
+        Kubernetes: `GetResourceMetric`, `GetRawMetric`, `GetObjectMetric`, `GetExternalMetric`.
+        """
         source = metric.resource or metric.container_resource
         if source is not None:
             if isinstance(usage, str):
@@ -83,47 +90,52 @@ class MetricsClient:
         if not items:
             return Reading(error=f"no metrics returned from {api} metrics API")
         if metric.pods is not None:
-            return Reading({each["describedObject"]["name"]: _sample(each) for each in items})
-        return Reading(values_milli=[quantity.milli(each["value"]) for each in items])
+            return Reading({item["describedObject"]["name"]: _sample(item) for item in items})
+        return Reading(values_milli=[quantity.milli(item["value"]) for item in items])
 
     async def _pods_metric(
         self, source: PodsMetricSource, namespace: str, selector: str
     ) -> list[Json]:
         path = f"namespaces/{namespace}/pods/*/{quote(source.metric.name)}"
-        return await self._custom(path, source.metric, labelSelector=selector)
+        return await self._query_custom_api(path, source.metric, labelSelector=selector)
 
     async def _object_metric(self, source: ObjectMetricSource, namespace: str) -> list[Json]:
         object_ref = source.described_object
         metric = quote(source.metric.name)
         if object_ref.kind == "Namespace":
-            return await self._custom(f"namespaces/{namespace}/metrics/{metric}", source.metric)
+            return await self._query_custom_api(
+                f"namespaces/{namespace}/metrics/{metric}", source.metric
+            )
         resource = await self._scales.resource(object_ref)
         plural = errors.qualified(resource.group, resource.plural)
         path = f"namespaces/{namespace}/{plural}/{quote(object_ref.name)}/{metric}"
-        return await self._custom(path, source.metric)
+        return await self._query_custom_api(path, source.metric)
 
     async def _external_metric(self, source: ExternalMetricSource, namespace: str) -> list[Json]:
         metric = source.metric
         path = f"{EXTERNAL}/namespaces/{namespace}/{quote(metric.name)}"
-        return await self._items(path, labelSelector=_selector(metric))
+        return await self._get_items(path, labelSelector=_selector(metric))
 
-    async def _custom(self, path: str, metric: MetricIdentifier, **query: str) -> list[Json]:
+    async def _query_custom_api(
+        self, path: str, metric: MetricIdentifier, **query: str
+    ) -> list[Json]:
         """Query the newest registered version of the custom metrics API.
 
         Raises NotFound if none is.
         """
-        registered = {each.metadata.name for each in (await self._client.list(APIService)).items}
+        registered = {
+            service.metadata.name for service in (await self._client.list(APIService)).items
+        }
         for version in CUSTOM_VERSIONS:
             if f"{version}.{CUSTOM}" in registered:
                 query["metricLabelSelector"] = _selector(metric)
-                return await self._items(f"{CUSTOM}/{version}/{path}", **query)
+                return await self._get_items(f"{CUSTOM}/{version}/{path}", **query)
         raise errors.NotFound(f"no custom metrics API ({CUSTOM}) registered")
 
-    async def _items(self, path: str, **query: str) -> list[Json]:
+    async def _get_items(self, path: str, **query: str) -> list[Json]:
         query_string = urlencode({key: value for key, value in query.items() if value})
-        response = await self._client.ask(
-            f"/apis/{path}{'?' if query_string else ''}{query_string}"
-        )
+        url = f"/apis/{path}?{query_string}" if query_string else f"/apis/{path}"
+        response = await self._client.ask(url)
         items: list[Json] = response.get("items") or []
         return items
 

@@ -21,13 +21,16 @@ class Scales:
         self._discovery = discovery
 
     async def get(self, namespace: str, target: Target) -> TargetScale:
-        """Return the target's Scale. Raises the server's ApiError."""
+        """Return the target's Scale. Raises the server's ApiError.
+
+        Kubernetes: `scaleForResourceMappings`.
+        """
         resource = await self.resource(target)
         tree = await self._client.get_raw(resource, target.name, namespace, subresource="scale")
         return msgspec.convert(tree, scale_type(resource))
 
     async def pods(self, namespace: str, target: Target) -> tuple[str, int | None]:
-        """Return the target's pod selector and its desired replicas, if it has a Scale.
+        """Return the target's pod selector, and its desired replicas (None without a Scale).
 
         Raises the server's ApiError.
         """

@@ -12,7 +12,10 @@ from ...caches import key_for, label_keys
 
 
 class Selections:
-    """The selectors of HPAs, indexed by one label pair."""
+    """The selectors of all HPAs, to detect pods that several of them select.
+
+    Each is indexed under one of its label pairs, so a pod is matched against few selectors.
+    """
 
     def __init__(self) -> None:
         self._index_keys: dict[Key, str] = {}
@@ -21,7 +24,9 @@ class Selections:
     def put(self, key: Key, selector: Selector) -> None:
         """Record an HPA's selector."""
         self.remove(key)
-        index_key = self._index_keys[key] = key_for(key[0], _pairs(selector))
+        namespace, _ = key
+        index_key = key_for(namespace, _pairs(selector))
+        self._index_keys[key] = index_key
         self._selectors.setdefault(index_key, {})[key] = selector
 
     def remove(self, key: Key) -> None:
@@ -32,15 +37,17 @@ class Selections:
                 del self._selectors[index_key]
 
     def of(self, pods: Iterable[Pod]) -> list[str]:
-        """Return the autoscalers that select any of the pods, each as namespace/name."""
+        """Return the autoscalers that select any of the pods, each as namespace/name.
+
+        Kubernetes: `hpasControllingPodsUnderSelector`.
+        """
         by_labels = {frozenset(pod.metadata.labels.items()): pod for pod in pods}
-        keys = {
-            key
-            for pod in by_labels.values()
-            for index_key in label_keys(pod)
-            for key, selector in self._selectors.get(index_key, {}).items()
-            if selector.matches(pod.metadata.labels)
-        }
+        keys = set()
+        for pod in by_labels.values():
+            for index_key in label_keys(pod):
+                for key, selector in self._selectors.get(index_key, {}).items():
+                    if selector.matches(pod.metadata.labels):
+                        keys.add(key)
         return sorted("/".join(key) for key in keys)
 
 
@@ -60,4 +67,8 @@ def pods_of(pods: Informer[Pod], namespace: str, selector: Selector) -> list[Pod
 
 def _pairs(selector: Selector) -> dict[str, str]:
     """Return the selector's equality requirements as labels."""
-    return {one.key: one.values[0] for one in selector.requirements if one.operator == "="}
+    return {
+        requirement.key: requirement.values[0]
+        for requirement in selector.requirements
+        if requirement.operator == "="
+    }

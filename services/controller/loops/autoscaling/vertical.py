@@ -1,4 +1,4 @@
-"""The VerticalPodAutoscaler (VPA) controller."""
+"""Wires up the VPA controller, whose decisions are in `core/autoscaling/vertical.py`."""
 
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
@@ -60,26 +60,29 @@ class VpaObserver:
         if vpa is None:
             self._histories.pop(key, None)
             return None
+        namespace, _ = key
         target = vpa.spec.target_ref or CrossVersionObjectReference()
         selector = ""
         replicas = None
         error = ""
         try:
-            selector, replicas = await self._scales.pods(key[0], target)
+            selector, replicas = await self._scales.pods(namespace, target)
         except (errors.Unavailable, errors.Timeout):
             raise
         except errors.ApiError as api_error:
             error = f"Cannot read targetRef. Reason: {api_error.message}"
-        selected = pods_of(self.pods, key[0], selector_of(selector)) if selector else []
+        selected = pods_of(self.pods, namespace, selector_of(selector)) if selector else []
         active = [pod for pod in selected if pods.is_active(pod)]
-        metrics = await self._pod_metrics(key[0], selector) if active else ()
+        metrics = await self._pod_metrics(namespace, selector) if active else ()
         checkpoints = {
-            each.spec.container_name: each
-            for each in self.checkpoints.by_index("autoscaler", "/".join(key))
+            checkpoint.spec.container_name: checkpoint
+            for checkpoint in self.checkpoints.by_index("autoscaler", "/".join(key))
         }
         history = self._histories.get(key)
         if history is None:
-            history = UsageHistory({name: usage_of(each) for name, each in checkpoints.items()})
+            history = UsageHistory(
+                {name: usage_of(checkpoint) for name, checkpoint in checkpoints.items()}
+            )
         history = self._histories[key] = update_history(history, active, metrics)
         return vertical.Observed(
             vpa=vpa,
@@ -88,7 +91,7 @@ class VpaObserver:
             replicas=len(active) if replicas is None else replicas,
             usage=history.usage,
             checkpoints=StoredCheckpoints(checkpoints, CHECKPOINT_PERIOD),
-            ranges=self.ranges.list(key[0]),
+            ranges=self.ranges.list(namespace),
             period_s=self._period_s,
             now=self._clock.now(),
             can_resize=self._can_resize,

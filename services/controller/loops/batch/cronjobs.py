@@ -1,4 +1,4 @@
-"""The CronJob controller."""
+"""Wires up the CronJob controller, whose decisions are in `core/batch/cronjob.py`."""
 
 from collections.abc import Iterable
 from datetime import datetime
@@ -14,6 +14,7 @@ from ..parts import ControllerContext, Loop
 
 
 def cronjobs(context: ControllerContext, _: Config) -> Loop:
+    """Build the controller that creates Jobs on schedule. Kubernetes: `NewControllerV2`."""
     cronjobs = context.caches.of(CronJob)
     jobs = context.caches.of(Job)
     clock = context.clock
@@ -39,6 +40,10 @@ def cronjobs(context: ControllerContext, _: Config) -> Loop:
     )
 
     def cronjob_changed(old: CronJob | None, new: CronJob | None) -> None:
+        """Enqueue the CronJob, and note when its schedule changed: earlier times are not due.
+
+        Kubernetes: `updateCronJob`.
+        """
         for version in (old, new):
             if version is not None:
                 controller.queue.add(key_of(version))

@@ -1,4 +1,4 @@
-"""The Job controller."""
+"""Wires up the Job controller, whose decisions are in `core/batch/job.py`."""
 
 from collections.abc import Iterable
 
@@ -54,6 +54,12 @@ class JobController:
             tasks.create_task(self._orphans.run(workers), name="orphan-pods")
 
     async def _observe(self, key: Key) -> job.Observed | None:
+        """Return a Job with its pods.
+
+        Raises Conflict, for a retry, while the caches are too old.
+
+        Kubernetes: `getPodsForJob`.
+        """
         if self._start_revision is None:
             self._start_revision = int(await self._context.client.request_progress())
         if min(self._jobs.revision, self._caches.pods.revision) < self._start_revision:
@@ -68,7 +74,7 @@ class JobController:
         return job.Observed(owner, (*owned, *orphans), failures, self._context.clock.now())
 
     def _job_changed(self, old: Job | None, new: Job | None) -> None:
-        if new is None or job_conditions.finished(new) is not None:
+        if new is None or job_conditions.final_condition(new) is not None:
             for version in (old, new):
                 if version is not None:
                     self._failures.pop(version.metadata.uid, None)
@@ -80,11 +86,15 @@ class JobController:
         self._controller.queue.add(key_of(new))
 
     def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
+        """Enqueue the pod's Job, and record the pod's result for the backoff.
+
+        Kubernetes: `enqueueSyncJobBatched`.
+        """
         for pod in (old, new):
             if pod is None:
                 continue
             for owner in owners_of(self._jobs, pod):
-                if job_conditions.finished(owner) is None:
+                if job_conditions.final_condition(owner) is None:
                     is_serial = owner.spec.parallelism == 1
                     self._controller.queue.add_after(
                         key_of(owner), 0 if is_serial else BATCH_PERIOD_S
@@ -143,12 +153,12 @@ def orphan_pods(context: ControllerContext) -> Loop:
         if new is None or not is_tracked(new):
             return
         job = next(owners_of(jobs, new), None) if controller_of(new.metadata) else None
-        if job is None or job_conditions.finished(job) is not None:
+        if job is None or job_conditions.final_condition(job) is not None:
             controller.queue.add(key_of(new))
 
     def job_changed(old: Job | None, new: Job | None) -> None:
         """Enqueue the pods of a deleted or finished Job."""
-        if old is not None and (new is None or job_conditions.finished(new) is not None):
+        if old is not None and (new is None or job_conditions.final_condition(new) is not None):
             for pod in controlled(pods, old, "job"):
                 controller.queue.add(key_of(pod))
 

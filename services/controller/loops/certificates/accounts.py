@@ -16,7 +16,10 @@ class AccountToken(Secret, frozen=True):
 
 
 def token_secrets(context: ControllerContext, config: Config) -> Loop:
-    """Populate token Secrets, and delete them when their ServiceAccount is deleted."""
+    """Populate token Secrets, and delete them when their ServiceAccount is deleted.
+
+    Kubernetes: `NewTokensController`.
+    """
     accounts = context.caches.accounts
     secrets = context.caches.of(
         AccountToken, field_selector=f"type={well_known.SERVICE_ACCOUNT_SECRET}"
@@ -53,6 +56,10 @@ def token_secrets(context: ControllerContext, config: Config) -> Loop:
     )
 
     def account_changed(old: ServiceAccount | None, new: ServiceAccount | None) -> None:
+        """Enqueue the token Secrets of a deleted ServiceAccount.
+
+        Kubernetes: `syncServiceAccount`.
+        """
         if old is not None and new is None:
             for secret in secrets.by_index("account", "/".join(key_of(old))):
                 controller.queue.add(key_of(secret))
@@ -68,12 +75,13 @@ def token_secrets(context: ControllerContext, config: Config) -> Loop:
 
 
 async def _find_account(context: ControllerContext, secret: Secret) -> ServiceAccount | None:
-    """Return a Secret's ServiceAccount; on a cache miss, get it from the API server."""
+    """Return a Secret's ServiceAccount; on a cache miss, get it from the API server.
+
+    Kubernetes: `getServiceAccount`.
+    """
     meta = secret.metadata
-    name, uid = (
-        meta.annotations.get(key, "")
-        for key in (well_known.SERVICE_ACCOUNT_NAME, account_tokens.UID)
-    )
+    name = meta.annotations.get(well_known.SERVICE_ACCOUNT_NAME, "")
+    uid = meta.annotations.get(account_tokens.UID, "")
     account = context.caches.accounts.get(meta.namespace, name)
     if account is None or uid not in ("", account.metadata.uid):
         try:

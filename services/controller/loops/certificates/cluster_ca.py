@@ -16,7 +16,7 @@ class ClusterCa:
         self.pem = "" if self._bundle is None else _text(self._bundle)
 
     def follow(self, tasks: asyncio.TaskGroup, on_change: Callable[[], None]) -> None:
-        """Keep `pem` current."""
+        """Start a task that keeps `pem` current, and calls `on_change` after each change."""
         if self._bundle is not None:
             tasks.create_task(self._run(self._bundle, on_change), name="cluster-ca")
 
@@ -28,8 +28,8 @@ class ClusterCa:
 
         unfollow = bundle.follow(reload)
         try:
-            reload()
-            await asyncio.Future[None]()
+            reload()  # the file may have changed since `__init__`
+            await asyncio.Future[None]()  # until cancelled
         finally:
             unfollow()
 

@@ -14,7 +14,10 @@ from ..parts import ControllerContext, Loop, on_change
 
 
 def csr_approver(context: ControllerContext, config: Config) -> Loop:
-    """Auto-approve the CSRs of nodes for their own certificates."""
+    """Auto-approve the CSRs of nodes for their own certificates.
+
+    Kubernetes: `NewCSRApprovingController`.
+    """
     requests = context.caches.of(CertificateSigningRequest)
 
     async def observe(name: str) -> approval.Observed | None:
@@ -29,7 +32,10 @@ def csr_approver(context: ControllerContext, config: Config) -> Loop:
         return approval.Observed(csr, granted[0] if granted else "", context.clock.now())
 
     async def is_authorized(csr: CertificateSigningRequest, permission: str) -> bool:
-        """Check with a SubjectAccessReview whether the requester has a permission."""
+        """Check with a SubjectAccessReview whether the requester has a permission.
+
+        Kubernetes: `authorize`.
+        """
         requester = csr.spec
         access = {
             "verb": "create",
@@ -67,7 +73,7 @@ def csr_approver(context: ControllerContext, config: Config) -> Loop:
 
 
 def csr_signer(context: ControllerContext, config: Config) -> Loop:
-    """Sign approved CSRs, if a signing CA is configured."""
+    """Sign approved CSRs, if a signing CA is configured. Kubernetes: `NewCSRSigningController`."""
     requests = context.caches.of(CertificateSigningRequest)
     cert_file = config.cluster_signing_cert
     key_file = config.cluster_signing_key
@@ -100,7 +106,7 @@ def csr_signer(context: ControllerContext, config: Config) -> Loop:
 
 
 def csr_cleaner(context: ControllerContext, _: Config) -> Loop:
-    """Delete expired CSRs."""
+    """Delete expired CSRs. Kubernetes: `NewCSRCleanerController`."""
     requests = context.caches.of(CertificateSigningRequest)
 
     async def observe(name: str) -> cleaning.Observed | None:

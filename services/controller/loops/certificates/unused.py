@@ -36,6 +36,10 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
         return unused_tokens.Observed(secret, is_referenced, mounted, since, context.clock.now())
 
     def is_named(secret: Secret) -> bool:
+        """Whether the Secret's ServiceAccount lists it in `secrets`.
+
+        Kubernetes: `hasSecretReference`.
+        """
         meta = secret.metadata
         account = caches.accounts.get(
             meta.namespace, meta.annotations.get(well_known.SERVICE_ACCOUNT_NAME, "")
@@ -43,7 +47,10 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
         return account is not None and any(ref.name == meta.name for ref in account.secrets)
 
     def is_mounted(secret: Secret) -> bool:
-        """Whether the Secret's name appears anywhere in a pod's spec."""
+        """Whether the Secret's name appears anywhere in a pod's spec.
+
+        Kubernetes: `getMountedSecretNames`.
+        """
         quoted = msgspec.json.encode(secret.metadata.name)
         pods = caches.pods.list(secret.metadata.namespace)
         return any(quoted in msgspec.json.encode(pod.spec) for pod in pods)

@@ -1,6 +1,11 @@
-"""The device taint eviction controller."""
+"""Wires up the controller that evicts pods from tainted DRA devices.
+
+Its decisions are in `core/devices/eviction.py`. A device gets taints from its ResourceSlice, and
+from DeviceTaintRules if the Kubernetes release has them. Indexes name a device `driver/pool/name`.
+"""
 
 from collections.abc import Iterable, Iterator
+from typing import Any
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import DeviceTaint, ResourceClaim, ResourceSlice
@@ -11,91 +16,120 @@ from pybernetes.rules.device_taints import DeviceId
 from ...config import Config
 from ...core.devices import eviction
 from ...core.devices.eviction import consumers_of, devices_of, no_execute_taints
-from ..parts import ControllerContext, Loop, Together
+from ..parts import ControllerContext, Loop, LoopGroup
 
 
 def device_taint_evictions(context: ControllerContext, config: Config) -> Loop:
     """Evict pods whose ResourceClaims do not, or no longer, tolerate their devices' taints."""
-    pods = context.caches.pods
-    clock = context.clock
-    claims = context.caches.of(ResourceClaim)
-    slices = context.caches.of(ResourceSlice)
-    claims.add_index("consumer", lambda claim: (each.uid for each in claim.status.reserved_for))
+    evictions = _Evictions(context, config)
+    if evictions.rules is None:
+        return evictions.controller
+    return LoopGroup(evictions.controller, evictions.rules.controller)
+
+
+class _Evictions:
+    """The eviction controller, whose keys are pods, with its event handlers."""
+
+    def __init__(self, context: ControllerContext, config: Config) -> None:
+        self._pods = context.caches.pods
+        self._clock = context.clock
+        self._claims = context.caches.of(ResourceClaim)
+        self._slices = context.caches.of(ResourceSlice)
+        _add_indexes(self._claims, self._slices)
+        self._pending_evictions: set[str] = set()
+        """The uids of the pods that wait for a toleration to expire."""
+        needs: list[Informer[Any]] = [self._pods, self._claims, self._slices]
+        self.rules = None
+        if not config.release.disables("DRADeviceTaintRules"):
+            from .taint_rules import TaintRules
+
+            self.rules = TaintRules(context, enqueue_pod=self._enqueue)
+            needs.append(self.rules.rules)
+        self.controller = context.controller(
+            "device-taint-eviction",
+            observe=self._observe,
+            reconcile=eviction.reconcile,
+            keys=self._pods_with_tainted_devices,
+            needs=needs,
+        )
+        self._slices.add_handler(self._slice_changed)
+        self._claims.add_handler(self._claim_changed)
+        self._pods.add_handler(self._pod_changed)
+
+    def _enqueue(self, pod: Key) -> None:
+        self.controller.queue.add(pod)
+
+    def _all_taints(self, device: DeviceId) -> tuple[DeviceTaint, ...]:
+        """Return a device's NoExecute taints. Kubernetes: `allEvictingDeviceTaints`."""
+        from_rules = self.rules.taints_of(device) if self.rules else ()
+        return (*_published_taints(self._slices, device), *from_rules)
+
+    def _pods_with_tainted_devices(self) -> set[Key]:
+        keys: set[Key] = set()
+        for claim in self._claims.list():
+            if any(map(self._all_taints, devices_of(claim))):
+                keys.update(consumers_of(claim))
+        return keys
+
+    async def _observe(self, key: Key) -> eviction.Observed | None:
+        pod = self._pods.get(*key)
+        if pod is None:
+            return None
+        uid = pod.metadata.uid
+        now = self._clock.now()
+        claims = tuple(self._claims.by_index("consumer", uid))
+        taints = {
+            device: self._all_taints(device) for claim in claims for device in devices_of(claim)
+        }
+        observed = eviction.Observed(pod, claims, taints, uid in self._pending_evictions, now)
+        self._pending_evictions.discard(uid)
+        evict_at = eviction.deadline(observed)
+        if evict_at is not None and evict_at > now:
+            self._pending_evictions.add(uid)
+        return observed
+
+    def _slice_changed(self, old: ResourceSlice | None, new: ResourceSlice | None) -> None:
+        """Enqueue the users of a slice's tainted devices. Kubernetes: `handleSliceChange`."""
+        for key in _users_of(self._claims, _affected_devices(self._slices, old, new)):
+            self._enqueue(key)
+
+    def _claim_changed(self, old: ResourceClaim | None, new: ResourceClaim | None) -> None:
+        """Enqueue the pods of a claim with a tainted device. Kubernetes: `handleClaimChange`."""
+        if any(map(self._all_taints, {*devices_of(old), *devices_of(new)})):
+            for key in {*consumers_of(old), *consumers_of(new)}:
+                self._enqueue(key)
+
+    def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
+        """Enqueue a pod with claims when it appears or is bound. Kubernetes: `handlePodChange`."""
+        if old is not None and new is None:
+            self._pending_evictions.discard(old.metadata.uid)
+        if new is None or (old is not None and old.spec.node_name == new.spec.node_name):
+            return
+        if self._claims.by_index("consumer", new.metadata.uid):
+            self._enqueue(key_of(new))
+
+
+def _add_indexes(claims: Informer[ResourceClaim], slices: Informer[ResourceSlice]) -> None:
+    claims.add_index("consumer", lambda claim: (ref.uid for ref in claim.status.reserved_for))
     claims.add_index("device", lambda claim: map("/".join, devices_of(claim)))
     slices.add_index("pool", lambda resource_slice: (_pool(resource_slice),))
     slices.add_index(
         "tainted device", lambda resource_slice: map("/".join, no_execute_taints(resource_slice))
     )
-    pending_evictions: set[str] = set()
-    rules = None
-    if not config.release.disables("DRADeviceTaintRules"):
-        from .taint_rules import TaintRules
-
-        rules = TaintRules(context, lambda key: controller.queue.add(key))
-
-    def taints_of(device: DeviceId) -> tuple[DeviceTaint, ...]:
-        return (*_taints_of(slices, device), *(rules.taints_of(device) if rules else ()))
-
-    async def observe(key: Key) -> eviction.Observed | None:
-        pod = pods.get(*key)
-        if pod is None:
-            return None
-        uid = pod.metadata.uid
-        now = clock.now()
-        used = tuple(claims.by_index("consumer", uid))
-        taints = {device: taints_of(device) for claim in used for device in devices_of(claim)}
-        observed = eviction.Observed(pod, used, taints, uid in pending_evictions, now)
-        pending_evictions.discard(uid)
-        if (end := eviction.deadline(observed)) is not None and end > now:
-            pending_evictions.add(uid)
-        return observed
-
-    controller = context.controller(
-        "device-taint-eviction",
-        observe=observe,
-        reconcile=eviction.reconcile,
-        keys=lambda: {
-            key
-            for claim in claims.list()
-            if any(map(taints_of, devices_of(claim)))
-            for key in consumers_of(claim)
-        },
-        needs=(pods, claims, slices, *((rules.rules,) if rules else ())),
-    )
-
-    def slice_changed(old: ResourceSlice | None, new: ResourceSlice | None) -> None:
-        for key in _users_of(claims, _affected(slices, old, new)):
-            controller.queue.add(key)
-
-    def claim_changed(old: ResourceClaim | None, new: ResourceClaim | None) -> None:
-        if any(map(taints_of, {*devices_of(old), *devices_of(new)})):
-            for key in {*consumers_of(old), *consumers_of(new)}:
-                controller.queue.add(key)
-
-    def pod_changed(old: Pod | None, new: Pod | None) -> None:
-        if old is not None and new is None:
-            pending_evictions.discard(old.metadata.uid)
-        if new is None or (old is not None and old.spec.node_name == new.spec.node_name):
-            return
-        if claims.by_index("consumer", new.metadata.uid):
-            controller.queue.add(key_of(new))
-
-    slices.add_handler(slice_changed)
-    claims.add_handler(claim_changed)
-    pods.add_handler(pod_changed)
-    return Together(controller, rules.controller) if rules else controller
 
 
-def _taints_of(slices: Informer[ResourceSlice], device: DeviceId) -> tuple[DeviceTaint, ...]:
+def _published_taints(slices: Informer[ResourceSlice], device: DeviceId) -> tuple[DeviceTaint, ...]:
     """Return a device's NoExecute taints in the newest generation of its pool."""
     for resource_slice in slices.by_index("tainted device", "/".join(device)):
         others = slices.by_index("pool", _pool(resource_slice))
-        if resource_slice.spec.pool.generation == max(each.spec.pool.generation for each in others):
+        if resource_slice.spec.pool.generation == max(
+            other.spec.pool.generation for other in others
+        ):
             return no_execute_taints(resource_slice)[device]
     return ()
 
 
-def _affected(
+def _affected_devices(
     slices: Informer[ResourceSlice], old: ResourceSlice | None, new: ResourceSlice | None
 ) -> Iterable[DeviceId]:
     """Return a change's tainted devices; a new pool generation also affects the other slices."""

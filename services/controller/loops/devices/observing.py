@@ -35,11 +35,15 @@ class Observer:
         if pod is None:
             return None
         template_names = [entry.resource_claim_template_name for entry in pod.spec.resource_claims]
-        templates = (self.templates.get(namespace, each) for each in template_names if each)
+        templates = (
+            self.templates.get(namespace, template) for template in template_names if template
+        )
         return pod_claims.Observed(
             pod,
-            {each.metadata.name: each for each in self.claims_of(pod)},
-            {each.metadata.name: each for each in templates if each is not None},
+            claims={claim.metadata.name: claim for claim in self.claims_of(pod)},
+            templates={
+                template.metadata.name: template for template in templates if template is not None
+            },
         )
 
     async def claim(self, namespace: str, name: str) -> claims.Observed | None:
@@ -48,11 +52,12 @@ class Observer:
         if claim is None:
             return None
         consumers = claim.status.reserved_for
+        stale = [ref.uid for ref in consumers if await self._is_stale(namespace, ref)]
         return claims.Observed(
             claim,
-            frozenset([each.uid for each in consumers if await self._is_stale(namespace, each)]),
-            self._is_obsolete(claim),
-            claim.metadata.uid in self.deallocated,
+            stale_consumers=frozenset(stale),
+            is_obsolete=self._is_obsolete(claim),
+            was_deallocated=claim.metadata.uid in self.deallocated,
         )
 
     def claims_of(self, pod: Pod) -> Iterator[ResourceClaim]:
@@ -64,15 +69,14 @@ class Observer:
         yield from self.claims.by_index("pod", pod.metadata.uid)
 
     def _is_obsolete(self, claim: ResourceClaim) -> bool:
+        """Whether the claim was generated for a pod that no longer needs it."""
         uid = device_claims.owner_uid(claim)
         owner = next((ref.name for ref in claim.metadata.owner_references if ref.uid == uid), "")
         pod = self.pods.get(claim.metadata.namespace, owner)
         return pod is not None and pod.metadata.uid == uid and not claims.needs_claims(pod)
 
     async def _is_stale(self, namespace: str, consumer: ResourceClaimConsumerReference) -> bool:
-        """Whether a consumer no longer needs its ResourceClaim; a cache miss is checked by a live
-        read.
-        """
+        """Whether a consumer no longer needs its claim; a live read confirms a cache miss."""
         if (consumer.api_group, consumer.resource) != ("", Pod.resource.plural):
             return False
         pod = self.pods.get(namespace, consumer.name)

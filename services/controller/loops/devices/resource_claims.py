@@ -27,11 +27,9 @@ def resource_claims(context: ControllerContext, _: Config) -> Loop:
 
     async def observe(key: Key) -> Observation | None:
         plural, namespace, name = key
-        return (
-            observer.pod(namespace, name)
-            if plural == PODS
-            else await observer.claim(namespace, name)
-        )
+        if plural == PODS:
+            return observer.pod(namespace, name)
+        return await observer.claim(namespace, name)
 
     controller: Controller[Key, Observation] = context.controller(
         "resourceclaim",
@@ -44,8 +42,18 @@ def resource_claims(context: ControllerContext, _: Config) -> Loop:
         needs=(observer.pods, observer.claims, observer.templates),
         component="resource_claim",
     )
+    _add_handlers(observer, controller)
+    return controller
+
+
+def _add_handlers(observer: Observer, controller: Controller[Key, Observation]) -> None:
+    """Register the event handlers that enqueue pods and ResourceClaims."""
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
+        """Enqueue a pod that may need claims, and the claims of one that is done.
+
+        Kubernetes: `enqueuePod`, `podNeedsWork`.
+        """
         if (
             new is not None
             and _has_claims(new)
@@ -59,11 +67,14 @@ def resource_claims(context: ControllerContext, _: Config) -> Loop:
                 controller.queue.add(_key(claim))
 
     def claim_changed(old: ResourceClaim | None, new: ResourceClaim | None) -> None:
+        """Enqueue the claim; also its pods if it was created, deleted, allocated or deallocated.
+
+        Kubernetes: `enqueueResourceClaim`.
+        """
         claim = new or old
         assert claim is not None
-        was_allocated, is_allocated = (
-            each is not None and each.status.allocation is not None for each in (old, new)
-        )
+        was_allocated = old is not None and old.status.allocation is not None
+        is_allocated = new is not None and new.status.allocation is not None
         if new is None or is_allocated or well_known.DRA_FINALIZER not in new.metadata.finalizers:
             observer.deallocated.discard(claim.metadata.uid)
         elif was_allocated:
@@ -88,7 +99,6 @@ def resource_claims(context: ControllerContext, _: Config) -> Loop:
     observer.pods.add_handler(pod_changed)
     observer.claims.add_handler(claim_changed)
     observer.templates.add_handler(template_changed)
-    return controller
 
 
 def _reconcile(observed: Observation) -> Iterator[Action]:

@@ -1,4 +1,8 @@
-"""The part of the device taint eviction controller that follows DeviceTaintRules."""
+"""The part of the device taint eviction controller that follows DeviceTaintRules.
+
+A rule selects DRA devices by driver, pool and device name, each of which is optional. So only eight
+selectors can match a given device, and indexes by selector connect rules and ResourceClaims.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -30,7 +34,10 @@ class TaintRules:
         """The number of evicted pods, by the rule's uid."""
         self.rules.add_index("selector", lambda rule: (_selector_key(rule),))
         self._claims.add_index(
-            "selector", lambda claim: (key for each in devices_of(claim) for key in _keys(each))
+            "selector",
+            lambda claim: (
+                key for device in devices_of(claim) for key in _matching_selector_keys(device)
+            ),
         )
         self.controller = context.controller(
             "device-taint-rule",
@@ -46,10 +53,14 @@ class TaintRules:
 
     def taints_of(self, device: DeviceId) -> Iterator[DeviceTaint]:
         """Yield the NoExecute taints that rules add to a device."""
-        return (rule.spec.taint for rule in self._evicting(device))
+        return (rule.spec.taint for rule in self._no_execute_rules(device))
 
-    def _evicting(self, device: DeviceId) -> Iterator[DeviceTaintRule]:
-        rules = (rule for key in _keys(device) for rule in self.rules.by_index("selector", key))
+    def _no_execute_rules(self, device: DeviceId) -> Iterator[DeviceTaintRule]:
+        rules = (
+            rule
+            for key in _matching_selector_keys(device)
+            for rule in self.rules.by_index("selector", key)
+        )
         return (rule for rule in rules if rule.spec.taint.effect == "NoExecute")
 
     async def _observe(self, name: str) -> taint_rules.Observed | None:
@@ -62,19 +73,23 @@ class TaintRules:
             return None
         claims = self._claims.by_index("selector", _selector_key(rule))
         users = [(pod, claim) for claim in claims for pod in self._pods_of(claim)]
-        published = self._published(rule) if rule.spec.taint.effect == "None" else 0
+        published = self._count_published(rule) if rule.spec.taint.effect == "None" else 0
         evicted = self._evicted[rule.metadata.uid]
         return taint_rules.Observed(rule, claims, users, published, evicted, now)
 
     def _pods_of(self, claim: ResourceClaim) -> Iterator[Pod]:
-        for each in claim.status.reserved_for:
-            pod = self._pods.get(claim.metadata.namespace, each.name)
-            if pod is not None and pod.metadata.uid == each.uid:
+        for consumer in claim.status.reserved_for:
+            pod = self._pods.get(claim.metadata.namespace, consumer.name)
+            if pod is not None and pod.metadata.uid == consumer.uid:
                 yield pod
 
-    def _published(self, rule: DeviceTaintRule) -> int:
-        """Count the selected devices in the newest generation of each pool."""
-        specs = sorted((x.spec for x in self._slices.list()), key=lambda x: x.pool.generation)
+    def _count_published(self, rule: DeviceTaintRule) -> int:
+        """Count the selected devices in the newest generation of each pool.
+
+        Kubernetes: `countTaintedDevices`.
+        """
+        specs = [resource_slice.spec for resource_slice in self._slices.list()]
+        specs.sort(key=lambda spec: spec.pool.generation)
         newest = {(spec.driver, spec.pool.name): spec.pool.generation for spec in specs}
         return sum(
             device_taints.selects(rule, (spec.driver, spec.pool.name, device.name))
@@ -85,27 +100,36 @@ class TaintRules:
 
     def _enqueue_rules_of(self, *claims: ResourceClaim | None) -> None:
         for device in {device for claim in claims for device in devices_of(claim)}:
-            for rule in self._evicting(device):
+            for rule in self._no_execute_rules(device):
                 self.controller.queue.add(rule.metadata.name)
 
     def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
-        """An eviction counts once the cache shows it, so that no pod is also counted as pending."""
+        """Enqueue the rules that affect a pod, and count its eviction.
+
+        An eviction counts only once the cache shows it, so that no pod is also counted as pending.
+        """
         pod = old or new
         assert pod is not None
         claims = self._claims.by_index("consumer", pod.metadata.uid)
         self._enqueue_rules_of(*claims)
-        if claims and is_marked(new or pod) and (new is None or new.metadata.deletion_timestamp):
-            self._evicted.update(
-                {
-                    rule.metadata.uid
-                    for claim in claims
-                    for device in devices_of(claim)
-                    for rule in self._evicting(device)
-                    if taint_rules.evicts(rule, pod, claim, self._clock.now())
-                }
-            )
+        is_deleted = new is None or new.metadata.deletion_timestamp is not None
+        if claims and is_deleted and is_marked(new or pod):
+            self._evicted.update(self._uids_of_rules_evicting(pod, claims))
+
+    def _uids_of_rules_evicting(self, pod: Pod, claims: list[ResourceClaim]) -> set[str]:
+        uids = set()
+        for claim in claims:
+            for device in devices_of(claim):
+                for rule in self._no_execute_rules(device):
+                    if taint_rules.evicts(rule, pod, claim, self._clock.now()):
+                        uids.add(rule.metadata.uid)
+        return uids
 
     def _rule_changed(self, old: DeviceTaintRule | None, new: DeviceTaintRule | None) -> None:
+        """Enqueue the rule and, if its spec changed, the pods that use its devices.
+
+        Kubernetes: `handleRuleChange`.
+        """
         if new is not None:
             self.controller.queue.add(new.metadata.name)
         elif old is not None:
@@ -122,6 +146,7 @@ def _selector_key(rule: DeviceTaintRule) -> str:
     return "" if selector is None else repr((selector.driver, selector.pool, selector.device))
 
 
-def _keys(device: DeviceId) -> Iterator[str]:
+def _matching_selector_keys(device: DeviceId) -> Iterator[str]:
     """Yield the keys of all selectors that match a device."""
-    return map(repr, product(*((name, None) for name in device)))
+    driver, pool, name = device
+    return map(repr, product((driver, None), (pool, None), (name, None)))

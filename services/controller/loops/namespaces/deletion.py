@@ -27,7 +27,10 @@ _REQUIRED_VERBS = frozenset({"list", "deletecollection"})
 
 
 def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
-    """Delete the content of terminating namespaces, then finalize them."""
+    """Delete the content of terminating namespaces, then finalize them.
+
+    Kubernetes: `NewNamespaceController`.
+    """
     caches = context.caches
 
     async def observe(name: str) -> namespace.Observed | None:
@@ -36,12 +39,12 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
             return None
         # never from a cache: a missed object would not be deleted
         discovered = await context.client.preferred_resources(non_empty_in=name)
-        contents, failures = await _contents(context.client, name, discovered)
+        contents, failures = await _list_contents(context.client, name, discovered)
         last_error = controller.queue.failure(name)
         if isinstance(last_error, ContentsRemain):
             failures += last_error.failures
         aggregated = ExtensionObjects({}, ())
-        if any(each.resource == API_SERVICES for each in discovered):
+        if any(entry.resource == API_SERVICES for entry in discovered):
             aggregated = await list_extension_objects(context.client, name)
         contents |= {
             key: namespace.summarize(key, remaining)
@@ -71,24 +74,24 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
         if new is not None and new.metadata.deletion_timestamp is not None:
             controller.queue.add(new.metadata.name)
 
-    def removed(name: str) -> None:
+    def object_removed_from(name: str) -> None:
         if name and is_terminating(name):
             controller.queue.add_after(name, DEBOUNCE_S)
 
     caches.namespaces.add_handler(namespace_changed)
-    context.removal_handlers.append(removed)
+    context.removal_handlers.append(object_removed_from)
     return controller
 
 
-async def _contents(
+async def _list_contents(
     client: ObjectsClient, name: str, discovered: Sequence[ApiResource]
 ) -> tuple[dict[Resource, namespace.RemainingObjects], tuple[str, ...]]:
-    """Return the remaining objects, and any list errors."""
+    """Return the remaining objects, and any list errors. Kubernetes: `listCollection`."""
     contents = {}
     failures: list[str] = []
-    for each in discovered:
-        resource = each.resource
-        verbs = each.verbs
+    for entry in discovered:
+        resource = entry.resource
+        verbs = entry.verbs
         if not resource.namespaced or "/" in resource.plural or not _REQUIRED_VERBS.issubset(verbs):
             continue
         try:

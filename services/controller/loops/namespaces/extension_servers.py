@@ -1,4 +1,4 @@
-"""The objects that extension API servers hold in a namespace."""
+"""Lists a namespace's objects on aggregated API servers, for the namespace's deletion."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -28,7 +28,7 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
     objects: dict[Resource, list[Json]] = {}
     undiscovered = []
     visited: set[tuple[str, str]] = set()
-    remote = (each for each in await client.list_raw(API_SERVICES) if "service" in each["spec"])
+    remote = (entry for entry in await client.list_raw(API_SERVICES) if "service" in entry["spec"])
     for api_service in sorted(remote, key=_preference):
         spec = api_service["spec"]
         group_version = f"{spec['group']}/{spec['version']}"
@@ -36,19 +36,19 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
             if not _is_available(api_service):
                 raise errors.Unavailable(group_version)
             resource_list = await client.ask(f"/apis/{group_version}")
-            for each in resource_list.get("resources") or ():
-                if not each.get("namespaced") or not _REQUIRED_VERBS.issubset(
-                    each.get("verbs") or ()
-                ):
+            for entry in resource_list.get("resources") or ():
+                verbs = entry.get("verbs") or ()
+                if not entry.get("namespaced") or not _REQUIRED_VERBS.issubset(verbs):
                     continue
-                if (spec["group"], each["name"]) in visited:
-                    continue
-                visited.add((spec["group"], each["name"]))
+                plural = entry["name"]
+                if (spec["group"], plural) in visited:
+                    continue  # already listed in a more preferred version
+                visited.add((spec["group"], plural))
                 resource = Resource(
-                    spec["group"], spec["version"], each["kind"], each["name"], namespaced=True
+                    spec["group"], spec["version"], entry["kind"], plural, namespaced=True
                 )
                 object_list = await client.ask(
-                    f"/apis/{group_version}/namespaces/{namespace}/{each['name']}"
+                    f"/apis/{group_version}/namespaces/{namespace}/{plural}"
                 )
                 if object_list.get("items"):
                     objects[resource] = object_list["items"]
@@ -64,4 +64,7 @@ def _preference(api_service: Json) -> tuple[Any, ...]:
 
 def _is_available(api_service: Json) -> bool:
     conditions: Any = api_service.get("status", {}).get("conditions", ())
-    return any(each["type"] == "Available" and each["status"] == "True" for each in conditions)
+    return any(
+        condition["type"] == "Available" and condition["status"] == "True"
+        for condition in conditions
+    )

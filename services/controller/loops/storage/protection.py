@@ -10,7 +10,7 @@ from pybernetes.machinery import well_known
 
 from ...config import Config
 from ...core.storage import consumers, protection
-from ..parts import ControllerContext, Loop, Together
+from ..parts import ControllerContext, Loop, LoopGroup
 
 
 def claim_protection(context: ControllerContext, config: Config) -> Loop:
@@ -63,7 +63,7 @@ def claim_protection(context: ControllerContext, config: Config) -> Loop:
         return controller
     from .unused import unused_claims
 
-    return Together(controller, unused_claims(context))
+    return LoopGroup(controller, unused_claims(context))
 
 
 def volume_protection(context: ControllerContext, _: Config) -> Loop:

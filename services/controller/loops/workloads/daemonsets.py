@@ -1,4 +1,4 @@
-"""The DaemonSet controller."""
+"""Wires up the DaemonSet controller, whose decisions are in `core/workloads/daemonset.py`."""
 
 from pybernetes.api.apps_v1 import ControllerRevision, DaemonSet
 from pybernetes.api.core_v1 import Node, Pod
@@ -17,7 +17,10 @@ from .rollbacks import Rollbacks
 
 
 def daemonsets(context: ControllerContext, _: Config) -> Loop:
-    """Keep a pod of each DaemonSet on every eligible node."""
+    """Build the controller that keeps a pod of each DaemonSet on every eligible node.
+
+    Kubernetes: `NewDaemonSetsController`.
+    """
     caches = context.caches
     clock = context.clock
     owners = caches.of(DaemonSet)
@@ -81,12 +84,16 @@ def _add_handlers(
                         queue.add(key_of(owner))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
-        """Enqueue the DaemonSets for which the node's eligibility changed."""
+        """Enqueue the DaemonSets for which the node's eligibility changed.
+
+        Kubernetes: `syncNodeUpdate`.
+        """
         if old is not None and new is not None and _has_same_labels_and_taints(old, new):
             return
         for owner in owners.list():
             requirements = NodeRequirements(owner)
-            before, after = (requirements.of(node) if node else Fit.EXCLUDED for node in (old, new))
+            before = requirements.of(old) if old else Fit.EXCLUDED
+            after = requirements.of(new) if new else Fit.EXCLUDED
             if before != after or new is None:
                 queue.add(key_of(owner))
 

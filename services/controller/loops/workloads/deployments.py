@@ -1,4 +1,4 @@
-"""The Deployment controller."""
+"""Wires up the Deployment controller, whose decisions are in `core/workloads/deployment.py`."""
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
 from pybernetes.api.core_v1 import Pod
@@ -13,21 +13,24 @@ from .rollbacks import Rollbacks
 
 
 def deployments(context: ControllerContext, _: Config) -> Loop:
-    """Roll out each Deployment's template."""
+    """Build the controller that rolls out each Deployment's template.
+
+    Kubernetes: `NewDeploymentController`.
+    """
     caches = context.caches
     rollbacks = Rollbacks(context, caches.deployments, deployment.reconcile)
-    watched: set[Key] = set()  # those with automatic rollback, which reads their pods
+    with_rollback: set[Key] = set()  # Deployments with automatic rollback, which reads their pods
 
     async def observe(key: Key) -> deployment.Observed | None:
         owner = caches.deployments.get(*key)
-        watched.discard(key)
+        with_rollback.discard(key)
         if owner is None:
             return None
         if rollbacks.is_enabled(owner):
-            watched.add(key)
+            with_rollback.add(key)
         sets = candidates(caches.replicasets, owner, owner.spec.selector)
         running: tuple[Pod, ...] = ()
-        if key in watched or not rollout.is_rolling(owner):
+        if key in with_rollback or not rollout.is_rolling(owner):
             running = tuple(pod for rs in sets for pod in controlled(caches.pods, rs))
         namespace, _ = key
         colliding_set = caches.replicasets.get(namespace, deployment.new_name(owner))
@@ -42,19 +45,26 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
             controller.queue.add(key_of(new))
 
     def replicaset_changed(old: ReplicaSet | None, new: ReplicaSet | None) -> None:
+        """Enqueue the ReplicaSet's Deployment, or those that may adopt it.
+
+        Kubernetes: `addReplicaSet`, `updateReplicaSet`, `deleteReplicaSet`.
+        """
         for rs in (old, new):
             if rs is not None:
                 for owner in owners_of(caches.deployments, rs):
                     controller.queue.add(key_of(owner))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
-        """Enqueue a watched Deployment; with Recreate, any whose old pod has terminated."""
+        """Enqueue the pod's Deployment if it has automatic rollback, or Recreate awaits the pod.
+
+        Kubernetes: `deletePod`, `getDeploymentForPod`.
+        """
         has_ended = new is None or pods.is_terminal(new)
-        if old is None or not (watched or has_ended):
+        if old is None or not (with_rollback or has_ended):
             return
         for rs in owners_of(caches.replicasets, old):
             for owner in owners_of(caches.deployments, rs):
-                if key_of(owner) in watched or (has_ended and not rollout.is_rolling(owner)):
+                if key_of(owner) in with_rollback or (has_ended and not rollout.is_rolling(owner)):
                     controller.queue.add(key_of(owner))
 
     caches.deployments.add_handler(deployment_changed)

@@ -1,4 +1,4 @@
-"""The ReplicaSet and ReplicationController controllers, which share their code."""
+"""Wires up the ReplicaSet and ReplicationController controllers, which share one reconciler."""
 
 from typing import TypeVar
 
@@ -33,6 +33,10 @@ def replicationcontrollers(context: ControllerContext, config: Config) -> Loop:
 def _replica_controller(
     context: ControllerContext, config: Config, name: str, component: str, owners: Informer[O]
 ) -> Loop:
+    """Build the controller for the kind in `owners`; `component` is the source of its Events.
+
+    Kubernetes: `NewBaseController`.
+    """
     caches = context.caches
     reports_terminating = not config.release.disables("DeploymentReplicaSetTerminatingReplicas")
 
@@ -42,12 +46,16 @@ def _replica_controller(
             return None
         candidate_pods = candidates(caches.pods, owner, replicaset.selector_of(owner))
         active = sum(pods.is_active(pod) for pod in candidate_pods)
-        related = _related(owner) if active > replicaset.desired_replicas(owner) else ()
+        related = related_pods(owner) if active > replicaset.desired_replicas(owner) else ()
         now = context.clock.now()
         error = controller.rejection_message(key)
         return replicaset.Observed(owner, candidate_pods, related, now, error, reports_terminating)
 
-    def _related(owner: ReplicaSet | ReplicationController) -> tuple[Pod, ...]:
+    def related_pods(owner: ReplicaSet | ReplicationController) -> tuple[Pod, ...]:
+        """Return the pods of all ReplicaSets that have the same controller as `owner`.
+
+        Kubernetes: `getIndirectlyRelatedPods`, `getReplicaSetsWithSameController`.
+        """
         keys = controller_keys(owner)
         siblings = (rs for key in keys for rs in caches.replicasets.by_index("controller", key))
         return tuple(pod for sibling in siblings for pod in controlled(caches.pods, sibling))

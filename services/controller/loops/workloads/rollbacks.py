@@ -1,8 +1,13 @@
-"""Adds automatic rollback to a workload controller. Its core is imported on first use."""
+"""Adds automatic rollback to the Deployment, StatefulSet and DaemonSet controllers.
+
+The state machine is in `core/workloads/rollback.py`, which is imported on first use. It is pure, so
+it raises `LookupNeeded` when it needs an object or a dry run. This module then makes the API call
+and runs it again.
+"""
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Namespace, Node
@@ -21,6 +26,13 @@ if TYPE_CHECKING:
     from ...core.workloads.rollback_inputs import Reference
 
 _SETTINGS: Final = (ENABLED, WINDOW, DEADLINE)
+
+
+class _Plan(NamedTuple):
+    """What the workload's controller observed, and the actions that follow from it."""
+
+    observed: Any
+    actions: Iterator[Action]
 
 
 class Rollbacks:
@@ -45,43 +57,50 @@ class Rollbacks:
         needs: Iterable[Informer[Any]],
         size: Callable[[Any], int] = lambda observed: len(observed.pods),
     ) -> Controller[Key, Any]:
-        """Return the controller. Its observation includes the step, which may need API calls."""
+        """Build the controller.
 
-        async def with_actions(key: Key) -> tuple[Any, Iterator[Action]] | None:
+        The rollback decision is made while observing, because only that phase can call the API.
+        """
+
+        async def make_plan(key: Key) -> _Plan | None:
             observed = await observe(key)
-            return None if observed is None else (observed, await self._actions(observed))
+            return None if observed is None else _Plan(observed, await self._decide(observed))
 
         caches = self._caches
         self._controller = self._context.controller(
             name,
-            observe=with_actions,
-            reconcile=lambda both: both[1],
+            observe=make_plan,
+            reconcile=lambda plan: plan.actions,
             keys=lambda: map(key_of, self._owners.list()),
             needs=(self._owners, *needs, caches.pods, caches.nodes, caches.namespaces),
-            size=lambda both: size(both[0]),
+            size=lambda plan: size(plan.observed),
         )
         caches.namespaces.add_handler(self._namespace_changed)
         return self._controller
 
     def is_enabled(self, owner: Object) -> bool:
+        """Whether the workload's annotation, or else its namespace's, turns rollback on."""
         meta = owner.metadata
-        value = meta.annotations.get(ENABLED) or self._inherited(meta.namespace).get(ENABLED)
+        value = meta.annotations.get(ENABLED) or self._namespace_annotations(meta.namespace).get(
+            ENABLED
+        )
         return value == "true"
 
-    async def _actions(self, of_kind: Any) -> Iterator[Action]:
-        owner = of_kind.owner
+    async def _decide(self, kind_observed: Any) -> Iterator[Action]:
+        """Return the actions for a workload, given the `Observed` of its kind's reconciler."""
+        owner = kind_observed.owner
         meta = owner.metadata
         if meta.deletion_timestamp or not (STATE in meta.annotations or self.is_enabled(owner)):
-            return self._reconcile(of_kind)
+            return self._reconcile(kind_observed)
         from ...core.workloads import rollback, rollback_actions, rollback_kinds
         from ...core.workloads.rollback_inputs import LookupNeeded
 
         if not self.is_enabled(owner):
             return iter([rollback_actions.turn_off(owner)])
         observed = rollback_kinds.translate(
-            of_kind,
-            {**self._inherited(meta.namespace), **meta.annotations},
-            _ByName(self._caches.nodes),
+            kind_observed,
+            {**self._namespace_annotations(meta.namespace), **meta.annotations},
+            _NodesByName(self._caches.nodes),
             is_refused=bool(self._controller.rejection_message(key_of(owner))),
         )
         while True:
@@ -91,11 +110,13 @@ class Rollbacks:
                 request = needed.request
             else:
                 return rollback_actions.reconcile(
-                    observed, step, lambda each: self._reconcile(replace(of_kind, owner=each))
+                    observed,
+                    step,
+                    lambda workload: self._reconcile(replace(kind_observed, owner=workload)),
                 )
             if isinstance(request, set):
-                for each in request:
-                    observed.inputs.objects[each] = await self._get(meta.namespace, each)
+                for reference in request:
+                    observed.inputs.objects[reference] = await self._get(meta.namespace, reference)
             else:
                 observed.inputs.dry_runs.append((request, await self._dry_run(owner, request)))
 
@@ -108,7 +129,7 @@ class Rollbacks:
         return next(iter(listed.items), None)
 
     async def _dry_run(self, owner: Object, write: Create | Patch) -> errors.ApiError | None:
-        """Return the error of a write, made by the controller that would make the real one."""
+        """Try a write as the controller that would make it; return its error, or None."""
         meta = owner.metadata
         client = self._context.client.with_options(dry_run=True)
         try:
@@ -118,12 +139,12 @@ class Rollbacks:
                 user = user_of("replicaset") if isinstance(owner, Deployment) else None
                 await client.with_options(user=user).create(write.kind, write.tree, meta.namespace)
         except (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Conflict):
-            raise  # not a verdict
+            raise  # transient, so it does not tell whether admission accepts the write
         except errors.ApiError as error:
             return error
         return None
 
-    def _inherited(self, name: str) -> Mapping[str, str]:
+    def _namespace_annotations(self, name: str) -> Mapping[str, str]:
         namespace = self._caches.namespaces.get("", name)
         return namespace.metadata.annotations if namespace else {}
 
@@ -137,7 +158,7 @@ class Rollbacks:
                 self._controller.queue.add(key_of(owner))
 
 
-class _ByName(Mapping[str, Node]):
+class _NodesByName(Mapping[str, Node]):
     """A view of the cached nodes, so that a reconcile need not copy them."""
 
     def __init__(self, nodes: Informer[Node]) -> None:

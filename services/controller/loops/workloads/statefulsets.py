@@ -1,4 +1,4 @@
-"""The StatefulSet controller."""
+"""Wires up the StatefulSet controller, whose decisions are in `core/workloads/statefulset.py`."""
 
 from collections.abc import Iterable, Iterator
 
@@ -17,7 +17,10 @@ from .rollbacks import Rollbacks
 
 
 def statefulsets(context: ControllerContext, config: Config) -> Loop:
-    """Keep one pod for each ordinal of each StatefulSet."""
+    """Build the controller that keeps one pod for each ordinal of each StatefulSet.
+
+    Kubernetes: `NewStatefulSetController`.
+    """
     caches = context.caches
     sets = caches.of(StatefulSet)
     sets.add_index("selector", lambda owner: (selector_key(owner, owner.spec.selector),))
@@ -30,7 +33,7 @@ def statefulsets(context: ControllerContext, config: Config) -> Loop:
         owner = sets.get(*key)
         if owner is None:
             return None
-        namespace = key[0]
+        namespace, _ = key
         pods = _pods_of(owner, caches)
         return statefulset.Observed(
             owner=owner,
@@ -68,12 +71,13 @@ def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
                     queue.add(key_of(owner))
 
     def name_freed(old: Object | None, new: Object | None) -> None:
+        """Enqueue the set that may be waiting for a deleted object's name, `<set>-<suffix>`."""
         if old is not None and new is None:
             enqueue(old.metadata.namespace, old.metadata.name.rpartition("-")[0])
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
         if (pvc := new or old) is not None:
-            for name in _set_names(pvc.metadata.name):
+            for name in _possible_set_names(pvc.metadata.name):
                 enqueue(pvc.metadata.namespace, name)
 
     def enqueue(namespace: str, name: str) -> None:
@@ -98,7 +102,7 @@ def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:
     return pods
 
 
-def _set_names(pvc: str) -> Iterator[str]:
+def _possible_set_names(pvc: str) -> Iterator[str]:
     """Yield the possible StatefulSet names in a PVC name: `<template>-<set>-<ordinal>`."""
     rest = pvc.rpartition("-")[0]
     while rest := rest.partition("-")[2]:

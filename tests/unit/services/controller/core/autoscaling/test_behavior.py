@@ -1,4 +1,4 @@
-"""HPA scaling policies and stabilization windows; the expected values come from Kubernetes."""
+"""HPA scaling policies and stabilization windows. Comments derive the expected values."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -41,22 +41,27 @@ def timed_counts(*pairs: tuple[float, int]) -> TimedCounts:
 @pytest.mark.parametrize(
     ("current", "desired", "min_replicas", "max_replicas", "up", "down", "replicas", "reason"),
     [
-        (5, 7, 3, 8, None, None, 7, "DesiredWithinRange"),
-        (3, 1, 2, 8, None, None, 2, "TooFewReplicas"),
-        (20, 1000, 1, 10, None, None, 10, "TooManyReplicas"),
-        (10, 50, 1, 1000, None, None, 20, "ScaleUpLimit"),
-        (1, 50, 1, 1000, None, None, 4, "ScaleUpLimit"),
-        (3, 1000, 1, 2000, rules("1 Percent/60"), DOWN, 4, "ScaleUpLimit"),
-        (10, 500, 1, 1000, rules("100 Pods/60 100 Percent/60"), DOWN, 110, "ScaleUpLimit"),
-        (10, 500, 1, 1000, rules("100 Pods/60 100 Percent/60 Min"), DOWN, 20, "ScaleUpLimit"),
-        (10, 500, 1, 1000, rules("100 Pods/60 Disabled"), DOWN, 10, "ScaleUpLimit"),
-        (10, 50, 1, 1000, rules("100 Pods/60"), DOWN, 50, "DesiredWithinRange"),
-        (1000, 3, 3, 2000, UP, rules("20 Pods/60"), 980, "ScaleDownLimit"),
-        (100, 2, 1, 1000, UP, rules("20 Pods/60 1 Percent/60"), 80, "ScaleDownLimit"),
-        (100, 2, 1, 1000, UP, rules("20 Pods/60 1 Percent/60 Min"), 99, "ScaleDownLimit"),
-        (10, 2, 5, 1000, UP, DOWN, 5, "TooFewReplicas"),
-        (10, 5, 1, 1000, UP, rules("50 Percent/60"), 5, "DesiredWithinRange"),
-        (10, 5, 1, 1000, UP, rules("50 Percent/60 Disabled"), 10, "ScaleDownLimit"),
+        # Without spec.behavior, one step may double the replicas, or reach 4.
+        (6, 11, 2, 14, None, None, 11, "DesiredWithinRange"),
+        (9, 2, 6, 14, None, None, 6, "TooFewReplicas"),
+        (9, 33, 2, 14, None, None, 14, "TooManyReplicas"),  # 14 is below 2 * 9
+        (17, 33, 2, 14, None, None, 14, "TooManyReplicas"),  # already above the maximum
+        (13, 41, 2, 90, None, None, 26, "ScaleUpLimit"),
+        (1, 9, 1, 90, None, None, 4, "ScaleUpLimit"),
+        # Scaling up rounds up: 7 * 1.03 = 7.21.
+        (7, 64, 2, 90, rules("3 Percent/45"), DOWN, 8, "ScaleUpLimit"),
+        # The policies allow 12 + 17 = 29 and 12 * 1.75 = 21.
+        (12, 64, 2, 90, rules("17 Pods/45 75 Percent/45"), DOWN, 29, "ScaleUpLimit"),
+        (12, 64, 2, 90, rules("17 Pods/45 75 Percent/45 Min"), DOWN, 21, "ScaleUpLimit"),
+        (12, 64, 2, 90, rules("17 Pods/45 Disabled"), DOWN, 12, "ScaleUpLimit"),
+        (12, 29, 2, 90, rules("17 Pods/45"), DOWN, 29, "DesiredWithinRange"),
+        # The policies allow 45 - 7 = 38 and 45 * 0.75 = 33.75, which rounds down.
+        (45, 6, 2, 90, UP, rules("7 Pods/45"), 38, "ScaleDownLimit"),
+        (45, 6, 2, 90, UP, rules("7 Pods/45 25 Percent/45"), 33, "ScaleDownLimit"),
+        (45, 6, 2, 90, UP, rules("7 Pods/45 25 Percent/45 Min"), 38, "ScaleDownLimit"),
+        (45, 6, 11, 90, UP, DOWN, 11, "TooFewReplicas"),
+        (45, 33, 2, 90, UP, rules("25 Percent/45"), 33, "DesiredWithinRange"),
+        (45, 33, 2, 90, UP, rules("25 Percent/45 Disabled"), 45, "ScaleDownLimit"),
     ],
 )
 def test_policies_and_bounds_limit_a_step(
@@ -77,14 +82,18 @@ def test_policies_and_bounds_limit_a_step(
 @pytest.mark.parametrize(
     ("current", "desired", "added", "removed", "up", "down", "replicas"),
     [
-        (100, 500, 15, 0, rules("5 Pods/120"), DOWN, 100),
-        (100, 500, 15, 0, rules("150 Pods/120"), DOWN, 235),
-        (100, 500, 15, 0, rules("200 Percent/120"), DOWN, 255),
-        (6, 24, 4, 2, rules("300 Percent/300"), DOWN, 16),
-        (100, 2, 0, 15, UP, rules("5 Pods/120"), 100),
-        (100, 0, 0, 12, UP, rules("50 Percent/120"), 56),
-        (10, 1, 2, 4, UP, rules("50 Percent/180"), 6),
-        (100, 0, 0, 30, UP, rules("10 Percent/120"), 100),
+        # The period began with 31 - 7 = 24 replicas.
+        (31, 88, 7, 0, rules("3 Pods/90"), DOWN, 31),  # 27 would be a step down
+        (31, 88, 7, 0, rules("18 Pods/90"), DOWN, 42),
+        (31, 88, 7, 0, rules("125 Percent/90"), DOWN, 54),
+        # It began with 19 - 8 + 3 = 14.
+        (19, 88, 8, 3, rules("150 Percent/240"), DOWN, 35),
+        # It began with 47 + 9 = 56.
+        (47, 4, 0, 9, UP, rules("6 Pods/90"), 47),  # 50 would be a step up
+        (47, 4, 0, 9, UP, rules("25 Percent/90"), 42),
+        (47, 4, 0, 9, UP, rules("5 Percent/90"), 47),  # 53 would be a step up
+        # It began with 23 - 3 + 8 = 28.
+        (23, 4, 3, 8, UP, rules("75 Percent/240"), 7),
     ],
 )
 def test_earlier_scale_events_count_towards_the_policy_period(
@@ -107,20 +116,24 @@ def test_earlier_scale_events_count_towards_the_policy_period(
 @pytest.mark.parametrize(
     ("current", "desired", "recommendations", "up_s", "down_s", "replicas", "reason"),
     [
-        (100, 5, (), 0, 0, 5, "ReadyForNewScale"),
-        (100, 3, ((2, 4), (1, 5)), 0, 180, 5, "ScaleDownStabilized"),
-        (1, 7, ((2, 4), (1, 5)), 300, 0, 4, "ScaleUpStabilized"),
-        (100, 3, ((2, 1), (1, 2)), 300, 0, 3, "ReadyForNewScale"),
-        (1, 3, ((2, 4), (1, 5)), 0, 300, 3, "ReadyForNewScale"),
-        (100, 3, ((10, 10), (9, 9)), 0, 300, 3, "ReadyForNewScale"),
-        (2, 1, ((100, 2), (3, 3)), 300, 300, 2, "ScaleDownStabilized"),
-        (2, 3, ((100, 2), (3, 1)), 300, 300, 2, "ScaleUpStabilized"),
+        (26, 14, (), 0, 0, 14, "ReadyForNewScale"),
+        # Down to the highest in the window; up to the lowest.
+        (26, 14, ((3, 21), (0.5, 17)), 0, 240, 21, "ScaleDownStabilized"),
+        (9, 28, ((3, 21), (0.5, 17)), 240, 0, 17, "ScaleUpStabilized"),
+        # The window of the other direction has no effect.
+        (26, 14, ((3, 8), (0.5, 22)), 240, 0, 14, "ReadyForNewScale"),
+        (9, 14, ((3, 21), (0.5, 11)), 0, 240, 14, "ReadyForNewScale"),
+        # A recommendation expires once it is as old as the window.
+        (26, 14, ((7, 24), (4, 19)), 0, 240, 14, "ReadyForNewScale"),
+        # Stabilization can stop a change, but not reverse it.
+        (16, 12, ((25, 6), (1.5, 23)), 150, 240, 16, "ScaleDownStabilized"),
+        (16, 22, ((25, 40), (1.5, 11)), 150, 240, 16, "ScaleUpStabilized"),
     ],
 )
 def test_stabilization_uses_the_most_conservative_recommendation(
     current: int,
     desired: int,
-    recommendations: tuple[tuple[int, int], ...],
+    recommendations: tuple[tuple[float, int], ...],
     up_s: int,
     down_s: int,
     replicas: int,

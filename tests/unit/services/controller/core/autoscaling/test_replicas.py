@@ -1,4 +1,4 @@
-"""The HPA replica calculator; the expected values come from Kubernetes."""
+"""The HPA replica calculator. Comments derive the expected values."""
 
 import math
 from datetime import UTC, datetime, timedelta
@@ -22,13 +22,15 @@ from pybernetes.services.controller.core.autoscaling.replicas import (
 from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-READINESS_DELAYS = ReadinessDelays(cpu_initialization_s=120, initial_readiness_delay_s=10)
+READINESS_DELAYS = ReadinessDelays(cpu_initialization_s=200, initial_readiness_delay_s=25)
 TOLERANCE = Tolerance(0.1, 0.1)
 
 
 def pod(name: str, state: str = "ready") -> Pod:
-    """A pod that requests one core; `state` is `ready`, `unready`, `hot` (just started), `Pending`
-    …
+    """A pod that requests one core.
+
+    `state` is `ready`, `unready`, `hot` (just started), `going` (terminating), `Pending` or
+    `Failed`.
     """
     age_s = 30 if state == "hot" else 3_600
     started = NOW - timedelta(seconds=age_s)
@@ -58,27 +60,29 @@ def pods(states: str, count: int) -> list[Pod]:
 @pytest.mark.parametrize(
     ("current", "states", "milli", "target", "expected"),
     [
-        (3, "", (300, 500, 700), 30, 5),
-        (5, "", (100, 300, 500, 250, 250), 50, 3),
-        (3, "", (1010, 1030, 1020), 100, 3),
+        (4, "", (820, 640, 910, 750), 45, 7),  # 78 %: 4 * 78 / 45 = 6.9
+        (6, "", (210, 340, 180, 420, 270, 380), 55, 4),  # 30 %: 6 * 30 / 55 = 3.3
+        (4, "", (690, 720, 660, 730), 65, 4),  # 70 % is within a tenth of 65 %
         # Unready and just-started pods count as zero usage on scale-up …
-        (3, "unready", (300, 500, 700), 30, 4),
-        (3, "hot", (300, 500, 700), 30, 4),
-        (3, "ready unready unready", (400, 500, 700), 30, 3),
-        # … and are ignored on scale-down.
-        (5, "ready ready ready unready unready", (100, 300, 500, 250, 250), 50, 2),
-        (5, "ready ready ready Pending Pending", (100, 300, 500, None, None), 50, 2),
-        (2, "ready ready Failed Failed", (500, 700, None, None), 30, 4),
-        (2, "ready ready going going", (500, 700, 900, 900), 30, 4),
+        (4, "unready", (820, 640, 910, 750), 45, 6),  # 57 %: 4 * 57 / 45 = 5.1
+        (4, "hot", (820, 640, 910, 750), 45, 6),
+        (4, "ready unready unready", (620, 880, 930, 580), 45, 4),  # 60 % turns into 30 %
+        # … and are ignored on scale-down: 4 * 22 / 65 = 1.4.
+        (6, "unready unready", (970, 890, 160, 240, 290, 190), 65, 2),
+        (6, "Pending Pending", (None, None, 160, 240, 290, 190), 65, 2),
+        # Failed and terminating pods are always ignored: 3 * 62 / 45 = 4.1.
+        (3, "Failed Failed", (None, None, 560, 680, 620), 45, 5),
+        (3, "going going", (990, 940, 560, 680, 620), 45, 5),
         # Pods without metrics count as full or zero usage, whichever dampens the change.
-        (4, "", (400, 95, None, None), 100, 3),
-        (2, "", (1000, None), 100, 2),
-        (2, "", (1900, None), 100, 2),
-        (2, "", (600, None), 100, 2),
-        (3, "unready", (100, 450, None), 50, 3),
-        (3, "unready", (100, 2000, None), 50, 4),
-        (4, "unready", (100, 100, 100, None), 50, 3),
-        (2, "", (100, 100, None), 50, 2),
+        (6, "", (130, 220, 170, 240, None, None), 80, 4),  # 46 %: 6 * 46 / 80 = 3.5
+        (3, "", (720, 780, None), 75, 3),  # exactly on target, so nothing is assumed
+        (3, "", (1140, 1260, None), 75, 3),  # 120 % turns into 80 %, within the tolerance
+        (3, "", (380, 420, None), 75, 3),  # 60 %: 3 * 60 / 75 = 2.4
+        (4, "unready", (60, 310, 370, None), 40, 4),  # 34 % turns into 56 %
+        (4, "unready", (60, 1230, 1370, None), 40, 7),  # 65 %: 4 * 65 / 40 = 6.5
+        (5, "unready", (870, 140, 90, 170, None), 60, 3),  # 35 %: 4 * 35 / 60 = 2.3
+        # With surge pods, low usage must not scale up: 5 * 48 / 70 = 3.4.
+        (3, "", (330, 360, 340, 370, None), 70, 3),
     ],
 )
 def test_replicas_for_a_utilization_target(
@@ -93,10 +97,11 @@ def test_replicas_for_a_utilization_target(
 @pytest.mark.parametrize(
     ("current", "milli", "target", "expected"),
     [
-        (3, (20_000, 10_000, 30_000), 15_000, 4),
-        (5, (12_000, 12_000, 12_000, 12_000, 12_000), 20_000, 3),
-        (3, (20_000, 21_000, 21_000), 20_000, 3),
-        (5, (20_000, 19_000, 21_000, None, None), 20_000, 5),
+        (4, (7_300, 9_100, 6_400, 8_400), 4_500, 7),  # 31,200 / 4,500 = 6.9
+        (4, (1_700, 2_300, 1_900, 2_100), 4_500, 2),  # 8,000 / 4,500 = 1.8
+        (2, (4_600, 5_000), 4_500, 2),  # 4,800 is within the tolerance
+        (4, (4_200, 4_800, None, None), 4_500, 4),  # exactly on target
+        (4, (900, 1_300, None, None), 4_500, 3),  # (2,200 + 2 * 4,500) / 4,500 = 2.5
     ],
 )
 def test_replicas_for_a_per_pod_average_value_target(
@@ -109,11 +114,11 @@ def test_replicas_for_a_per_pod_average_value_target(
 @pytest.mark.parametrize(
     ("current", "states", "ratio", "expected"),
     [
-        (3, "", 20 / 15, 4),
-        (3, "", 20 / 19, 3),
-        (3, "ready unready unready", 50 / 15, 4),
-        (0, "", 1.2, 2),
-        (3, "", math.inf, REPLICAS_MAX),
+        (5, "", 1.7, 9),  # 5 * 1.7 = 8.5
+        (5, "", 1.08, 5),  # within the tolerance
+        (5, "unready ready unready", 2.4, 8),  # 3 * 2.4 = 7.2
+        (0, "", 2.6, 3),  # from zero, as if there were one pod
+        (5, "", math.inf, REPLICAS_MAX),
     ],
 )
 def test_replicas_for_a_value_target_use_the_ready_pod_count(
@@ -124,21 +129,33 @@ def test_replicas_for_a_value_target_use_the_ready_pod_count(
 
 
 @pytest.mark.parametrize(
-    ("running", "total", "each", "expected"),
-    [(3, 20_000, 5_000, 4), (3, 8_600, 3_000, 3), (0, 3, 2, 2)],
+    ("running", "total", "per_pod", "expected"),
+    [
+        (4, 4_500, 700, 7),  # 4,500 / 700 = 6.4
+        (4, 2_950, 700, 4),  # within a tenth of 4 * 700
+        (0, 1_500, 700, 3),  # 1,500 / 700 = 2.1
+    ],
 )
 def test_replicas_for_an_object_average_value_target(
-    running: int, total: int, each: int, expected: int
+    running: int, total: int, per_pod: int, expected: int
 ) -> None:
-    assert replicas.for_average_value(running, total, each, TOLERANCE) == expected
+    assert replicas.for_average_value(running, total, per_pod, TOLERANCE) == expected
 
 
-@pytest.mark.parametrize(("milli", "expected"), [(900, 9), (995, 10), (1_500, 10), (1_600, 16)])
+@pytest.mark.parametrize(
+    ("milli", "expected"),
+    [
+        (930, 38),  # 40 * 0.93 = 37.2
+        (970, 40),
+        (1_250, 40),  # the limit itself is tolerated
+        (1_260, 51),  # 40 * 1.26 = 50.4
+    ],
+)
 def test_tolerances_differ_by_direction(milli: int, expected: int) -> None:
-    target_pods = pods("", 10)
-    groups = replicas.group_pods(target_pods, samples(*[milli] * 10), "cpu", READINESS_DELAYS, NOW)
+    target_pods = pods("", 40)
+    groups = replicas.group_pods(target_pods, samples(*[milli] * 40), "cpu", READINESS_DELAYS, NOW)
     utilization = Utilization(100, replicas.requests(target_pods, "cpu", ""))
-    assert replicas.for_pods(10, groups, utilization, Tolerance(down=0.01, up=0.5)) == expected
+    assert replicas.for_pods(40, groups, utilization, Tolerance(down=0.04, up=0.25)) == expected
 
 
 def message(*args: Any) -> str:
