@@ -1,4 +1,4 @@
-"""The composition root of pybernetes-scheduler."""
+"""Starts the scheduler: connects its parts, and runs the scheduling loop while it leads."""
 
 import asyncio
 import random
@@ -38,9 +38,9 @@ COMPONENT = "default-scheduler"
 """The source component of Events; tools filter on this name."""
 
 EVENTS_PENDING_MAX = 10_000
-"""Events can fall behind while a backlog of pods is bound."""
+"""The most Events that may wait to be sent; they fall behind while many pods are bound."""
 EVENTS_BATCH_MAX = 32
-"""Events that are sent together, and so share network and disk writes."""
+"""How many Events are sent together, and so share network and disk writes."""
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
@@ -100,11 +100,11 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     serve_progress(progress, rpc)
     serve_explanations(scheduler.explainer, client, rpc)
 
-    async def lead(term: asyncio.TaskGroup) -> None:
-        term.create_task(scheduler.run(), name="scheduler")
+    async def lead(leader_tasks: asyncio.TaskGroup) -> None:
+        leader_tasks.create_task(scheduler.run(), name="scheduler")
 
     await status.start()
-    informers.start()
+    informers.start()  # also on standby, so that a new leader's cache and queue are current
     tasks.create_task(recorder.run(), name="events")
     tasks.create_task(
         elected.run(lead) if config.leader_elect else scheduler.run(), name="leadership"

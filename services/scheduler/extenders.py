@@ -43,7 +43,10 @@ class _ExtenderClient:
     remote: Remote
 
     async def call(self, verb: str, request: Any, parse: Callable[[Any], Any]) -> Any:
-        """Send a request, and return the response as parsed by `parse`. Raises ExtenderError."""
+        """Send a request, and return the response as parsed by `parse`. Raises ExtenderError.
+
+        Kubernetes: `HTTPExtender.send`.
+        """
         url = f"{self.settings.url_prefix.rstrip('/')}/{verb}"
         try:
             return parse(orjson.loads(await self.remote.send(url, msgspec.json.encode(request))))
@@ -56,30 +59,31 @@ class Extenders:
 
     def __init__(self, extenders: Sequence[Extender] = ()) -> None:
         """Raises ConfigError when a certificate cannot be read."""
-        self._all = [
-            _ExtenderClient(each, _remote(index, each)) for index, each in enumerate(extenders)
+        self._clients = [
+            _ExtenderClient(settings, _remote(index, settings))
+            for index, settings in enumerate(extenders)
         ]
 
     @property
     def hints(self) -> dict[str, frozenset[Change]]:
         """The queueing hints: any event may change an extender's result."""
-        return {each.settings.url_prefix: frozenset(Change) for each in self._all}
+        return {client.settings.url_prefix: frozenset(Change) for client in self._clients}
 
     async def close(self) -> None:
         """Close the connections."""
-        for each in self._all:
-            await each.remote.close()
+        for client in self._clients:
+            await client.remote.close()
 
     def filters_or_scores(self, pod: Pod) -> bool:
         """Whether any extender filters or scores nodes for a pod."""
         return any(
-            each.settings.filter_verb or each.settings.prioritize_verb
-            for each in self._interested(pod)
+            client.settings.filter_verb or client.settings.prioritize_verb
+            for client in self._clients_for(pod)
         )
 
     def preempts(self, pod: Pod) -> bool:
         """Whether any extender takes part in preemption for a pod."""
-        return any(each.settings.preempt_verb for each in self._interested(pod))
+        return any(client.settings.preempt_verb for client in self._clients_for(pod))
 
     async def evaluate(
         self, pod: Pod, nodes: Sequence[NodeInfo], totals: Mapping[str, int]
@@ -87,18 +91,20 @@ class Extenders:
         """Filter the feasible nodes through the extenders, and add their scores.
 
         Raises ExtenderError.
+
+        Kubernetes: `findNodesThatPassExtenders`.
         """
         rejected: dict[str, Rejection] = {}
-        for each in self._interested(pod):
-            if each.settings.filter_verb and nodes:
-                rejected |= await self._filter(each, pod, nodes)
+        for client in self._clients_for(pod):
+            if client.settings.filter_verb and nodes:
+                rejected |= await self._filter(client, pod, nodes)
                 nodes = [node for node in nodes if node.name not in rejected]
         remaining = {node.name: totals[node.name] for node in nodes}
         async with TaskGroup() as tasks:
             scoring = [
-                tasks.create_task(self._scores(each, pod, nodes))
-                for each in self._interested(pod)
-                if each.settings.prioritize_verb and nodes
+                tasks.create_task(self._prioritize(client, pod, nodes))
+                for client in self._clients_for(pod)
+                if client.settings.prioritize_verb and nodes
             ]
         for task in scoring:
             for name, score in task.result().items():
@@ -109,21 +115,27 @@ class Extenders:
     async def preempt(
         self, pod: Pod, candidates: Sequence[Preemption], pods: Mapping[str, Mapping[str, PodInfo]]
     ) -> Sequence[Preemption]:
-        """Return the preemption candidates that the extenders accept. Raises ExtenderError."""
-        for each in self._interested(pod):
-            verb = each.settings.preempt_verb
+        """Return the preemption candidates that the extenders accept. Raises ExtenderError.
+
+        Kubernetes: `callExtenders`, `ProcessPreemption`.
+        """
+        for client in self._clients_for(pod):
+            verb = client.settings.preempt_verb
             if not verb or not candidates:
                 continue
-            request = core.preemption_args(each.settings, pod, candidates)
+            request = core.preemption_args(client.settings, pod, candidates)
 
-            def parse(response: Any, extender: Extender = each.settings) -> Sequence[Preemption]:
-                return core.preemptions(extender, response, pods)
+            def parse(response: Any, extender: Extender = client.settings) -> Sequence[Preemption]:
+                return core.parse_preemptions(extender, response, pods)
 
-            candidates = await self._call_or_default(each, verb, request, parse, candidates)
+            candidates = await self._call_or_default(client, verb, request, parse, candidates)
         return candidates
 
     async def bind(self, pod: Pod, node: str) -> bool:
-        """Have an extender bind a pod; return whether one did. Raises ExtenderError."""
+        """Have an extender bind a pod; return whether one did. Raises ExtenderError.
+
+        Kubernetes: `extendersBinding`.
+        """
         meta = pod.metadata
         request = {
             "PodName": meta.name,
@@ -132,18 +144,21 @@ class Extenders:
             "Node": node,
         }
 
-        for each in self._interested(pod):
-            verb = each.settings.bind_verb
-            if verb and await self._call_or_default(each, verb, request, core.is_bound, False):
+        for client in self._clients_for(pod):
+            verb = client.settings.bind_verb
+            if verb and await self._call_or_default(
+                client, verb, request, core.is_bound, default=False
+            ):
                 return True
         return False
 
-    def _interested(self, pod: Pod) -> list[_ExtenderClient]:
-        return [each for each in self._all if core.concerns(each.settings, pod)]
+    def _clients_for(self, pod: Pod) -> list[_ExtenderClient]:
+        return [client for client in self._clients if core.concerns(client.settings, pod)]
 
     async def _filter(
         self, extender: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
     ) -> dict[str, Rejection]:
+        """Return the nodes that one extender rejects. Kubernetes: `HTTPExtender.Filter`."""
         settings = extender.settings
 
         def parse(response: Any) -> dict[str, Rejection]:
@@ -155,16 +170,19 @@ class Extenders:
         )
         return rejections
 
-    async def _scores(
+    async def _prioritize(
         self, extender: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
     ) -> dict[str, int]:
-        """Return an extender's scores; none if the call fails."""
+        """Return an extender's scores; none if the call fails.
+
+        Kubernetes: `HTTPExtender.Prioritize`.
+        """
         settings = extender.settings
         try:
             scores: dict[str, int] = await extender.call(
                 settings.prioritize_verb,
                 core.extender_args(settings, pod, nodes),
-                lambda response: core.scores(settings, response),
+                lambda response: core.parse_scores(settings, response),
             )
         except ExtenderError as error:
             log.warning("extender returned no scores", message=error.message)
@@ -179,6 +197,7 @@ class Extenders:
         parse: Callable[[Any], Any],
         default: Any,
     ) -> Any:
+        """Call an extender; if it fails and is ignorable, return `default`."""
         try:
             return await extender.call(verb, request, parse)
         except ExtenderError as error:
@@ -210,4 +229,5 @@ def _peer_tls(tls: TlsConfig | None, *, enable_https: bool) -> PeerTls | None:
 
 
 def _content(data: str, file: str) -> bytes:
+    """Return a TLS setting that is given inline in base64, or else as a file."""
     return Path(file).read_bytes() if file and not data else base64.b64decode(data)

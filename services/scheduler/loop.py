@@ -3,6 +3,10 @@
 The scheduling cycle is synchronous: nothing runs between reading the cluster cache and assuming the
 pod. Binding and reporting are tasks, at most `binds_max` at once; when all slots are taken, the
 loop waits.
+
+To assume a pod is to count it on its node in the cache, before the API server has the binding.
+Several methods here are not `async`, but return a coroutine. They update the cache and the queue at
+once, and leave the API calls to that coroutine, which `_schedule_one` runs as a task.
 """
 
 import asyncio
@@ -72,7 +76,13 @@ log = get_logger("scheduler")
 
 
 class Scheduler:
-    """Keeps its cache and queue current at all times; schedules only while `run` is running."""
+    """Keeps its cache and queue current at all times; schedules only while `run` is running.
+
+    Kubernetes: `Scheduler`, `addAllEventHandlers`.
+    """
+
+    name = "scheduler"
+    """The label of this object's pending work in progress reports; see `left`."""
 
     def __init__(
         self,
@@ -120,7 +130,7 @@ class Scheduler:
         self.attempts = Attempts()
         self._wakeup = asyncio.Event()
         # uids of pods that this run is binding or sending to extenders
-        self._binding: set[str] = set()
+        self._in_flight: set[str] = set()
         self._tasks: dict[asyncio.Task[None], Pod] = {}  # the running binding and reporting tasks
         progress.add(self)
         informers.of(Pod).add_handler(self._on_pod)
@@ -131,16 +141,15 @@ class Scheduler:
         follow_devices(informers, cluster.devices, self._on_claim_of, self._wake)
         follow_owners(informers, cluster.owners, self._wake)
         follow_attachments(informers, cluster.attachments, self._wake)
-        if not any(each.release.disables("VolumeLimitScaling") for each in profiles):
+        if not any(profile.release.disables("VolumeLimitScaling") for profile in profiles):
             follow_required_drivers(informers, cluster.attachments, self._wake)
         self.preemptor.follow(informers)
-
-    name = "scheduler"
 
     def left(self) -> Iterator[str]:
         """Yield the pods whose scheduling or binding is pending, for progress reporting."""
         waiting = [info.pod for info in self.queue.left()]
-        for pod in {pod.metadata.uid: pod for pod in (*waiting, *self._tasks.values())}.values():
+        by_uid = {pod.metadata.uid: pod for pod in (*waiting, *self._tasks.values())}
+        for pod in by_uid.values():
             if not self._binding_cycle.is_waiting(pod.metadata.uid):
                 yield f"{pod.metadata.namespace}/{pod.metadata.name}"
 
@@ -161,14 +170,14 @@ class Scheduler:
             async with TaskGroup() as tasks:
                 for cycle in count(1):
                     await slots.acquire()
-                    queued = await self._next()
+                    queued = await self._next_pod()
                     self._schedule_one(queued, tasks)
                     if cycle % BATCH == 0 or not self._cluster.is_assumed(queued.pod.uid):
                         await asyncio.sleep(0)  # yield to events, bindings and preemption
         finally:
             self._forget_in_flight()
 
-    async def _next(self) -> Queued:
+    async def _next_pod(self) -> Queued:
         """Wait for the next active pod."""
         while True:
             self._wakeup.clear()
@@ -181,6 +190,12 @@ class Scheduler:
                     await self._wakeup.wait()
 
     def _schedule_one(self, queued: Queued, tasks: asyncio.TaskGroup) -> None:
+        """Run a pod's scheduling cycle, and start the task that binds it or reports the failure.
+
+        The task releases the bind slot that the caller has acquired.
+
+        Kubernetes: `ScheduleOne`, `scheduleOnePod`.
+        """
         pod = queued.pod
         slots = self._slots
         try:
@@ -198,21 +213,27 @@ class Scheduler:
         task.add_done_callback(done)
 
     def _scheduling_cycle(self, pod: PodInfo, profile: Profile) -> Coroutine[Any, Any, None]:
-        """Run the scheduling cycle; return the coroutine that completes it. Raises PluginError."""
+        """Run the scheduling cycle; return the coroutine that completes it. Raises PluginError.
+
+        Kubernetes: `schedulingCycle`, `schedulingAlgorithm`.
+        """
         started_s = self._now_s()
         decision = decide(pod, profile, self._cluster, self._nominations, self._rng)
         self.attempts.algorithm_s.observe(self._now_s() - started_s)
         if isinstance(decision, Unschedulable):
             return self._handle_unschedulable(pod, decision, profile)
         if self._extenders.filters_or_scores(pod.pod):
-            self._binding.add(pod.uid)
+            self._in_flight.add(pod.uid)
             return self._call_extenders(pod, dict(decision.totals), profile)
         return self._assume(pod, decision.node, profile)
 
     def _handle_error(
         self, pod: PodInfo, message: str, *, is_stale: bool = False
     ) -> Coroutine[Any, Any, None]:
-        """Clear a pod's nomination and requeue it; return the coroutine that reports the error."""
+        """Clear a pod's nomination and requeue it; return the coroutine that reports the error.
+
+        Kubernetes: `handleSchedulingFailure`.
+        """
         self._record_attempt(pod.uid, Result.ERROR)
         self._nominations.remove(pod.uid)
         self.queue.failed(pod.uid, self._now_s())
@@ -222,14 +243,17 @@ class Scheduler:
     def _handle_unschedulable(
         self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
     ) -> Coroutine[Any, Any, None]:
-        """Requeue a pod as unschedulable; return the PostFilter coroutine. Raises PluginError."""
+        """Requeue a pod as unschedulable; return the PostFilter coroutine. Raises PluginError.
+
+        Kubernetes: `handleSchedulingFailure`, `RunPostFilterPlugins`.
+        """
         devices = self._binding_cycle.devices
-        obstacle = devices.obstacle(pod, unschedulable)
-        claims = devices.post_filter_text(pod, unschedulable, obstacle)
-        preemption = self.preemptor.post_filter(pod, unschedulable, profile, claims)
+        blocking_claim = devices.obstacle(pod, unschedulable)
+        dra_text = devices.post_filter_text(pod, unschedulable, blocking_claim)
+        preemption = self.preemptor.post_filter(pod, unschedulable, profile, dra_text)
         self._record_attempt(pod.uid, Result.UNSCHEDULABLE)
         self.queue.mark_unschedulable(pod.uid, unschedulable.plugins, self._now_s())
-        return self._post_filter(pod, obstacle, preemption)
+        return self._post_filter(pod, blocking_claim, preemption)
 
     async def _call_extenders(
         self, pod: PodInfo, totals: Mapping[str, int], profile: Profile
@@ -238,37 +262,47 @@ class Scheduler:
         nodes = [node for name in totals if (node := self._cluster.node(name)) is not None]
         try:
             result = await self._extenders.evaluate(pod.pod, nodes, totals)
-            work = self._resume(pod, result, profile)
+            work = self._resume_after_extenders(pod, result, profile)
         except (ExtenderError, PluginError) as error:
-            self._binding.discard(pod.uid)
+            self._in_flight.discard(pod.uid)
             work = self._handle_error(pod, str(error))
         self._wakeup.set()  # the loop has not seen the timer of a requeued pod yet
         if work is not None:
             await work
 
-    def _resume(
+    def _resume_after_extenders(
         self, pod: PodInfo, result: ExtenderResult, profile: Profile
     ) -> Coroutine[Any, Any, None] | None:
-        """Finish the cycle with the extenders' result, on the current cache. Raises PluginError."""
-        self._binding.discard(pod.uid)
+        """Finish the cycle with the extenders' result, on the current cache. Raises PluginError.
+
+        Return None if nothing is left to do: the pod is gone, or was requeued because the cluster
+        changed during the call.
+        """
+        self._in_flight.discard(pod.uid)
         queued = self.queue.find(pod.uid)
         if queued is None or queued.state is not State.IN_FLIGHT:
             return None
         pod = queued.pod
-        context = (profile, self._cluster, self._nominations)
-        node = best_still_feasible(pod, result.totals, *context, self._rng)
+        cluster = self._cluster
+        nominations = self._nominations
+        node = best_still_feasible(pod, result.totals, profile, cluster, nominations, rng=self._rng)
         if node is not None:
             return self._assume(pod, node, profile)
-        if not result.totals and (
-            unschedulable := unschedulable_after_extenders(pod, result.rejected, *context)
-        ):
-            return self._handle_unschedulable(pod, unschedulable, profile)
+        if not result.totals:
+            unschedulable = unschedulable_after_extenders(
+                pod, result.rejected, profile, cluster, nominations
+            )
+            if unschedulable is not None:
+                return self._handle_unschedulable(pod, unschedulable, profile)
         self._nominations.remove(pod.uid)
         self.queue.failed(pod.uid, self._now_s())
         return None
 
     def _assume(self, pod: PodInfo, node: str, profile: Profile) -> Coroutine[Any, Any, None]:
-        """Assume a pod on a node; return the coroutine that binds it."""
+        """Assume a pod on a node; return the coroutine that binds it.
+
+        Kubernetes: `assume`, `assumeAndReserve`.
+        """
         self._nominations.remove(pod.uid)
         plan = self._cluster.assume(
             pod,
@@ -276,28 +310,32 @@ class Scheduler:
             binds_volumes=profile.volumes is not None,
             binds_devices=profile.devices is not None,
         )
-        self._binding.add(pod.uid)
+        self._in_flight.add(pod.uid)
         return self._bind(pod, plan, profile)
 
     async def _post_filter(
         self,
         pod: PodInfo,
-        obstacle: ResourceClaim | None,
+        blocking_claim: ResourceClaim | None,
         preemption: Coroutine[Any, Any, frozenset[str]],
     ) -> None:
         """Run preemption and claim deallocation, and requeue the pods that they affect."""
         affected = await preemption
-        if obstacle is not None and self._cluster.node_of(pod.uid) is None:
-            affected |= await self._binding_cycle.devices.post_filter(pod, obstacle)
+        if blocking_claim is not None and self._cluster.node_of(pod.uid) is None:
+            affected |= await self._binding_cycle.devices.post_filter(pod, blocking_claim)
         for uid in sorted(affected):
             if self.queue.state_of(uid) is State.UNSCHEDULABLE:
                 self.queue.failed(uid, self._now_s())
                 self._wakeup.set()
 
     async def _bind(self, pod: PodInfo, plan: Plan, profile: Profile) -> None:
+        """Run the binding cycle, and undo the assumption if it fails.
+
+        Kubernetes: `handleBindingCycleError`, `unreserveAndForget`.
+        """
         queued = self.queue.find(pod.uid)  # look it up now: the binding's watch event removes it
         outcome, message = await self._binding_cycle.run(pod, plan, profile, self._slots)
-        self._binding.discard(pod.uid)
+        self._in_flight.discard(pod.uid)
         match outcome:
             case Outcome.BOUND:
                 if queued is not None:
@@ -326,10 +364,10 @@ class Scheduler:
 
     def _forget_in_flight(self) -> None:
         """Forget the pods that were being bound on cancellation: their outcome is unknown."""
-        for uid in sorted(self._binding):
+        for uid in sorted(self._in_flight):
             self._wake(self._cluster.forget(uid))
             self.queue.failed(uid, self._now_s())
-        self._binding.clear()
+        self._in_flight.clear()
         self.preemptor.abandon()
 
     def _on_claim_of(self, pod: Pod) -> None:
@@ -338,15 +376,20 @@ class Scheduler:
         self._on_pod(pod, pod)
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
+        """Apply a pod's watch event to the queue and the cache.
+
+        Kubernetes: `addAssignedPodToCache`, `updateAssignedPodInCache`,
+        `deletePodFromSchedulingQueue`.
+        """
         if new is None:
             if old is not None:
                 self.queue.remove(old.metadata.uid)
                 self._release_pod(old.metadata.uid)
             return
         uid = new.metadata.uid
-        nominated = old.status.nominated_node_name if old is not None else ""
-        if nominated not in (new.status.nominated_node_name, new.spec.node_name):
-            self._wake_for_node(nominated)
+        old_nomination = old.status.nominated_node_name if old is not None else ""
+        if old_nomination not in (new.status.nominated_node_name, new.spec.node_name):
+            self._wake_for_node(old_nomination)
         is_abandoned = new.metadata.deletion_timestamp is not None and not new.spec.node_name
         if is_abandoned or new.status.phase in FINISHED:
             self.queue.remove(uid)
@@ -358,6 +401,10 @@ class Scheduler:
             self._on_pending_pod(old, new)
 
     def _on_pending_pod(self, old: Pod | None, new: Pod) -> None:
+        """Add, update or remove an unassigned pod in the queue.
+
+        Kubernetes: `addPodToSchedulingQueue`, `updatePodInSchedulingQueue`.
+        """
         uid = new.metadata.uid
         node = self._nominations.node_of(uid)
         if node and old is not None and old.metadata.labels != new.metadata.labels:
@@ -373,7 +420,10 @@ class Scheduler:
             self.queue.remove(uid)
 
     def _release_pod(self, uid: str) -> None:
-        """Release the resources or the nomination of a pod that will not run on its node."""
+        """Release the resources or the nomination of a pod that will not run on its node.
+
+        Kubernetes: `handleAssumedPodDeletion`.
+        """
         node_name = self._cluster.node_of(uid) or self._nominations.node_of(uid)
         self._cluster.remove_pod(uid)
         self._binding_cycle.stop_waiting(uid)
@@ -387,13 +437,17 @@ class Scheduler:
             self._wakeup.set()
 
     def _is_responsible_for(self, pod: Pod) -> bool:
-        """Whether an unassigned pod is this scheduler's to schedule."""
+        """Whether an unassigned pod is this scheduler's to schedule.
+
+        Kubernetes: `responsibleForPod`.
+        """
         return scheduler_of(pod) in self._profiles and pod.metadata.deletion_timestamp is None
 
     def _profile_of(self, pod: Pod) -> Profile:
         return self._profiles[scheduler_of(pod)]
 
     def _wake(self, changes: frozenset[Change], *, claim: str = "") -> None:
+        """Retry the unschedulable pods that the changes may help; only `claim`'s users if set."""
         if changes:
             self.queue.wake(changes, self._now_s(), claim=claim)
             self._wakeup.set()

@@ -49,17 +49,21 @@ class Evictor:
         """Delete the victims gracefully; return those whose deletion failed."""
         async with TaskGroup() as tasks:
             evictions = [
-                (each, tasks.create_task(self._evict(preemptor, each.pod, preemption.node)))
-                for each in preemption.victims
+                (victim, tasks.create_task(self._evict(preemptor, victim.pod, preemption.node)))
+                for victim in preemption.victims
             ]
-        return [each for each, task in evictions if not task.result()]
+        return [victim for victim, task in evictions if not task.result()]
 
     async def clear_nominations(self, pods: Iterable[PodInfo]) -> None:
-        """Clear nominatedNodeName on pods that a higher-priority pod displaced."""
-        for each in pods:
-            await self._patch(each.pod, {"nominatedNodeName": None})
+        """Clear nominatedNodeName on pods that a higher-priority pod displaced.
+
+        Kubernetes: `clearNominatedNodeName`.
+        """
+        for info in pods:
+            await self._patch(info.pod, {"nominatedNodeName": None})
 
     async def _evict(self, preemptor: Pod, victim: Pod, node: str) -> bool:
+        """Mark a victim with DisruptionTarget and delete it; return whether that succeeded."""
         meta = victim.metadata
         scheduler = preemptor.spec.scheduler_name or "default-scheduler"
         condition = {
@@ -141,27 +145,30 @@ class Preemptor:
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Select victims for an unschedulable pod; return the coroutine that evicts them.
 
-        `claims` is the text of DRA's PostFilter. The coroutine returns the uids of pods to requeue.
+        `claims` is what the DRA plugin's PostFilter adds to the message for a pod that stays
+        unschedulable. The coroutine returns the uids of pods to requeue.
+
+        Kubernetes: `DefaultPreemption.PostFilter`, `Preempt`.
         """
         if not unschedulable.rejections:
             self._nominations.remove(pod.uid)
             return self._report(pod, unschedulable.message)
-        declined = partial(declined_message, unschedulable, profile, claims)
+        format_declined = partial(declined_message, unschedulable, profile, claims)
         if profile.preemption is None:
-            return self._report(pod, declined(""))
+            return self._report(pod, format_declined(""))
         self.attempts += 1
         candidates = self._evaluator.candidates(pod, unschedulable, profile)
-        if not isinstance(candidates, Declined):
-            if pod.uid in self._awaiting_extenders:
-                return self._report(pod, unschedulable.message)
-            cheapest = best(candidates)
-            if cheapest.victims and self._extenders.preempts(pod.pod):
-                self._awaiting_extenders.add(pod.uid)
-                return self._call_extenders(pod, unschedulable, candidates, profile, declined)
-            return self._nominate(pod, unschedulable.message, cheapest, profile)
-        if not candidates.keeps_nomination:
-            self._nominations.remove(pod.uid)
-        return self._report(pod, declined(candidates.message))
+        if isinstance(candidates, Declined):
+            if not candidates.keeps_nomination:
+                self._nominations.remove(pod.uid)
+            return self._report(pod, format_declined(candidates.message))
+        if pod.uid in self._awaiting_extenders:
+            return self._report(pod, unschedulable.message)
+        cheapest = best(candidates)
+        if cheapest.victims and self._extenders.preempts(pod.pod):
+            self._awaiting_extenders.add(pod.uid)
+            return self._call_extenders(pod, unschedulable, candidates, profile, format_declined)
+        return self._nominate(pod, unschedulable.message, cheapest, profile)
 
     async def _call_extenders(
         self,
@@ -169,11 +176,9 @@ class Preemptor:
         unschedulable: Unschedulable,
         candidates: Sequence[Preemption],
         profile: Profile,
-        declined: Callable[[str], str],
+        format_declined: Callable[[str], str],
     ) -> frozenset[str]:
-        """Pass the candidates to the extenders, then preempt if it is still needed and
-        still helps.
-        """
+        """Pass the candidates to the extenders, then preempt if that is still needed and helps."""
         current_pods = self._evaluator.pods_of(candidates)
         try:
             accepted = await self._extenders.preempt(pod.pod, candidates, current_pods)
@@ -181,16 +186,17 @@ class Preemptor:
                 return frozenset()
             valid = [
                 current
-                for each in accepted
-                if (current := self._evaluator.revalidate(pod, each, profile))
+                for candidate in accepted
+                if (current := self._evaluator.revalidate(pod, candidate, profile))
             ]
         except (ExtenderError, PluginError) as error:
-            return await self._report(pod, declined(str(error)))
+            return await self._report(pod, format_declined(str(error)))
         finally:
             self._awaiting_extenders.discard(pod.uid)
         if not valid:
-            return await self._report(pod, declined("no candidate node for preemption"))
-        if not (cheapest := best(valid)).victims:
+            return await self._report(pod, format_declined("no candidate node for preemption"))
+        cheapest = best(valid)
+        if not cheapest.victims:
             return frozenset({pod.uid})  # the victims were deleted meanwhile
         return await self._nominate(pod, unschedulable.message, cheapest, profile)
 
@@ -202,12 +208,12 @@ class Preemptor:
             placement = f"found a potential placement for pod on node {preemption.node}"
             message += f" preemption: {placement}, preempting {len(preemption.victims)} victims"
         self.victims.observe(len(preemption.victims))
-        displaced = self._nominations.behind(pod, preemption.node)
-        for each in displaced:
-            self._nominations.remove(each.uid)
+        displaced = self._nominations.lower_priority_pods(pod, preemption.node)
+        for other in displaced:
+            self._nominations.remove(other.uid)
         self._nominations.set(pod, preemption.node)
         victims = tuple(filterfalse(self._evaluator.is_terminating, preemption.victims))
-        self._evaluator.evicted.update(each.uid for each in victims)
+        self._evaluator.evicted.update(victim.uid for victim in victims)
         return self._evict_victims(pod, message, replace(preemption, victims=victims), displaced)
 
     def abandon(self) -> None:
@@ -217,24 +223,39 @@ class Preemptor:
     async def _evict_victims(
         self, pod: PodInfo, message: str, preemption: Preemption, displaced: list[PodInfo]
     ) -> frozenset[str]:
+        """Report the nomination and evict the victims; return the uids of pods to requeue.
+
+        Kubernetes: `prepareCandidate`, `prepareCandidateAsync`.
+        """
         await self._report(pod, message)
-        requeued = {each.uid for each in preemption.victims if self._cancel_binding(each.uid)}
+        # A victim that still waits to be bound returns to the queue instead of being deleted.
+        requeued = {victim.uid for victim in preemption.victims if self._cancel_binding(victim.uid)}
         self._evaluator.evicted.difference_update(requeued)
-        for victim in (each.pod for each in preemption.victims if each.uid in requeued):
-            self._evictor.record(pod.pod, victim, preemption.node, " (in kube-scheduler memory).")
-        victims = tuple(each for each in preemption.victims if each.uid not in requeued)
+        for victim in preemption.victims:
+            if victim.uid in requeued:
+                suffix = " (in kube-scheduler memory)."
+                self._evictor.record(pod.pod, victim.pod, preemption.node, suffix)
+        victims = tuple(victim for victim in preemption.victims if victim.uid not in requeued)
         undeleted = await self._evictor.evict(pod.pod, replace(preemption, victims=victims))
-        self._evaluator.evicted.difference_update(each.uid for each in undeleted)
+        self._evaluator.evicted.difference_update(victim.uid for victim in undeleted)
         await self._evictor.clear_nominations(displaced)
-        return frozenset({each.uid for each in displaced} | ({pod.uid} if undeleted else set()))
+        to_retry = {other.uid for other in displaced}
+        if undeleted:
+            to_retry.add(pod.uid)
+        return frozenset(to_retry)
 
     async def _report(self, pod: PodInfo, message: str) -> frozenset[str]:
+        """Report a pod as unschedulable, unless it has a node by now; requeue no pod."""
         if not self._evaluator.is_assigned(pod):
             node = self._nominations.node_of(pod.uid)
             await self._reporter.failed(pod.pod, "Unschedulable", message, nominated=node)
         return frozenset()
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
+        """Follow nominatedNodeName, and forget pods that are bound or deleted.
+
+        Kubernetes: `UpdateNominatedPod`.
+        """
         if new is None or new.spec.node_name or new.metadata.deletion_timestamp is not None:
             if (pod := new or old) is not None:
                 self._awaiting_extenders.discard(pod.metadata.uid)

@@ -27,18 +27,18 @@ def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[P
         if resource.ignored_by_scheduler
     )
     profiles = []
-    for index, each in enumerate(settings.profiles):
-        name = each.scheduler_name or config.scheduler_name
-        named_settings = msgspec.structs.replace(each, scheduler_name=name)
+    for index, profile_settings in enumerate(settings.profiles):
+        name = profile_settings.scheduler_name or config.scheduler_name
+        named_settings = msgspec.structs.replace(profile_settings, scheduler_name=name)
         try:
-            plugins = dict(_out_of_tree(named_settings))
-            profiles.append(profile_of(cluster, named_settings, plugins, ignored, cluster.release))
+            plugins = dict(_load_out_of_tree(named_settings))
+            profiles.append(profile_of(cluster, named_settings, plugins, ignored))
         except ValueError as error:
             raise ConfigError(f"--config {config.config}: profiles[{index}].{error}") from error
     return tuple(profiles)
 
 
-def _out_of_tree(settings: ProfileSettings) -> Iterator[tuple[str, OutOfTreePlugin]]:
+def _load_out_of_tree(settings: ProfileSettings) -> Iterator[tuple[str, OutOfTreePlugin]]:
     """Load the installed out-of-tree plugins that a profile enables.
 
     Raises ValueError if one fails to load.

@@ -1,4 +1,4 @@
-"""The composition root of the node autoscaler."""
+"""Starts the node autoscaler, and defines its settings."""
 
 import asyncio
 from collections.abc import Callable, Iterable

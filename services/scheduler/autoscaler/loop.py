@@ -54,7 +54,10 @@ class Provider(Protocol):
 
 
 class Autoscaler:
-    """Keeps only timers in memory: a restart delays a scale-down, and loses nothing else."""
+    """Adds nodes for pending pods, and removes unneeded ones.
+
+    It keeps only timers in memory, so a restart delays a scale-down and loses nothing else.
+    """
 
     name = "autoscaler"
 
@@ -74,13 +77,15 @@ class Autoscaler:
         self._clock = clock
         self._progress = progress
         self._since: dict[str, datetime] = {}
+        """By node: when it became unneeded, or when its drain last made progress."""
         self._starting_since: dict[str, datetime] = {}
+        """By node: since when it has been expected to become Ready."""
         self._scan_due_s = 0.0
         self._is_busy = True
         progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Yield the pending work; the delay before a scale-down is none."""
+        """Yield the pending work, for progress reports. Waiting for a scale-down is not work."""
         if self._is_busy or self._observed.changed.is_set():
             yield "pending pods"
         now = self._clock.now()
@@ -103,8 +108,10 @@ class Autoscaler:
 
     async def _step(self) -> float:
         """Decide and act once; return how long to rest."""
-        providers = {group.name: each for each in self._providers for group in each.groups()}
-        groups = [group for each in self._providers for group in each.groups()]
+        providers = {
+            group.name: provider for provider in self._providers for group in provider.groups()
+        }
+        groups = [group for provider in self._providers for group in provider.groups()]
         now = self._clock.now()
         started_s = self._clock.monotonic_s()
         try:
@@ -125,11 +132,13 @@ class Autoscaler:
             evicted = await self._writer.drain(down, self._observed.nodes, now)
             self._since |= {pod.spec.node_name: now for pod in evicted}
             await write_all(partial(self._remove, providers, node) for node in down.remove)
-        return max(PAUSE_MIN_S, spent_s * PAUSE_FACTOR, 0 if has_added else RETRY_S)
+        retry_s = 0 if has_added else RETRY_S
+        return max(PAUSE_MIN_S, spent_s * PAUSE_FACTOR, retry_s)
 
     def _decide(
         self, groups: Sequence[NodeGroup], now: datetime
     ) -> tuple[ScaleUp, ScaleDown | None]:
+        """Plan the scale-up and, if a scan is due, the scale-down. Raises PluginError."""
         observed = self._observed
         now_s = timers.source().time()
         simulation = Simulation(observed.cluster, observed.profiles)
@@ -167,18 +176,24 @@ class Autoscaler:
     def _add_starting(
         self, simulation: Simulation, groups: Sequence[NodeGroup], now: datetime
     ) -> set[str]:
-        """Simulate the starting nodes as ready, so that no pod gets two; return their names."""
-        before, self._starting_since, starting = self._starting_since, {}, set()
+        """Simulate the starting nodes as Ready, and return their names.
+
+        Otherwise the pods that wait for them would get further nodes.
+        """
+        before = self._starting_since
+        self._starting_since = {}
+        starting = set()
         for group in groups:
             for number in group.members:
                 name = group.node_name(number)
                 node = self._observed.nodes.get("", name)
-                since = (node.metadata.creation_timestamp if node else before.get(name)) or now
+                started = node.metadata.creation_timestamp if node else before.get(name)
+                since = started or now
                 if now >= since + START_MAX:
                     if node is None:
                         self._starting_since[name] = since
                 elif node is None or any(
-                    each.key == well_known.NOT_READY for each in node.spec.taints
+                    taint.key == well_known.NOT_READY for taint in node.spec.taints
                 ):
                     self._starting_since[name] = since
                     simulation.add_node(new_node(group, number), self._observed.daemon_pods)

@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from pybernetes.api.apps_v1 import DaemonSet
-from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.core_v1 import Container, Node, Pod
 from pybernetes.api.meta_v1 import ObjectMeta, OwnerReference
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.client.informer import Informers
@@ -38,7 +38,7 @@ class Observed:
         self.cluster = cluster = Cluster(release)
         config = Config(config=scheduler_config)
         profiles = profiles_of(config, settings.read(scheduler_config, release), cluster)
-        self.profiles = {each.name: each for each in profiles}
+        self.profiles = {profile.name: profile for profile in profiles}
         self.pending: dict[str, PodInfo] = {}
         self.terminating: dict[str, datetime] = {}
         """The end of each terminating pod's grace period, by uid."""
@@ -63,20 +63,16 @@ class Observed:
 
     def daemon_pods(self, node: Node) -> Iterator[Pod]:
         """Yield a pod of each DaemonSet; the filters decide which of them a new node gets."""
-        for each in self._daemon_sets.list():
-            uid = each.metadata.uid
-            template = each.spec.template
+        for daemon_set in self._daemon_sets.list():
+            uid = daemon_set.metadata.uid
+            template = daemon_set.spec.template
             metadata = ObjectMeta(
-                namespace=each.metadata.namespace,
+                namespace=daemon_set.metadata.namespace,
                 uid=f"{uid}/{node.metadata.name}",
                 labels=template.metadata.labels,
                 owner_references=(OwnerReference(kind="DaemonSet", uid=uid, controller=True),),
             )
-            containers = tuple(  # the API server defaults this in pods, not in templates
-                replace(one, resources=replace(r, requests={**r.limits, **r.requests}))
-                for one in template.spec.containers
-                for r in (one.resources,)
-            )
+            containers = tuple(map(_with_default_requests, template.spec.containers))
             yield Pod(metadata=metadata, spec=replace(template.spec, containers=containers))
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
@@ -104,3 +100,10 @@ class Observed:
     def _wake(self, changes: frozenset[Change], *, claim: str = "") -> None:
         if changes and self.pending:
             self.changed.set()
+
+
+def _with_default_requests(container: Container) -> Container:
+    """Default requests to limits, as the API server does in pods but not in templates."""
+    resources = container.resources
+    requests = {**resources.limits, **resources.requests}
+    return replace(container, resources=replace(resources, requests=requests))

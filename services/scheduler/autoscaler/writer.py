@@ -71,7 +71,9 @@ class Writer:
     def report(self, up: ScaleUp, groups: Sequence[NodeGroup], now: datetime) -> None:
         """Tell pending pods whether they get a node."""
         messages = {}
-        for group in (each for each in groups if each.name in up.added):
+        for group in groups:
+            if group.name not in up.added:
+                continue
             size = len(group.members)
             more = len(up.added[group.name])
             change = f"{group.name} {size}->{size + more} (max: {group.maximum})"
@@ -81,13 +83,15 @@ class Writer:
             self._recorder.event(pod, "Normal", "TriggeredScaleUp", messages[name])
         refused = {(pod.metadata.uid, reason): pod for pod, reason in up.refused}
         self._reported = {
-            key: at
-            for key, at in self._reported.items()
-            if key in refused and now < at + REPEAT_AFTER
+            key: reported_at
+            for key, reported_at in self._reported.items()
+            if key in refused and now < reported_at + REPEAT_AFTER
         }
-        for key in list(islice((key for key in refused if key not in self._reported), EVENTS_MAX)):
+        unreported = (key for key in refused if key not in self._reported)
+        for key in list(islice(unreported, EVENTS_MAX)):
             self._reported[key] = now
-            message = f"pod didn't trigger scale-up: {key[1]}"
+            _, reason = key
+            message = f"pod didn't trigger scale-up: {reason}"
             self._recorder.event(refused[key], "Warning", NOT_TRIGGERED, message)
 
     async def drain(self, down: ScaleDown, nodes: Informer[Node], now: datetime) -> list[Pod]:
@@ -107,7 +111,7 @@ class Writer:
 
     async def _taint(self, node: Node, now: datetime) -> None:
         taint = msgspec.structs.replace(TAINT, value=str(int(now.timestamp())))
-        await self._set_taints(with_taints(node, taint), None)
+        await self._set_taints(with_taints(node, taint), failed=None)
         self._recorder.event(node, "Normal", "ScaleDown", "marked the node as toBeDeleted")
 
     async def _untaint(self, node: Node, down: ScaleDown) -> None:
@@ -116,6 +120,7 @@ class Writer:
         self._recorder.event(node, "Warning", "ScaleDownFailed", message)
 
     async def _set_taints(self, node: Node, failed: str | None) -> None:
+        """Write a node's taints, and set its SCALE_DOWN_FAILED annotation; None removes that."""
         version = node.metadata.resource_version
         annotations = {SCALE_DOWN_FAILED: failed}
         metadata = {"resourceVersion": version, "annotations": annotations}

@@ -11,7 +11,12 @@ from .volumes import VolumeBinder
 
 
 class BindingCycle:
-    """Runs in a bind slot, which it releases while waiting for volumes or devices."""
+    """Binds pods for which the scheduling loop has chosen a node.
+
+    The caller holds one of the `slots`, which limit concurrent bindings. That slot is released
+    while a pod waits for volumes or devices, which can take minutes. For these two steps,
+    `Outcome.BOUND` means that the cycle may continue.
+    """
 
     def __init__(
         self, cluster: Cluster, pods: Binder, volumes: VolumeBinder, reporter: Reporter
@@ -25,7 +30,10 @@ class BindingCycle:
     async def run(
         self, pod: PodInfo, plan: Plan, profile: Profile, slots: asyncio.Semaphore
     ) -> tuple[Outcome, str]:
-        """Bind an assumed pod to its node; return the outcome and any error message."""
+        """Bind an assumed pod to its node; return the outcome and any error message.
+
+        Kubernetes: `bindingCycle`, `RunPreBindPlugins`.
+        """
         outcome, message = await self._bind_volumes(pod, plan, profile, slots)
         await self._reporter.flush(pod.uid)
         if outcome is Outcome.BOUND:

@@ -35,8 +35,9 @@ class DeviceBinder:
         self._waiting: dict[str, asyncio.Event] = {}  # by pod uid
 
     async def bind(self, pod: Pod, node: str) -> None:
-        """Write the allocations of a pod's ResourceClaims on a node, and reserve them for
-        the pod.
+        """Write the allocations of a pod's ResourceClaims, and reserve them for the pod.
+
+        Kubernetes: `DynamicResources.PreBind`.
         """
         devices = self._cluster.devices
         for entry in pod.spec.resource_claims:
@@ -66,12 +67,13 @@ class DeviceBinder:
             async with asyncio.timeout(timeout_s) as timeout:
                 await self.bind(pod, node)
                 while (failure := self._outcome(pod)) is None:
-                    self._count_from_allocation(pod, timeout, timeout_s)
+                    self._shorten_timeout(pod, timeout, timeout_s)
                     await wakeup.wait()
                     wakeup.clear()
         except TimeoutError:
-            claims = "".join(f": claim={each.metadata.name}" for each in self._unready(pod)[:1])
-            failure = f"device binding timeout{claims}"
+            failure = "device binding timeout"
+            if unready := self._unready_claims(pod):
+                failure += f": claim={unready[0].metadata.name}"
         except errors.ApiError as error:
             failure = error.message
         finally:
@@ -80,12 +82,12 @@ class DeviceBinder:
             await self.unreserve(pod, deallocates=True)
         return failure
 
-    def _unready(self, pod: Pod) -> list[ResourceClaim]:
-        return [each for each in self._cluster.devices.claims_of(pod) if readiness(each) is None]
+    def _unready_claims(self, pod: Pod) -> list[ResourceClaim]:
+        return [claim for claim in self._cluster.devices.claims_of(pod) if readiness(claim) is None]
 
-    def _count_from_allocation(self, pod: Pod, timeout: asyncio.Timeout, timeout_s: float) -> None:
+    def _shorten_timeout(self, pod: Pod, timeout: asyncio.Timeout, timeout_s: float) -> None:
         """Bring a timeout forward to `timeout_s` after the oldest allocation that is not ready."""
-        for claim in self._unready(pod):
+        for claim in self._unready_claims(pod):
             allocation = claim.status.allocation
             if allocation is not None and allocation.allocation_timestamp is not None:
                 age_s = (self._clock.now() - allocation.allocation_timestamp).total_seconds()
@@ -97,20 +99,25 @@ class DeviceBinder:
         if not self._cluster.is_assumed(pod.metadata.uid):
             return PREEMPTED
         results = [readiness(claim) for claim in self._cluster.devices.claims_of(pod)]
-        return next(filter(None, results), None if None in results else "")
+        for failure in results:
+            if failure:
+                return failure
+        return None if None in results else ""
 
     async def unreserve(self, pod: Pod, *, deallocates: bool = False) -> None:
         """Remove a pod whose binding failed from the `reservedFor` of its ResourceClaims.
 
         With `deallocates`, a ResourceClaim that has no other consumer loses its allocation too.
+
+        Kubernetes: `DynamicResources.Unreserve`.
         """
         meta = pod.metadata
         claims = self._cluster.devices.claims_of(pod)
+        if not claims:
+            return
         try:
-            if (
-                not claims
-                or (await self._client.get(Pod, meta.name, meta.namespace)).spec.node_name
-            ):
+            live_pod = await self._client.get(Pod, meta.name, meta.namespace)
+            if live_pod.spec.node_name:
                 return  # a Binding may take effect although its request failed
             for claim in claims:
                 await self._unreserve(claim, pod, deallocates=deallocates)
@@ -121,7 +128,7 @@ class DeviceBinder:
 
     async def _unreserve(self, claim: ResourceClaim, pod: Pod, *, deallocates: bool) -> None:
         while device_claims.is_reserved(claim, pod):
-            others = [each for each in claim.status.reserved_for if each.uid != pod.metadata.uid]
+            others = [ref for ref in claim.status.reserved_for if ref.uid != pod.metadata.uid]
             status: Json = {"reservedFor": msgspec.to_builtins(others) or None}
             if deallocates and not others:
                 status = _DEALLOCATED
@@ -130,7 +137,7 @@ class DeviceBinder:
             except errors.Conflict:
                 meta = claim.metadata
                 claim = await self._client.get(ResourceClaim, meta.name, meta.namespace)
-            self._cluster.devices.written(claim)
+            self._cluster.devices.apply_write(claim)
 
     def is_waiting(self, uid: str) -> bool:
         """Whether a pod is waiting for device binding conditions."""
@@ -146,7 +153,7 @@ class DeviceBinder:
         rejections = unschedulable.rejections.items() if pod.device_claims else ()
         if (leftover := self._cluster.devices.extended_claim(pod.pod)) is not None:
             return leftover
-        names = [name for name, each in rejections if NOT_AVAILABLE in each.reasons]
+        names = [name for name, rejection in rejections if NOT_AVAILABLE in rejection.reasons]
         nodes = [node for name in names if (node := self._cluster.node(name)) is not None]
         return self._cluster.devices.blocking_claim(pod.pod, nodes)
 
@@ -164,6 +171,8 @@ class DeviceBinder:
         """PostFilter: delete or deallocate a pod's `obstacle`, unless it has changed since.
 
         Return the uids of pods to requeue; on success, the ResourceClaim's watch event does that.
+
+        Kubernetes: `DynamicResources.PostFilter`.
         """
         if obstacle.metadata.name == claim_name(pod.pod):
             return await self._discard(obstacle, pod.uid)
@@ -178,9 +187,12 @@ class DeviceBinder:
         return True
 
     async def _discard(self, claim: ResourceClaim, pod_uid: str) -> frozenset[str]:
-        """Delete a ResourceClaim that was created for a pod in a failed attempt."""
+        """Delete a ResourceClaim that was created for a pod in a failed attempt.
+
+        Kubernetes: `deleteClaim`.
+        """
         finalizers = [
-            each for each in claim.metadata.finalizers if each != well_known.DRA_FINALIZER
+            name for name in claim.metadata.finalizers if name != well_known.DRA_FINALIZER
         ]
         meta = claim.metadata
         try:
@@ -193,7 +205,10 @@ class DeviceBinder:
         return frozenset()
 
     async def _create_claim(self, claim: ResourceClaim) -> ResourceClaim:
-        """Create the ResourceClaim for a pod's extended resources; idempotent."""
+        """Create the ResourceClaim for a pod's extended resources; idempotent.
+
+        Kubernetes: `createExtendedResourceClaimInAPI`.
+        """
         meta = msgspec.to_builtins(claim.metadata)
         tree = {"metadata": {**meta, "uid": None}, "spec": msgspec.to_builtins(claim.spec)}
         try:
@@ -204,6 +219,10 @@ class DeviceBinder:
             )
 
     async def _bind(self, name: str, claim: ResourceClaim | None, pod: Pod, node: str) -> None:
+        """Allocate and reserve one claim, retrying conflicts; without `claim`, read it first.
+
+        Kubernetes: `bindClaim`.
+        """
         while True:
             claim = claim or await self._client.get(ResourceClaim, name, pod.metadata.namespace)
             try:
@@ -222,14 +241,14 @@ class DeviceBinder:
             if well_known.DRA_FINALIZER not in claim.metadata.finalizers:
                 finalizers = [*claim.metadata.finalizers, well_known.DRA_FINALIZER]
                 claim = await self._patch(claim, {"metadata": {"finalizers": finalizers}})
-        elif (node_info := self._cluster.node(node)) is None or not is_available_on(
-            claim, node_info
-        ):
-            raise errors.Invalid(f"claim {_key(claim)} got allocated elsewhere in the meantime")
+        else:
+            node_info = self._cluster.node(node)
+            if node_info is None or not is_available_on(claim, node_info):
+                raise errors.Invalid(f"claim {_key(claim)} got allocated elsewhere in the meantime")
         if change or not device_claims.is_reserved(claim, pod):
             change |= device_claims.reservation(claim, pod)["status"]
             written = await self._patch(claim, {"status": change}, subresource="status")
-            self._cluster.devices.written(written)
+            self._cluster.devices.apply_write(written)
 
     async def _patch(
         self, claim: ResourceClaim, change: Json, *, subresource: str = ""

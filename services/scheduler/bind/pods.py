@@ -46,11 +46,14 @@ class Binder:
         self._rng = rng
 
     async def bind(self, pod: Pod, node: str, *, has_devices: bool = True) -> tuple[Outcome, str]:
-        """Bind a pod; return the outcome, and the message on failure."""
+        """Bind a pod; return the outcome, and the message on failure.
+
+        Kubernetes: `Scheduler.bind`, `RunBindPlugins`.
+        """
         deadline_s = _now_s() + BIND_TIMEOUT_S
         attempt = 0
         while True:
-            prefix = DEVICES_FAILED
+            prefix = DEVICES_FAILED  # names the step that is running, for its error message
             try:
                 if has_devices:
                     await self.devices.bind(pod, node)
@@ -72,6 +75,7 @@ class Binder:
             await asyncio.sleep(wait_s)
 
     async def _create(self, pod: Pod, node: str) -> None:
+        """Create the pod's Binding. Kubernetes: `DefaultBinder.Bind`."""
         meta = pod.metadata
         binding: Json = {
             "apiVersion": "v1",
@@ -84,6 +88,7 @@ class Binder:
         )
 
     async def _read_outcome(self, pod: Pod, node: str) -> Outcome:
+        """Read the pod, to learn whether it is bound although a request failed."""
         try:
             live_pod = await self._client.get(Pod, pod.metadata.name, pod.metadata.namespace)
         except errors.NotFound:

@@ -45,6 +45,9 @@ class VolumeBinder:
         return waiter is not None and self._outcome(waiter) is None
 
     def _outcome(self, waiter: _Waiting) -> str | None:
+        """Return "" if the pod's PVCs are bound, the error if that failed, or None while
+        pending.
+        """
         node = self._cluster.node(waiter.plan.node) or NodeInfo(waiter.plan.node)
         return self._cluster.volumes.outcome_on(node, waiter.plan, waiter.written)
 
@@ -62,6 +65,8 @@ class VolumeBinder:
         """Bind a pod's PVCs; return the outcome and any error message.
 
         After `timeout_s` the binding fails, so that another node is tried.
+
+        Kubernetes: `VolumeBinding.PreBind`, `BindPodVolumes`, `bindAPIUpdate`.
         """
         written: dict[str, int] = {}
         try:

@@ -47,7 +47,8 @@ class Cluster:
         self.attachments = Attachments()
         self.priorities: Counter[int] = Counter()
         """The number of assigned pods at each priority."""
-        self._touched: set[str] | None = None
+        self._changed_nodes: set[str] | None = None
+        """The nodes that changed since the node table last read them; None without a table."""
         self._views: dict[object, Any] = {}
 
     @property
@@ -64,11 +65,14 @@ class Cluster:
 
     def track_changed_nodes(self) -> set[str]:
         """Return a set to which the name of every node is added when it or its pods change."""
-        self._touched = set(self._nodes)
-        return self._touched
+        self._changed_nodes = set(self._nodes)
+        return self._changed_nodes
 
     def snapshot(self) -> Sequence[NodeInfo]:
-        """Return the existing nodes. They are live objects: use them before the next event."""
+        """Return the existing nodes. They are live objects: use them before the next event.
+
+        Kubernetes: `UpdateSnapshot`.
+        """
         return [node for node in self._nodes.values() if node.node is not None]
 
     def sizes(self) -> dict[str, int]:
@@ -89,7 +93,10 @@ class Cluster:
         return None if node_name is None else self._nodes[node_name].pods[uid]
 
     def is_assumed(self, uid: str) -> bool:
-        """Whether the pod's binding has not appeared in the watch yet."""
+        """Whether the pod's binding has not appeared in the watch yet.
+
+        Kubernetes: `IsAssumedPod`.
+        """
         return uid in self._assumed
 
     def may_fit_on(self, node_name: str) -> Callable[[Size], bool]:
@@ -108,17 +115,17 @@ class Cluster:
         return len(self._claim_users.get(claim, ()))
 
     def set_node(self, node: Node) -> frozenset[Change]:
-        """Add or update a node."""
+        """Add or update a node. Kubernetes: `AddNode`, `UpdateNode`."""
         node_info = self._nodes.setdefault(node.metadata.name, NodeInfo(node.metadata.name))
         old = node_info.node
         changes = frozenset({Change.NODE_ADDED}) if old is None else _node_changes(old, node)
         if old is None or old.status.images != node.status.images:
             self.images.set_node(node_info.name, node.status.images)
-            self._touch(node_info.name)
+            self._mark_changed(node_info.name)
         if not changes:
             node_info.set_node(node)
             return changes
-        self._touch(node_info.name)
+        self._mark_changed(node_info.name)
         if old is not None:
             self.counts.remove_node(node_info)
         node_info.set_node(node)
@@ -126,28 +133,29 @@ class Cluster:
         return changes
 
     def remove_node(self, name: str) -> frozenset[Change]:
-        """Remove a node; its pods stay in the cache until they are deleted too."""
+        """Remove a node; its pods stay in the cache until they are deleted too.
+
+        Kubernetes: `RemoveNode`.
+        """
         node_info = self._nodes.get(name)
         if node_info is None or node_info.node is None:
             return frozenset()
         self.counts.remove_node(node_info)
         self.images.remove_node(name)
         node_info.node = None
-        self._touch(name)
+        self._mark_changed(name)
         self._drop_if_empty(node_info)
         return frozenset({Change.NODE_REMOVED})
 
     def set_pod(self, pod: Pod) -> frozenset[Change]:
-        """Add or update a bound, non-terminal pod."""
+        """Add or update a bound, non-terminal pod. Kubernetes: `AddPod`, `UpdatePod`."""
         uid = pod.metadata.uid
         node_name = pod.spec.node_name
         old_node_name = self._node_by_pod.get(uid)
         cached = self._nodes[old_node_name].pods[uid] if old_node_name is not None else None
         is_new = cached is None or old_node_name != node_name or uid in self._assumed
         self._assumed.discard(uid)
-        has_same_metadata = cached is not None and _visible_metadata(
-            cached.pod
-        ) == _visible_metadata(pod)
+        has_same_metadata = cached is not None and _has_same_metadata(cached.pod, pod)
         if cached is not None and has_same_metadata and held_spec(cached.pod) == held_spec(pod):
             if cached.pod.status.start_time != pod.status.start_time:  # it orders victims
                 self._nodes[node_name].pods[uid] = replace(cached, pod=pod)
@@ -169,7 +177,7 @@ class Cluster:
         return frozenset(changes)
 
     def remove_pod(self, uid: str) -> frozenset[Change]:
-        """Remove a terminal, deleted or unassigned pod."""
+        """Remove a terminal, deleted or unassigned pod. Kubernetes: `RemovePod`."""
         self._assumed.discard(uid)
         return frozenset({Change.POD_REMOVED}) if self.unassign(uid) else frozenset()
 
@@ -209,14 +217,17 @@ class Cluster:
             self.counts.remove(node.pods[uid], node)
         self._count_priority(node.pods[uid], -1)
         node.remove(uid)
-        self._touch(node_name)
+        self._mark_changed(node_name)
         self._drop_if_empty(node)
         return True
 
     def assume(
         self, pod: PodInfo, node: str, *, binds_volumes: bool = True, binds_devices: bool = True
     ) -> Plan:
-        """Assume a pod on a node; return the plan for binding its volumes."""
+        """Assume a pod on a node; return the plan for binding its volumes.
+
+        Kubernetes: `AssumePod`, `RunReservePluginsReserve`.
+        """
         has_plan = binds_volumes and pod.claims
         plan = self.volumes.plan(pod.pod, self._nodes[node]) if has_plan else Plan(node)
         if isinstance(plan, str):
@@ -229,7 +240,10 @@ class Cluster:
         return plan
 
     def forget(self, uid: str) -> frozenset[Change]:
-        """Forget an assumed pod whose binding failed; a pod confirmed by the watch stays."""
+        """Forget an assumed pod whose binding failed; a pod confirmed by the watch stays.
+
+        Kubernetes: `ForgetPod`, `RunReservePluginsUnreserve`.
+        """
         changes = self.remove_pod(uid) if uid in self._assumed else frozenset()
         return changes | {Change.DEVICES} if self.devices.forget(uid) else changes
 
@@ -244,7 +258,7 @@ class Cluster:
             self.counts.add(pod, node)
         self._count_priority(pod, 1)
         node.add(pod)
-        self._touch(node_name)
+        self._mark_changed(node_name)
         self._node_by_pod[pod.uid] = node_name
         for claim in pod.claims:
             self._claim_users.setdefault(claim, set()).add(pod.uid)
@@ -254,18 +268,20 @@ class Cluster:
         if not self.priorities[pod.priority]:
             del self.priorities[pod.priority]
 
-    def _touch(self, node: str) -> None:
-        if self._touched is not None:
-            self._touched.add(node)
+    def _mark_changed(self, node: str) -> None:
+        if self._changed_nodes is not None:
+            self._changed_nodes.add(node)
 
     def _drop_if_empty(self, node: NodeInfo) -> None:
         if node.node is None and not node.pods:
             self._nodes.pop(node.name, None)
 
 
-def _visible_metadata(pod: Pod) -> tuple[dict[str, str], bool]:
-    """Return the metadata that other pods' affinity and spread rules depend on."""
-    return pod.metadata.labels, pod.metadata.deletion_timestamp is not None
+def _has_same_metadata(old: Pod, new: Pod) -> bool:
+    """Whether the metadata that other pods' affinity and spread rules depend on is the same."""
+    was_terminating = old.metadata.deletion_timestamp is not None
+    is_terminating = new.metadata.deletion_timestamp is not None
+    return old.metadata.labels == new.metadata.labels and was_terminating == is_terminating
 
 
 def _has_decreased(old: Amounts, new: Amounts) -> bool:
@@ -274,7 +290,10 @@ def _has_decreased(old: Amounts, new: Amounts) -> bool:
 
 
 def _node_changes(old: Node, new: Node) -> frozenset[Change]:
-    """Return the node changes that matter to plugins; a heartbeat yields none."""
+    """Return the node changes that matter to plugins; a heartbeat yields none.
+
+    Kubernetes: `NodeSchedulingPropertiesChange`.
+    """
     changes = set()
     if old.metadata.labels != new.metadata.labels:
         changes.add(Change.NODE_LABELS)

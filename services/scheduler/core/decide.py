@@ -12,7 +12,10 @@ from .schedule import Assigned, Unschedulable, schedule
 def decide(
     pod: PodInfo, profile: Profile, cluster: Cluster, nominations: Nominations, rng: random.Random
 ) -> Assigned | Unschedulable:
-    """Choose a node, preferring the pod's nominated node if the pod fits there."""
+    """Choose a node, preferring the pod's nominated node if the pod fits there.
+
+    Kubernetes: `schedulePod`, `evaluateNominatedNode`.
+    """
     if cluster.is_large:
         from .columns.decide import Columns  # loads NumPy
 
@@ -33,7 +36,7 @@ def best_still_feasible(
     nominations: Nominations,
     rng: random.Random,
 ) -> str | None:
-    """Return the best-scored node that is still feasible, since the cluster may have changed.
+    """Return the best-scored node that is still feasible after the wait for extenders.
 
     Return None if none of them is.
     """

@@ -58,7 +58,7 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
         cache_key = meta.namespace, frozenset(meta.labels.items())
         pdb_keys = self._matches.get(cache_key)
         if pdb_keys is None:
-            matching = (key for key, each in selectors.items() if each.matches(meta.labels))
+            matching = (key for key, selector in selectors.items() if selector.matches(meta.labels))
             pdb_keys = self._matches.put(cache_key, tuple(matching))
         return [key for key in pdb_keys if meta.name not in self._all[key].status.disrupted_pods]
 
@@ -66,10 +66,14 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
         """Return the uids of the pods whose eviction would violate a PDB if all were evicted.
 
         `terminating` counts the evictions per PDB that its status does not reflect yet.
+
+        Kubernetes: `filterPodsWithPDBViolation`.
         """
+        if not self._all:
+            return set()
         disruptions = terminating.copy()
         violating = set()
-        for pod in pods if self._all else ():
+        for pod in pods:
             for key in self.of(pod):
                 disruptions[key] += 1
                 if disruptions[key] > self._all[key].status.disruptions_allowed:

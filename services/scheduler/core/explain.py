@@ -88,12 +88,12 @@ def _explain(
         return Explanation(rejections, eviction=preemption)
     weights = [weight for _, weight in profile.scores]
     candidates = [
-        Scored(name, sum(map(mul, weights, each)), each)
-        for name, *each in zip(names, *scores, strict=True)
+        Scored(name, sum(map(mul, weights, node_scores)), node_scores)
+        for name, *node_scores in zip(names, *scores, strict=True)
     ]
     return Explanation(
         rejections,
-        sorted(candidates, key=lambda each: (-each.total, each.node)),
+        sorted(candidates, key=lambda candidate: (-candidate.total, candidate.node)),
         [(plugin.name, weight) for plugin, weight in profile.scores],
     )
 
@@ -117,7 +117,7 @@ def evaluate_nodes(
         plugin.normalise({node.name: plugin.score(pod, node) for node in feasible})
         for plugin, _ in profile.scores
     )
-    return rejections, names, [[each[name] for name in names] for each in normalised]
+    return rejections, names, [[by_node[name] for name in names] for by_node in normalised]
 
 
 def skip_reason(pod: Pod, profiles: Mapping[str, Profile]) -> str:
@@ -131,7 +131,8 @@ def skip_reason(pod: Pod, profiles: Mapping[str, Profile]) -> str:
         names = ", ".join(profiles)
         return f"uses schedulerName {scheduler_of(pod)}, but this scheduler is {names}"
     if not pod.spec.node_name and (delay := profile.delay(pod)):
-        return f"is gated: {delay[1]} ({delay[0]})"
+        plugin, reason = delay
+        return f"is gated: {reason} ({plugin})"
     return ""
 
 

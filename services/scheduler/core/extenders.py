@@ -19,6 +19,7 @@ from .settings.extenders import Extender
 
 EXTENDER_SCORE_MAX: Final = 10
 """Extender scores are scaled from this maximum to SCORE_MAX."""
+# The shapes of the responses, as `unmarshal` takes them.
 _FILTER_RESULT: Final = {
     "Nodes": {"items": [{"metadata": {"name": str}}]},
     "NodeNames": [str],
@@ -41,11 +42,14 @@ class ExtenderResult:
 
 
 def concerns(extender: Extender, pod: Pod) -> bool:
-    """Whether an extender manages any of a pod's resources, or applies to all pods."""
+    """Whether an extender manages any of a pod's resources, or applies to all pods.
+
+    Kubernetes: `IsInterested`.
+    """
     managed = extender.managed
     return not managed or any(
-        not managed.isdisjoint((*each.resources.requests, *each.resources.limits))
-        for each in (*pod.spec.containers, *pod.spec.init_containers)
+        not managed.isdisjoint((*container.resources.requests, *container.resources.limits))
+        for container in (*pod.spec.containers, *pod.spec.init_containers)
     )
 
 
@@ -54,10 +58,10 @@ def extender_args(extender: Extender, pod: Pod, nodes: Sequence[NodeInfo]) -> Js
     names = [node.name for node in nodes]
     if extender.node_cache_capable:
         return {"Pod": pod, "Nodes": None, "NodeNames": names}
-    return {"Pod": pod, "Nodes": _listed(nodes), "NodeNames": None}
+    return {"Pod": pod, "Nodes": _node_list(nodes), "NodeNames": None}
 
 
-def _listed(nodes: Sequence[NodeInfo]) -> Json:
+def _node_list(nodes: Sequence[NodeInfo]) -> Json:
     return {"metadata": {}, "items": [node.node for node in nodes if node.node is not None]}
 
 
@@ -69,7 +73,7 @@ def parse_rejections(
     names = fields.get("NodeNames") if extender.node_cache_capable else None
     if names is None:
         node_items = fields.get("Nodes", {}).get("items", ())
-        names = [each.get("metadata", {}).get("name", "") for each in node_items]
+        names = [item.get("metadata", {}).get("name", "") for item in node_items]
     sent_names = [node.name for node in sent]
     if unknown := sorted({*names} - {*sent_names}):
         raise ValueError(f'claims a filtered node "{unknown[0]}" which is not among those sent')
@@ -85,25 +89,25 @@ def parse_rejections(
     }
 
 
-def scores(extender: Extender, response: Any) -> dict[str, int]:
+def parse_scores(extender: Extender, response: Any) -> dict[str, int]:
     """Return an extender's weighted scores, by node. Raises ValueError."""
     weight = extender.weight * (SCORE_MAX // EXTENDER_SCORE_MAX)
     totals: Counter[str] = Counter()
-    for each in unmarshal(response, _PRIORITIES, folds_case=True):
-        totals[each.get("Host", "")] += each.get("Score", 0) * weight
+    for priority in unmarshal(response, _PRIORITIES, folds_case=True):
+        totals[priority.get("Host", "")] += priority.get("Score", 0) * weight
     return totals
 
 
 def preemption_args(extender: Extender, pod: Pod, candidates: Sequence[Preemption]) -> Json:
     """Return the ExtenderPreemptionArgs for a preempt request."""
 
-    def victims(each: Preemption) -> Json:
-        pods: list[Any] = [victim.pod for victim in each.victims]
+    def victims(candidate: Preemption) -> Json:
+        pods: list[Any] = [victim.pod for victim in candidate.victims]
         if extender.node_cache_capable:
-            pods = [{"UID": victim.uid} for victim in each.victims]
-        return {"Pods": pods, "NumPDBViolations": each.violations}
+            pods = [{"UID": victim.uid} for victim in candidate.victims]
+        return {"Pods": pods, "NumPDBViolations": candidate.violations}
 
-    by_node = {each.node: victims(each) for each in candidates}
+    by_node = {candidate.node: victims(candidate) for candidate in candidates}
     uids_only = extender.node_cache_capable
     return {
         "Pod": pod,
@@ -112,17 +116,19 @@ def preemption_args(extender: Extender, pod: Pod, candidates: Sequence[Preemptio
     }
 
 
-def preemptions(
+def parse_preemptions(
     extender: Extender, response: Any, pods: Mapping[str, Mapping[str, PodInfo]]
 ) -> list[Preemption]:
     """Parse a preempt response into victims; `pods` are the current pods by node and uid.
 
     Raises ValueError.
+
+    Kubernetes: `convertToVictims`.
     """
     candidates = []
     by_node = _result(response, _PREEMPTION_RESULT).get("NodeNameToMetaVictims", {})
     for node, victims in by_node.items():
-        uids = [each.get("UID", "") for each in victims.get("Pods", ())]
+        uids = [victim.get("UID", "") for victim in victims.get("Pods", ())]
         if not uids:
             if extender.ignorable:
                 continue
@@ -144,6 +150,7 @@ def is_bound(response: Any) -> bool:
 
 
 def _result(response: Any, shape: Mapping[str, Any]) -> Json:
+    """Decode a response. Raises ValueError if it is malformed, or reports an error."""
     fields: Json = unmarshal(response, shape, folds_case=True)
     if error := fields.get("Error"):
         raise ValueError(error)

@@ -92,23 +92,23 @@ class PodInfo:
     @classmethod
     def of(cls, pod: Pod) -> "PodInfo":
         needs = needs_of(held_spec(pod))
+        namespace = pod.metadata.namespace
+        claims = {  # a dict, to drop duplicates and keep the order
+            f"{namespace}/{name}": None
+            for volume in pod.spec.volumes
+            if (name := volumes.claim_name(pod, volume))
+        }
         return cls(
-            pod,
-            pod.metadata.uid,
-            pod.spec.priority or 0,
-            likeness_of(pod.metadata),
-            needs.requests,
-            needs.counted,
-            needs.host_ports,
-            tuple(
-                {
-                    f"{pod.metadata.namespace}/{name}": None
-                    for volume in pod.spec.volumes
-                    if (name := volumes.claim_name(pod, volume))
-                }
-            ),
-            tuple(device_claims.claim_keys(pod)),
-            terms_of(pod),
+            pod=pod,
+            uid=pod.metadata.uid,
+            priority=pod.spec.priority or 0,
+            alike=likeness_of(pod.metadata),
+            requests=needs.requests,
+            counted=needs.counted,
+            host_ports=needs.host_ports,
+            claims=tuple(claims),
+            device_claims=tuple(device_claims.claim_keys(pod)),
+            terms=terms_of(pod),
         )
 
     @property
@@ -119,13 +119,10 @@ class PodInfo:
     def weighs_like(self, other: "PodInfo") -> bool:
         """Whether the two pods have the same effect on the scheduling of others."""
         own_traits = self.priority, self.alike, self.requests, self.counted, self.host_ports
-        others = other.priority, other.alike, other.requests, other.counted, other.host_ports
-        references = self.claims, self.device_claims, self.terms
-        return own_traits == others and references == (
-            other.claims,
-            other.device_claims,
-            other.terms,
-        )
+        other_traits = other.priority, other.alike, other.requests, other.counted, other.host_ports
+        own_references = self.claims, self.device_claims, self.terms
+        other_references = other.claims, other.device_claims, other.terms
+        return own_traits == other_traits and own_references == other_references
 
 
 @dataclass(slots=True)
@@ -138,7 +135,9 @@ class NodeInfo:
     allocatable: Amounts = field(default_factory=dict)
     requested: Amounts = field(default_factory=dict)
     counted: Amounts = field(default_factory=dict)
+    """The sum of the pods' requests for scoring, which has defaults for missing ones."""
     pods: dict[str, PodInfo] = field(default_factory=dict)
+    """The pods by uid."""
     priorities: dict[int, Amounts] = field(default_factory=dict)
     """The pods' requests by priority; the key `pods` counts the pods."""
     ports: Counter[HostPort] = field(default_factory=Counter)
@@ -153,10 +152,10 @@ class NodeInfo:
         """Put a pod on the node."""
         self.remove(pod.uid)
         self.pods[pod.uid] = pod
-        alike = self.priorities.setdefault(pod.priority, {PODS: 0})
-        alike[PODS] += 1
+        at_priority = self.priorities.setdefault(pod.priority, {PODS: 0})
+        at_priority[PODS] += 1
         for name, amount in pod.requests.items():
-            alike[name] = alike.get(name, 0) + amount
+            at_priority[name] = at_priority.get(name, 0) + amount
         self.requested = resources.plus(self.requested, pod.requests)
         self.counted = resources.plus(self.counted, pod.counted)
         for port in pod.host_ports:
@@ -166,11 +165,11 @@ class NodeInfo:
         """Remove a pod from the node, if present."""
         pod = self.pods.pop(uid, None)
         if pod is not None:
-            alike = self.priorities[pod.priority]
-            alike[PODS] -= 1
+            at_priority = self.priorities[pod.priority]
+            at_priority[PODS] -= 1
             for name, amount in pod.requests.items():
-                alike[name] -= amount
-            if not alike[PODS]:
+                at_priority[name] -= amount
+            if not at_priority[PODS]:
                 del self.priorities[pod.priority]
             self.requested = resources.minus(self.requested, pod.requests)
             self.counted = resources.minus(self.counted, pod.counted)
@@ -284,14 +283,20 @@ class Profile:
     release: Release = DEFAULT
 
     def delay(self, pod: Pod) -> tuple[str, str] | None:
-        """Return the PreEnqueue plugin that holds a pod back, and its reason."""
+        """Return the PreEnqueue plugin that holds a pod back, and its reason.
+
+        Kubernetes: `runPreEnqueuePlugins`.
+        """
         for plugin in self.preenqueues:
             if reason := plugin.preenqueue(pod):
                 return plugin.name, reason
         return None
 
     def hints(self) -> dict[str, frozenset[Change]]:
-        """Return the queueing hints: the events that can change each filter's result."""
+        """Return the queueing hints: the events that can change each filter's result.
+
+        Kubernetes: `EventsToRegister`.
+        """
         first = {plugin.name: plugin.wakes_on for plugin in self.prefilters}
         return first | {plugin.name: plugin.wakes_on for plugin in self.filters}
 
@@ -302,7 +307,10 @@ def scheduler_of(pod: Pod) -> str:
 
 
 def hints_of(profiles: Iterable[Profile]) -> dict[str, frozenset[Change]]:
-    """Return the queueing hints of each plugin, merged over several profiles."""
+    """Return the queueing hints of each plugin, merged over several profiles.
+
+    Kubernetes: `buildQueueingHintMap`.
+    """
     hints: dict[str, frozenset[Change]] = {}
     for profile in profiles:
         for name, changes in profile.hints().items():
@@ -311,16 +319,16 @@ def hints_of(profiles: Iterable[Profile]) -> dict[str, frozenset[Change]]:
 
 
 def scaled(scores: Mapping[str, int], *, fewer_is_better: bool = False) -> dict[str, int]:
-    """Scale scores so that the largest becomes 100; all zeros remain equal."""
+    """Scale scores so that the largest becomes 100; all zeros remain equal.
+
+    Kubernetes: `DefaultNormalizeScore`.
+    """
     largest = max(scores.values(), default=0)
     if largest == 0:
         return dict.fromkeys(scores, SCORE_MAX if fewer_is_better else 0)
-    return {
-        name: SCORE_MAX - SCORE_MAX * score // largest
-        if fewer_is_better
-        else SCORE_MAX * score // largest
-        for name, score in scores.items()
-    }
+    if fewer_is_better:
+        return {name: SCORE_MAX - SCORE_MAX * score // largest for name, score in scores.items()}
+    return {name: SCORE_MAX * score // largest for name, score in scores.items()}
 
 
 class Wake(Protocol):

@@ -14,7 +14,7 @@ class Images:
         self._nodes: Counter[str] = Counter()  # by name
 
     def set_node(self, node: str, images: Sequence[ContainerImage]) -> None:
-        """Replace a node's image list."""
+        """Replace a node's image list. Kubernetes: `addNodeImageStates`."""
         self.remove_node(node)
         self._sizes[node] = {name: image.size_bytes for image in images for name in image.names}
         self._nodes.update(self._sizes[node].keys())

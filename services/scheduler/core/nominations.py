@@ -27,7 +27,10 @@ class Nominations:
         return self._nodes.get(uid, "")
 
     def set(self, pod: PodInfo, node: str) -> None:
-        """Nominate a pod for a node; an empty `node` clears the nomination."""
+        """Nominate a pod for a node; an empty `node` clears the nomination.
+
+        Kubernetes: `AddNominatedPod`.
+        """
         self.remove(pod.uid)
         if node:
             self.revision += 1
@@ -35,7 +38,7 @@ class Nominations:
             self._pods.setdefault(node, {})[pod.uid] = pod
 
     def remove(self, uid: str) -> None:
-        """Clear a pod's nomination."""
+        """Clear a pod's nomination. Kubernetes: `DeleteNominatedPodIfExists`."""
         node = self._nodes.pop(uid, None)
         if node is not None:
             self.revision += 1
@@ -43,35 +46,51 @@ class Nominations:
             if not self._pods[node]:
                 del self._pods[node]
 
-    def behind(self, pod: PodInfo, node: str) -> list[PodInfo]:
-        """Return the lower-priority pods nominated for a node."""
-        return [each for each in self._waiting(node) if each.priority < pod.priority]
+    def lower_priority_pods(self, pod: PodInfo, node: str) -> list[PodInfo]:
+        """Return the lower-priority pods nominated for a node.
+
+        Kubernetes: `getLowerPriorityNominatedPods`.
+        """
+        return [
+            nominee
+            for nominee in self._unassigned_nominees(node)
+            if nominee.priority < pod.priority
+        ]
 
     def ahead_of(self, pod: PodInfo) -> list[str]:
         """Return the nodes for which other pods of equal or higher priority are nominated."""
         return [
             node
             for node, pods in self._pods.items()
-            if any(each.priority >= pod.priority and each.uid != pod.uid for each in pods.values())
+            if any(
+                nominee.priority >= pod.priority and nominee.uid != pod.uid
+                for nominee in pods.values()
+            )
         ]
 
-    def ahead(self, pod: PodInfo, node: NodeInfo) -> list[PodInfo]:
-        """Return the other pods of equal or higher priority that are nominated for a node."""
+    def pods_ahead(self, pod: PodInfo, node: NodeInfo) -> list[PodInfo]:
+        """Return the other pods of equal or higher priority that are nominated for a node.
+
+        Kubernetes: `addGENominatedPods`.
+        """
         return [
-            each
-            for each in self._waiting(node.name)
-            if each.priority >= pod.priority and each.uid != pod.uid
+            nominee
+            for nominee in self._unassigned_nominees(node.name)
+            if nominee.priority >= pod.priority and nominee.uid != pod.uid
         ]
 
-    def _waiting(self, node: str) -> Iterator[PodInfo]:
+    def _unassigned_nominees(self, node: str) -> Iterator[PodInfo]:
         """Yield the pods nominated for a node that are neither bound nor assumed."""
-        for each in self._pods.get(node, {}).values():
-            if self._cluster.node_of(each.uid) is None:
-                yield each
+        for nominee in self._pods.get(node, {}).values():
+            if self._cluster.node_of(nominee.uid) is None:
+                yield nominee
 
     def rejection(self, pod: PodInfo, node: NodeInfo, profile: Profile) -> Rejection | None:
-        """Return the first rejection, filtering both with and without the nominated pods."""
-        if ahead := self.ahead(pod, node):
+        """Return the first rejection, filtering both with and without the nominated pods.
+
+        Kubernetes: `RunFilterPluginsWithNominatedPods`.
+        """
+        if ahead := self.pods_ahead(pod, node):
             with self._cluster.with_pods(ahead, node.name):
                 if rejection := first_rejection(pod, node, profile):
                     return rejection

@@ -1,4 +1,8 @@
-"""Optional plugin methods that avoid one call for each of thousands of nodes."""
+"""Optional methods with which a scheduler plugin avoids being called for each node or victim.
+
+A plugin implements these protocols just by having their methods. Without them it works the same,
+only more slowly in large clusters and in preemption.
+"""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Protocol
@@ -23,10 +27,10 @@ def concerns(plugin: object, pod: PodInfo) -> bool:
 
 
 class ByKind(Protocol):
-    """Optional: equivalent nodes share one result, which large clusters cache for later pods.
+    """Optional for a plugin: lets nodes with the same `node_key` (a "kind") share one result.
 
-    Results depend only on `pod_key` and `node_key`. `normalise` depends on the set of scores, not
-    on how many nodes have each one.
+    Large clusters also cache it for later pods, so results must depend only on `pod_key` and
+    `node_key`. `normalise` must depend on the set of scores, not on how many nodes have each one.
     """
 
     wakes_on: frozenset[Change]
@@ -46,7 +50,10 @@ class ByKind(Protocol):
 
 @dataclass(slots=True)
 class Excess:
-    """A resource that is overcommitted on a node if another pod is added."""
+    """By how much a limit of a node would be exceeded with the incoming pod.
+
+    For example, 200 millicores of CPU, or two pods that match an anti-affinity term.
+    """
 
     rejection: Rejection
     amount: int
@@ -57,7 +64,7 @@ class Excess:
     """Whether all such reasons of the plugin are reported, not only the first."""
 
 
-def nothing(pod: PodInfo) -> int:
+def holds_nothing(pod: PodInfo) -> int:
     """The `held` function for an excess that evicting pods cannot reduce."""
     return 0
 

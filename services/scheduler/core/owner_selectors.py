@@ -51,8 +51,9 @@ class OwnerSelectors:
         self._controllers.pop((kind, namespace, name), None)
 
     def selector_of(self, pod: Pod) -> Selector:
-        """Return the merged selector of a pod's Services and controller; `EVERYTHING`
-        without any.
+        """Return the merged selector of a pod's Services and controller; `EVERYTHING` if none.
+
+        Kubernetes: `DefaultSelector`.
         """
         meta = pod.metadata
         selectors = [
@@ -65,6 +66,6 @@ class OwnerSelectors:
                 key = owner.kind, meta.namespace, owner.name
                 selectors.append(self._controllers.get(key, labels.EVERYTHING))
         requirements = dict.fromkeys(
-            each for selector in selectors for each in selector.requirements
+            requirement for selector in selectors for requirement in selector.requirements
         )
-        return Selector(tuple(sorted(requirements, key=lambda each: each.key)))
+        return Selector(tuple(sorted(requirements, key=lambda requirement: requirement.key)))

@@ -1,5 +1,8 @@
 """Pod counts by topology domain, updated incrementally so that no decision scans all pods.
 
+InterPodAffinity and PodTopologySpread ask how many matching pods each domain (a zone, say) has.
+Such a question is a `CountQuery`, and its result is a `Tally`.
+
 Pods with the same labels form a group, and a query is matched against one example per group. A
 query is counted in full once, and then updated as pods are added, changed or removed. The affinity
 terms of assigned pods are stored once for all pods with the same term.
@@ -110,15 +113,15 @@ class _PlacedTerms(Generic[K]):
 
     def count(self, entry: K, node: NodeInfo, delta: int) -> None:
         """Add `delta` pods with this term on a node."""
-        tallies = self._tallies.get(entry)
-        if tallies is None:
+        tally = self._tallies.get(entry)
+        if tally is None:
             if len(self._tallies) >= self._capacity:
-                self._tallies = {key: each for key, each in self._tallies.items() if each}
+                self._tallies = {key: tally for key, tally in self._tallies.items() if tally}
                 self._capacity = max(TERMS_MIN, 2 * len(self._tallies))
-            tallies = self._tallies[entry] = Tally()
+            tally = self._tallies[entry] = Tally()
             self._cache.clear()
-        if (domain := value_of(node, self._term_of(entry).topology_key)) is not None:
-            tallies.shift(domain, delta)
+        if (domain := domain_of(node, self._term_of(entry).topology_key)) is not None:
+            tally.shift(domain, delta)
 
     def matching(self, pod: PodInfo, namespace: Mapping[str, str]) -> Iterator[tuple[K, Tally]]:
         """Yield the terms that match a pod, each with its pod count per domain."""
@@ -207,7 +210,7 @@ class PodCounts:
     def count_matching(self, query: CountQuery) -> TalliesByKey:
         """Return a query's pod counts per domain. The result is live: the next event changes it."""
         cached = self._queries.setdefault(query.only_namespace, {})
-        tallies = cached.pop(query, None)
+        tallies = cached.pop(query, None)  # reinserted below, as the most recently used
         if tallies is None:
             if len(cached) >= QUERIES_MAX:
                 self._evict_query(next(iter(cached)))
@@ -217,7 +220,7 @@ class PodCounts:
 
     def existing_anti_affinity(self, pod: PodInfo) -> list[tuple[Term, Tally]]:
         """Return the existing pods' anti-affinity terms that match `pod`, with their counts."""
-        return list(self._anti_affinity.matching(pod, self.labels_of(pod.alike[0])))
+        return list(self._anti_affinity.matching(pod, self.labels_of(pod.alike.namespace)))
 
     def existing_scoring_terms(
         self, pod: PodInfo, required_weight: int
@@ -226,7 +229,7 @@ class PodCounts:
 
         `required_weight` is the weight of their required affinity terms.
         """
-        matching = self._scoring_terms.matching(pod, self.labels_of(pod.alike[0]))
+        matching = self._scoring_terms.matching(pod, self.labels_of(pod.alike.namespace))
         return [
             (preference.term.topology_key, tallies, weight)
             for preference, tallies in matching
@@ -242,6 +245,7 @@ class PodCounts:
                 del values[value]
 
     def _count(self, pod: PodInfo, node: NodeInfo, delta: int) -> None:
+        """Add `delta` to every count that includes the pod."""
         self.revision += 1
         group = self._group_of(pod)
         group.nodes[node.name] += delta
@@ -250,9 +254,10 @@ class PodCounts:
         for tallies in group.counted.values():
             _shift(tallies, node, delta)
         if not group.nodes:
-            del (groups := self._pods[pod.alike[0]])[pod.alike]
+            groups = self._pods[pod.alike.namespace]
+            del groups[pod.alike]
             if not groups:
-                del self._pods[pod.alike[0]]
+                del self._pods[pod.alike.namespace]
         for term in pod.terms.anti_affinity:
             self._anti_affinity.count(term, node, delta)
         for preference in pod.terms.scoring_terms:
@@ -260,7 +265,7 @@ class PodCounts:
 
     def _group_of(self, pod: PodInfo) -> _PodGroup:
         """Return a pod's group; a new group is matched against all cached queries."""
-        namespace = pod.alike[0]
+        namespace = pod.alike.namespace
         groups = self._pods.setdefault(namespace, {})
         group = groups.get(pod.alike)
         if group is None:
@@ -289,17 +294,18 @@ class PodCounts:
     def _groups_for(self, query: CountQuery) -> Iterator[tuple[str, _PodGroup]]:
         """Yield the pod groups that a query may match, with their namespaces."""
         only = query.only_namespace
-        for namespace in (only,) if only else self._pods:
+        namespaces = self._pods if only == ANY_NAMESPACE else (only,)
+        for namespace in namespaces:
             for group in self._pods.get(namespace, {}).values():
                 yield namespace, group
 
 
-def value_of(node: NodeInfo, topology_key: str) -> str | None:
+def domain_of(node: NodeInfo, topology_key: str) -> str | None:
     """Return a node's domain for a topology key; None if it lacks the label."""
     return node.name if topology_key == NODE else node.labels.get(topology_key)
 
 
 def _shift(tallies: TalliesByKey, node: NodeInfo, delta: int) -> None:
     for key, counts in tallies.items():
-        if (value := value_of(node, key)) is not None:
+        if (value := domain_of(node, key)) is not None:
             counts.shift(value, delta)

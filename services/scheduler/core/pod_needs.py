@@ -1,6 +1,6 @@
 """A pod's resource requests and label identity, computed once and shared by equal pods."""
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec import msgpack
 from msgspec.structs import replace
@@ -14,13 +14,19 @@ from pybernetes.rules import pod_resources as resources
 from pybernetes.rules.host_ports import HostPort, occupied_by
 from pybernetes.rules.pod_resources import Amounts
 
-Likeness = tuple[str, bool, frozenset[tuple[str, str]]]
-"""The (namespace, is terminating, labels) of a pod: everything that affinity terms can match on."""
+
+class Likeness(NamedTuple):
+    """Everything about a pod that affinity terms and spread constraints can match on."""
+
+    namespace: str
+    is_terminating: bool
+    labels: frozenset[tuple[str, str]]
+
 
 AMOUNT_MAX: Final = 1 << 56
 """Larger amounts are capped, so that 100 times an amount still fits in 64 bits."""
 
-_interned: Final[BoundedCache[Likeness, Likeness]] = BoundedCache()
+_interned: Final[BoundedCache[tuple[object, ...], Likeness]] = BoundedCache()
 _cache: Final[BoundedCache[bytes, "PodNeeds"]] = BoundedCache()
 _encode: Final = msgpack.Encoder().encode
 
@@ -38,25 +44,29 @@ class PodNeeds:
 
 
 def needs_of(spec: PodSpec) -> PodNeeds:
-    """Return a pod's requests and hostPorts; cached."""
+    """Return a pod's requests and hostPorts; cached. Kubernetes: `computePodResourceRequest`."""
     parts = [
-        (each.resources, each.restart_policy, each.ports)
-        for each in (*spec.init_containers, *spec.containers)
+        (container.resources, container.restart_policy, container.ports)
+        for container in (*spec.init_containers, *spec.containers)
     ]
     key = _encode((len(spec.containers), parts, spec.resources, spec.overhead))
     needs = _cache.get(key)
     if needs is None:
-        sidecars = [each for each in spec.init_containers if resources.is_sidecar(each)]
+        sidecars = [
+            container for container in spec.init_containers if resources.is_sidecar(container)
+        ]
         requests = resources.requested(spec)
         defaults = resources.DEFAULT_REQUESTS
         of_containers = resources.requested(replace(spec, resources=None), defaults)
         if spec.resources is not None and spec.resources.requests:
-            defaults = {name: each for name, each in defaults.items() if name not in requests}
+            defaults = {name: amount for name, amount in defaults.items() if name not in requests}
         needs = PodNeeds(
             capped(requests),
             capped(resources.requested(spec, defaults)),
             capped(of_containers),
-            occupied_by(port for each in (*spec.containers, *sidecars) for port in each.ports),
+            occupied_by(
+                port for container in (*spec.containers, *sidecars) for port in container.ports
+            ),
         )
         _cache.put(key, needs)
     return needs
@@ -79,29 +89,35 @@ def held_spec(pod: Pod) -> PodSpec:
     if not statuses:
         return spec
     held: dict[str, Container] = {}
-    for each in (*spec.containers, *filter(resources.is_sidecar, spec.init_containers)):
+    for container in (*spec.containers, *filter(resources.is_sidecar, spec.init_containers)):
         for actual in statuses:
-            if actual.name == each.name and actual.resources is not None:
-                sizes = [actual.resources.requests, actual.allocated_resources]
-                if not sizes[0] == (sizes[1] or sizes[0]) == each.resources.requests:
-                    largest = _largest(each.resources.requests, sizes, pod)
-                    held[each.name] = replace(
-                        each, resources=ResourceRequirements(requests=largest)
+            if actual.name == container.name and actual.resources is not None:
+                desired = container.resources.requests
+                applied = actual.resources.requests
+                allocated = actual.allocated_resources
+                if applied != desired or (allocated and allocated != desired):
+                    largest = _largest(desired, [applied, allocated], pod)
+                    held[container.name] = replace(
+                        container, resources=ResourceRequirements(requests=largest)
                     )
     if not held:
         return spec
     return replace(
         spec,
-        containers=tuple(held.get(each.name, each) for each in spec.containers),
-        init_containers=tuple(held.get(each.name, each) for each in spec.init_containers),
+        containers=tuple(held.get(container.name, container) for container in spec.containers),
+        init_containers=tuple(
+            held.get(container.name, container) for container in spec.init_containers
+        ),
     )
 
 
 def _largest(desired: dict[str, str], sizes: list[dict[str, str]], pod: Pod) -> dict[str, str]:
-    conditions = ((each.type, each.reason) for each in pod.status.conditions)
+    """Return each resource's largest request among `sizes` and, if feasible, `desired`."""
+    conditions = ((condition.type, condition.reason) for condition in pod.status.conditions)
     if ("PodResizePending", "Infeasible") not in conditions:
         sizes = [*sizes, desired]
     requests = (request for size in sizes for request in size.items())
+    # Sorted by amount, so the largest of each name comes last and wins.
     return dict(sorted(requests, key=lambda request: quantity.parse(request[1])))
 
 
@@ -112,5 +128,5 @@ def capped(amounts: Amounts) -> Amounts:
 
 def likeness_of(meta: ObjectMeta) -> Likeness:
     """Return the interned identity by which other pods' terms match a pod."""
-    likeness = meta.namespace, meta.deletion_timestamp is not None, frozenset(meta.labels.items())
-    return _interned.get(likeness) or _interned.put(likeness, likeness, size_of(likeness))
+    key = meta.namespace, meta.deletion_timestamp is not None, frozenset(meta.labels.items())
+    return _interned.get(key) or _interned.put(key, Likeness(*key), size_of(key))

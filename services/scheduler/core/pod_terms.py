@@ -75,7 +75,10 @@ _encode: Final = msgpack.Encoder().encode
 
 
 def terms_of(pod: Pod) -> PodTerms:
-    """Return a pod's affinity terms; cached, so that pods of one template share them."""
+    """Return a pod's affinity terms; cached, so that pods of one template share them.
+
+    Kubernetes: `GetAffinityTerms`.
+    """
     affinity = pod.spec.affinity
     if affinity is None or (affinity.pod_affinity is None and affinity.pod_anti_affinity is None):
         return NO_TERMS
@@ -93,8 +96,8 @@ def _terms_of(pod: Pod, affinity: Affinity) -> PodTerms:
     for rules, sign in ((pod_affinity, 1), (pod_anti_affinity, -1)):
         if rules is not None:
             preferences += [
-                Preference(_term(pod, each.pod_affinity_term), sign * each.weight)
-                for each in rules.preferred_during_scheduling_ignored_during_execution
+                Preference(_term(pod, weighted.pod_affinity_term), sign * weighted.weight)
+                for weighted in rules.preferred_during_scheduling_ignored_during_execution
             ]
     return PodTerms(
         _required(pod, pod_affinity), _required(pod, pod_anti_affinity), tuple(preferences)
@@ -105,15 +108,15 @@ def _required(pod: Pod, rules: PodAffinity | PodAntiAffinity | None) -> tuple[Te
     if rules is None:
         return ()
     return tuple(
-        _term(pod, each) for each in rules.required_during_scheduling_ignored_during_execution
+        _term(pod, term) for term in rules.required_during_scheduling_ignored_during_execution
     )
 
 
 def _term(pod: Pod, term: PodAffinityTerm) -> Term:
-    is_own = not term.namespaces and term.namespace_selector is None
+    uses_own_namespace = not term.namespaces and term.namespace_selector is None
     return Term(
         term.topology_key,
         labels.from_label_selector(term.label_selector),
-        frozenset({pod.metadata.namespace} if is_own else term.namespaces),
+        frozenset({pod.metadata.namespace} if uses_own_namespace else term.namespaces),
         labels.from_label_selector(term.namespace_selector),
     )

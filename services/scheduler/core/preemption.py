@@ -1,5 +1,9 @@
 """Preemption: selects the pods to evict so that a higher-priority pod fits.
 
+For each node on which evictions could help, `victims.py` finds a minimal set of lower-priority pods
+to evict. Such a node with its victims is a candidate. The search stops when it has enough
+candidates and one of them violates no PDB. The candidate with the lowest `cost` wins.
+
 Source: kube-scheduler framework/preemption, plugins/defaultpreemption.
 """
 
@@ -35,8 +39,10 @@ NOT_TRIED = Rejection(NAME, ("node(s) were not tried for preemption this time",)
 RANKED_CANDIDATES_MAX = 20
 """Maximum preemption candidates in a large cluster, where nodes are ranked before any is tried."""
 
-TRIED_MAX, SLOW_CANDIDATES_MAX = 100, 10
-"""Maximum nodes tried, and candidates found, when victim selection needs slow simulation."""
+TRIED_MAX = 100
+"""The most nodes to try when victim selection needs slow simulation."""
+SLOW_CANDIDATES_MAX = 10
+"""The most candidates to find in that case."""
 
 _PRIORITY_MIN = -(1 << 31)
 
@@ -53,13 +59,17 @@ class Preemption:
 
     @property
     def cost(self) -> tuple[int, int, int, int, float]:
-        """The sort key among candidates; the lowest is best."""
-        priorities = [each.priority for each in self.victims]
+        """The sort key among candidates; the lowest is best.
+
+        In order: fewest PDB violations, lowest highest priority, lowest sum of priorities, fewest
+        victims, and latest start of the highest-priority victims.
+        """
+        priorities = [victim.priority for victim in self.victims]
         highest = max(priorities, default=_PRIORITY_MIN - 1)
         oldest = min(
-            (_started_s(each) for each in self.victims if each.priority == highest), default=0
+            (_started_s(victim) for victim in self.victims if victim.priority == highest), default=0
         )
-        total = sum(each - _PRIORITY_MIN for each in priorities)
+        total = sum(priority - _PRIORITY_MIN for priority in priorities)
         return self.violations, highest, total, len(priorities), -oldest
 
 
@@ -94,19 +104,26 @@ class PreemptionEvaluator:
     def candidates(
         self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
     ) -> list[Preemption] | Declined:
-        """Return the preemption candidates for a pod, or why there are none."""
+        """Return the preemption candidates for a pod, or why there are none.
+
+        Kubernetes: `findCandidates`, `DryRunPreemption`.
+        """
         if profile.preemption is None:
             return Declined("")
-        if ineligible := self._ineligible(pod, unschedulable):
+        if ineligible := self._ineligibility_reason(pod, unschedulable):
             return Declined(ineligible, keeps_nomination=True)
-        if self._declined is not None and self._declined[0] is unschedulable:
-            return self._declined[1]  # an equivalent pod in an unchanged cluster
+        if self._declined is not None:
+            last_unschedulable, declined = self._declined
+            if last_unschedulable is unschedulable:
+                return declined  # an equivalent pod in an unchanged cluster
         if unschedulable.is_for_all:
             return Declined(format_fit_error(Counter({NOT_HELPFUL: len(unschedulable.rejections)})))
-        final = sum(count for reason, count in unschedulable.counts.items() if reason.is_final)
-        rejections = Counter({NOT_HELPFUL: final})
+        unresolvable = sum(
+            count for reason, count in unschedulable.counts.items() if reason.is_final
+        )
+        rejections = Counter({NOT_HELPFUL: unresolvable})
         victims = Victims(pod, profile, self._cluster, self._nominations)
-        limit = profile.preemption.candidates(len(unschedulable.rejections) - final)
+        limit = profile.preemption.candidates(len(unschedulable.rejections) - unresolvable)
         if self._cluster.is_large:
             limit = min(limit, RANKED_CANDIDATES_MAX)
         if victims.is_slow:
@@ -114,14 +131,14 @@ class PreemptionEvaluator:
         pending = self._pending_disruptions()
         preemptions: list[Preemption] = []
         respects_pdbs = False
-        guarded = dict[Likeness, bool]()
+        is_protected = dict[Likeness, bool]()
         for attempts, (node, count) in enumerate(self._nodes_to_try(pod, unschedulable, profile)):
             if victims.is_slow and attempts == TRIED_MAX:
                 rejections[NOT_TRIED] = len(unschedulable.rejections) - rejections.total()
                 break
-            if len(preemptions) >= limit and not self._has_unprotected_victim(
-                pod, node, pending, guarded
-            ):
+            # Beyond the limit, the search continues only for a candidate that violates no PDB.
+            has_enough = len(preemptions) >= limit
+            if has_enough and not self._has_unprotected_victim(pod, node, pending, is_protected):
                 continue
             result = self._select_victims(pod, node, victims, pending)
             if isinstance(result, Rejection):
@@ -132,13 +149,14 @@ class PreemptionEvaluator:
             if len(preemptions) >= limit and respects_pdbs:
                 break
         if not preemptions:
-            self._declined = unschedulable, Declined(format_fit_error(rejections))
-            return self._declined[1]
+            declined = Declined(format_fit_error(rejections))
+            self._declined = unschedulable, declined
+            return declined
         return preemptions
 
     def pods_of(self, preemptions: Iterable[Preemption]) -> dict[str, dict[str, PodInfo]]:
         """Return the current pods of the candidates' nodes, by node and uid."""
-        nodes = (self._cluster.node(each.node) for each in preemptions)
+        nodes = (self._cluster.node(candidate.node) for candidate in preemptions)
         return {node.name: dict(node.pods) for node in nodes if node is not None}
 
     def is_assigned(self, pod: PodInfo) -> bool:
@@ -155,7 +173,7 @@ class PreemptionEvaluator:
         node = self._cluster.node(preemption.node)
         if node is None or node.node is None:
             return None
-        victims = tuple(each for each in preemption.victims if each.uid in node.pods)
+        victims = tuple(victim for victim in preemption.victims if victim.uid in node.pods)
         with self._cluster.without_pods(victims, node.name):
             if self._nominations.rejection(pod, node, profile) is not None:
                 return None
@@ -163,9 +181,13 @@ class PreemptionEvaluator:
 
     def is_terminating(self, pod: PodInfo) -> bool:
         """Whether a pod is terminating, or has just been evicted."""
-        return pod.alike[1] or pod.uid in self.evicted
+        return pod.alike.is_terminating or pod.uid in self.evicted
 
-    def _ineligible(self, pod: PodInfo, unschedulable: Unschedulable) -> str:
+    def _ineligibility_reason(self, pod: PodInfo, unschedulable: Unschedulable) -> str:
+        """Return why a pod may not preempt now; "" if it may.
+
+        Kubernetes: `PodEligibleToPreemptOthers`.
+        """
         if pod.pod.spec.preemption_policy == "Never":
             return "not eligible due to preemptionPolicy=Never."
         nominated = self._nominations.node_of(pod.uid)
@@ -173,16 +195,23 @@ class PreemptionEvaluator:
         if rejection is None or rejection.is_final:
             return ""
         node = self._cluster.node(nominated)
-        for each in node.pods.values() if node is not None else ():
-            if each.priority < pod.priority and self._is_preempted(each):
+        if node is None:
+            return ""
+        for other in node.pods.values():
+            if other.priority < pod.priority and self._is_preempted(other):
                 return "not eligible due to a terminating pod on the nominated node."
         return ""
 
     def _is_preempted(self, pod: PodInfo) -> bool:
-        """Whether a pod is terminating because of a preemption."""
+        """Whether a pod is terminating because of a preemption.
+
+        Kubernetes: `podTerminatingByPreemption`.
+        """
         is_victim = any(
-            each.type == "DisruptionTarget" and each.status == "True" and each.reason == REASON
-            for each in pod.pod.status.conditions
+            condition.type == "DisruptionTarget"
+            and condition.status == "True"
+            and condition.reason == REASON
+            for condition in pod.pod.status.conditions
         )
         return pod.uid in self.evicted or (self.is_terminating(pod) and is_victim)
 
@@ -210,46 +239,60 @@ class PreemptionEvaluator:
         return Counter(key for pod in evicted if pod is not None for key in self.pdbs.of(pod))
 
     def _has_unprotected_victim(
-        self, pod: PodInfo, node: NodeInfo, pending: Counter[str], guarded: dict[Likeness, bool]
+        self,
+        pod: PodInfo,
+        node: NodeInfo,
+        pending: Counter[str],
+        is_protected: dict[Likeness, bool],
     ) -> bool:
-        """Whether the node has a victim that violates no PDB; `guarded` caches the checks."""
-        for each in node.pods.values():
-            if each.priority < pod.priority:
-                if each.alike not in guarded:
-                    guarded[each.alike] = bool(self.pdbs.violating([each], pending))
-                if not guarded[each.alike]:
+        """Whether the node has a victim that violates no PDB; `is_protected` caches results."""
+        for other in node.pods.values():
+            if other.priority < pod.priority:
+                if other.alike not in is_protected:
+                    is_protected[other.alike] = bool(self.pdbs.violating([other], pending))
+                if not is_protected[other.alike]:
                     return True
         return False
 
     def _select_victims(
         self, pod: PodInfo, node: NodeInfo, victims: Victims, pending: Counter[str]
     ) -> Preemption | Rejection:
-        """Return the minimal set of victims on a node, or why preemption does not help there."""
+        """Return the minimal set of victims on a node, or why preemption does not help there.
+
+        Kubernetes: `SelectVictimsOnNode`.
+        """
         if min(node.priorities, default=pod.priority) >= pod.priority:
             return NO_VICTIMS
-        lower = [each for each in node.pods.values() if each.priority < pod.priority]
+        lower = [other for other in node.pods.values() if other.priority < pod.priority]
         excesses = victims.find_excesses(node, lower)
         if isinstance(excesses, Rejection):
             return excesses
         if not self.pdbs and not victims.is_slow:  # other pods would be reprieved anyway
-            lower = [each for each in lower if any(excess.held(each) for excess in excesses)]
+            lower = [other for other in lower if any(excess.held(other) for excess in excesses)]
         lower.sort(key=self._importance)
         violating = set()
         if self.pdbs:
-            uncounted = [each for each in lower if each.uid not in self.evicted]  # not in `pending`
+            uncounted = [
+                other for other in lower if other.uid not in self.evicted
+            ]  # not in `pending`
             violating = self.pdbs.violating(uncounted, pending)
-            lower.sort(key=lambda each: each.uid not in violating)
+            lower.sort(key=lambda other: other.uid not in violating)
         evicted = victims.select(node, lower, excesses)
-        return Preemption(node.name, tuple(evicted), sum(each.uid in violating for each in evicted))
+        return Preemption(
+            node.name, tuple(evicted), sum(other.uid in violating for other in evicted)
+        )
 
     def _importance(self, pod: PodInfo) -> tuple[int, float, bool]:
-        """Return a sort key: the most important pods first."""
+        """Return a sort key: the most important pods first. Kubernetes: `MoreImportantPod`."""
         return -pod.priority, _started_s(pod), self.is_terminating(pod)
 
 
 def best(preemptions: Iterable[Preemption]) -> Preemption:
-    """Return the preemption with the lowest cost."""
-    return min(preemptions, key=lambda each: each.cost)
+    """Return the preemption with the lowest cost.
+
+    Kubernetes: `SelectCandidate`, `pickOneNodeForPreemption`.
+    """
+    return min(preemptions, key=lambda candidate: candidate.cost)
 
 
 def _started_s(pod: PodInfo) -> float:
@@ -263,10 +306,13 @@ def declined_message(
     """Return the message for a pod that no PostFilter plugin helps, from each plugin's text."""
     texts = [claims] if profile.deallocates else []
     if profile.deallocates and unschedulable.is_for_all:
-        names = [each.name for each in profile.prefilters]
+        names = [plugin.name for plugin in profile.prefilters]
         earlier = takewhile(lambda name: name != DynamicResources.name, names)
         if not unschedulable.plugins.isdisjoint(earlier):
-            texts, preemption = ["not found"], ""  # Kubernetes' DRA plugin lacks its state
+            # In Kubernetes an earlier PreFilter's rejection leaves the DRA plugin without its
+            # state, so its PostFilter fails with this text, and preemption does not run.
+            texts = ["not found"]
+            preemption = ""
     if preemption:
         texts.append(f"preemption: {preemption}")
     return f"{unschedulable.message} {', '.join(texts)}".rstrip()

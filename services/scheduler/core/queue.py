@@ -33,7 +33,10 @@ class Backoff:
     max_s: float = 10.0
 
     def after(self, attempts: int) -> float:
-        """Return the backoff in seconds after this number of attempts."""
+        """Return the backoff in seconds after this number of attempts.
+
+        Kubernetes: `calculateBackoffDuration`.
+        """
         return doubled_s(attempts - 1, initial_s=self.initial_s, max_s=self.max_s)
 
 
@@ -48,7 +51,7 @@ Source: kube-scheduler's default of 50 API requests per second.
 """
 
 UNSCHEDULABLE_MAX_S = 300.0
-"""Maximum time in the unschedulable queue, in case a queueing hint is missing. Source: as above."""
+"""The longest time in the unschedulable queue, in case a queueing hint is missing."""
 
 NO_NODES = ""
 """A pseudo plugin name for pods that are unschedulable because there are no nodes."""
@@ -97,7 +100,10 @@ class Queued:
 
 
 class SchedulingQueue:
-    """The pending pods. Times are monotonic and passed in as arguments."""
+    """The pending pods. Times are monotonic and passed in as arguments.
+
+    Kubernetes: `PriorityQueue`.
+    """
 
     def __init__(self, hints: Mapping[str, frozenset[Change]], backoff: Backoff = BACKOFF) -> None:
         self._backoff = backoff
@@ -108,7 +114,8 @@ class SchedulingQueue:
         self._unschedulable: dict[RejectionKey, dict[str, Queued]] = {}  # by uid
         self._woken: OrderedDict[str, Queued] = OrderedDict()  # may skip their backoff; by uid
         self._early_s = 0.0  # the earliest time for that
-        self._arrivals = self._wakes = 0
+        self._arrivals = 0
+        self._wakes = 0
         self.incoming: Counter[tuple[str, str]] = Counter()
         """The number of pods added to each sub-queue, by (sub-queue, event)."""
 
@@ -147,6 +154,8 @@ class SchedulingQueue:
         """Add or update a pod; a change of its spec or labels makes it active again.
 
         A status-only change has no effect on its state.
+
+        Kubernetes: `Add`, `Update`.
         """
         queued = self._pods.get(pod.uid)
         if queued is None:
@@ -169,8 +178,10 @@ class SchedulingQueue:
         """Return the next active pod, or None.
 
         It stays in flight until it is removed, or requeued as unschedulable or failed.
+
+        Kubernetes: `Pop`.
         """
-        self._release(now_s)
+        self._activate_due(now_s)
         queued = self._pop_active()
         if queued is None and self._woken and self._early_s <= now_s:
             self._early_s = now_s + EARLY_INTERVAL_S
@@ -195,30 +206,34 @@ class SchedulingQueue:
         """Requeue a pod as unschedulable; empty `plugins` means that there are no nodes.
 
         If the pod or the cluster changed during the attempt, the pod only backs off.
+
+        Kubernetes: `AddUnschedulableIfNotPresent`.
         """
         queued = self._pods.get(uid)
-        if queued is not None and queued.wakes != self._wakes:
+        if queued is None:
+            return
+        if queued.wakes != self._wakes:
             self.failed(uid, now_s)
             self._woken[uid] = queued
-        elif queued is not None:
-            queued.number = self._next_number()
-            queued.rejected_by = plugins or frozenset({NO_NODES})
-            queued.backoff_until_s = now_s + self._backoff.after(queued.attempts)
-            self._wait(queued, State.UNSCHEDULABLE, now_s + UNSCHEDULABLE_MAX_S, FAILURE)
-            size = queued.pod.size
-            queued.rejection_keys = tuple(
-                (name, size if name == FIT_PLUGIN else None) for name in queued.rejected_by
-            )
-            for each in queued.rejection_keys:
-                self._unschedulable.setdefault(each, {})[uid] = queued
+            return
+        queued.number = self._next_number()
+        queued.rejected_by = plugins or frozenset({NO_NODES})
+        queued.backoff_until_s = now_s + self._backoff.after(queued.attempts)
+        self._set_waiting(queued, State.UNSCHEDULABLE, now_s + UNSCHEDULABLE_MAX_S, FAILURE)
+        size = queued.pod.size
+        queued.rejection_keys = tuple(
+            (name, size if name == FIT_PLUGIN else None) for name in queued.rejected_by
+        )
+        for key in queued.rejection_keys:
+            self._unschedulable.setdefault(key, {})[uid] = queued
 
     def failed(self, uid: str, now_s: float) -> None:
-        """Requeue a pod with backoff after its binding failed."""
+        """Requeue a pod, to be retried after its backoff without waiting for an event."""
         queued = self._pods.get(uid)
         if queued is not None:
             queued.number = self._next_number()
             due_s = now_s + self._backoff.after(queued.attempts)
-            self._wait(queued, State.BACKING_OFF, due_s, FAILURE)
+            self._set_waiting(queued, State.BACKING_OFF, due_s, FAILURE)
 
     def wake(
         self,
@@ -232,14 +247,16 @@ class SchedulingQueue:
 
         `claim` restricts this to the pods that use that PVC or ResourceClaim. `has_room` selects,
         among the pods with insufficient resources, those that may fit now.
+
+        Kubernetes: `MoveAllToActiveOrBackoffQueue`.
         """
         self._wakes += 1
         event = min((_EVENTS[change] for change in changes), default="")
-        for queued in self._affected(changes, has_room):
+        for queued in self._affected_pods(changes, has_room):
             if claim and claim not in (*queued.pod.claims, *queued.pod.device_claims):
                 continue
             if queued.backoff_until_s > now_s:
-                self._wait(queued, State.BACKING_OFF, queued.backoff_until_s, event)
+                self._set_waiting(queued, State.BACKING_OFF, queued.backoff_until_s, event)
                 self._woken[queued.pod.uid] = queued
             else:
                 self._activate(queued, event)
@@ -256,19 +273,29 @@ class SchedulingQueue:
     def _next_timer_s(self) -> float | None:
         while self._timers and not self._is_current(self._timers[0]):
             heapq.heappop(self._timers)
-        return self._timers[0][0] if self._timers else None
+        if not self._timers:
+            return None
+        due_s, _, _ = self._timers[0]
+        return due_s
 
-    def _affected(
+    def _affected_pods(
         self, changes: frozenset[Change], has_room: Callable[[Size], bool]
     ) -> list[Queued]:
-        """Return the pods rejected by a plugin whose queueing hints include one of the changes."""
+        """Return the pods rejected by a plugin whose queueing hints include one of the changes.
+
+        Kubernetes: `isPodWorthRequeuing`.
+        """
         affected: dict[str, Queued] = {}
         for (name, size), pods in self._unschedulable.items():
             if not changes.isdisjoint(self._hints[name]) and (size is None or has_room(size)):
                 affected |= pods
-        return sorted(affected.values(), key=lambda each: (-each.pod.priority, each.number))
+        return sorted(affected.values(), key=lambda queued: (-queued.pod.priority, queued.number))
 
-    def _release(self, now_s: float) -> None:
+    def _activate_due(self, now_s: float) -> None:
+        """Activate the pods whose timers have expired.
+
+        Kubernetes: `flushBackoffQCompleted`, `flushUnschedulablePodsLeftover`.
+        """
         while (due_s := self._next_timer_s()) is not None and due_s <= now_s:
             _, _, uid = heapq.heappop(self._timers)
             self._activate(self._pods[uid], "BackoffComplete")
@@ -276,19 +303,23 @@ class SchedulingQueue:
     def _unindex(self, queued: Queued) -> None:
         """Remove a pod from the indexes of unschedulable and woken pods."""
         self._woken.pop(queued.pod.uid, None)
-        for each in queued.rejection_keys:
-            del self._unschedulable[each][queued.pod.uid]
-            if not self._unschedulable[each]:
-                del self._unschedulable[each]
+        for key in queued.rejection_keys:
+            del self._unschedulable[key][queued.pod.uid]
+            if not self._unschedulable[key]:
+                del self._unschedulable[key]
         queued.rejection_keys = ()
 
     def _activate(self, queued: Queued, event: str) -> None:
+        """Make a pod active, ordered by priority and then by number.
+
+        Kubernetes: `moveToActiveQ`, `PrioritySort.Less`.
+        """
         self._unindex(queued)
         queued.state = State.ACTIVE
         self.incoming[State.ACTIVE.value, event] += 1
         heapq.heappush(self._active, (-queued.pod.priority, queued.number, queued.pod.uid))
 
-    def _wait(self, queued: Queued, state: State, due_s: float, event: str) -> None:
+    def _set_waiting(self, queued: Queued, state: State, due_s: float, event: str) -> None:
         self._unindex(queued)
         queued.state = state
         self.incoming[state.value, event] += 1
@@ -296,6 +327,7 @@ class SchedulingQueue:
         heapq.heappush(self._timers, (due_s, queued.number, queued.pod.uid))
 
     def _is_current(self, timer: tuple[float, int, str]) -> bool:
+        """Whether a heap entry still describes its pod's wait."""
         due_s, number, uid = timer
         queued = self._pods.get(uid)
         return (
@@ -307,6 +339,4 @@ class SchedulingQueue:
 
 
 def _has_same_requirements(old: PodInfo, new: PodInfo) -> bool:
-    one = old.pod
-    other = new.pod
-    return one.spec == other.spec and one.metadata.labels == other.metadata.labels
+    return old.pod.spec == new.pod.spec and old.pod.metadata.labels == new.pod.metadata.labels

@@ -18,7 +18,10 @@ V = TypeVar("V")
 
 
 class ByNode(Mapping[str, V]):
-    """A mapping by node name whose values are stored by position and looked up lazily."""
+    """A read-only mapping by node name, whose values are stored by position.
+
+    It lets a decision over thousands of nodes return its results without building a dictionary.
+    """
 
     def __init__(self, names: Sequence[str]) -> None:
         self._names = names
@@ -43,7 +46,7 @@ class ByNode(Mapping[str, V]):
 
     def __getitem__(self, name: str) -> V:
         if self._indexes is None:
-            self._indexes = {each: index for index, each in enumerate(self.names)}
+            self._indexes = {node: index for index, node in enumerate(self.names)}
         return self.at(self._indexes[name])
 
     def __iter__(self) -> Iterator[str]:
@@ -117,7 +120,9 @@ def format_fit_error(counts: Counter[Rejection], *, is_for_all: bool = False) ->
         return f"0/{total} nodes are available: {', '.join(next(iter(counts)).reasons)}."
     by_reason: Counter[str] = Counter()
     for rejection, count in counts.items():
-        for reason in rejection.reasons if count else ():
+        if not count:
+            continue
+        for reason in rejection.reasons:
             by_reason[reason] += count
     reasons = ", ".join(sorted(f"{count} {reason}" for reason, count in by_reason.items()))
     return f"0/{total} nodes are available: {reasons}."
@@ -133,21 +138,21 @@ def schedule(
     """Pick the best feasible node; `rng` breaks ties, so that equal nodes fill evenly.
 
     `rejection` filters one node; it defaults to `first_rejection`.
+
+    Kubernetes: `schedulePod`, `findNodesThatFitPod`, `findNodesThatPassFilters`,
+    `RunPreFilterPlugins`.
     """
     run_filters = rejection or first_rejection
     for prefilter in profile.prefilters:
         if rejected := prefilter.prefilter(pod):
             return Unschedulable({node.name: rejected for node in nodes}, is_for_all=True)
     named = named_nodes(pod, profile)
-    rejections = {
-        node.name: rejected
-        for node in nodes
-        if (
-            rejected := NOT_NAMED
-            if named and node.name not in named
-            else run_filters(pod, node, profile)
-        )
-    }
+    rejections = {}
+    for node in nodes:
+        if named and node.name not in named:
+            rejections[node.name] = NOT_NAMED
+        elif rejected := run_filters(pod, node, profile):
+            rejections[node.name] = rejected
     feasible = [node for node in nodes if node.name not in rejections]
     if not feasible:
         return Unschedulable(rejections)
@@ -157,7 +162,10 @@ def schedule(
 
 
 def first_rejection(pod: PodInfo, node: NodeInfo, profile: Profile) -> Rejection | None:
-    """Return the first filter's rejection; None if the node is feasible."""
+    """Return the first filter's rejection; None if the node is feasible.
+
+    Kubernetes: `RunFilterPlugins`.
+    """
     for plugin in profile.filters:
         if rejection := plugin.filter(pod, node):
             return rejection
@@ -165,7 +173,10 @@ def first_rejection(pod: PodInfo, node: NodeInfo, profile: Profile) -> Rejection
 
 
 def total_scores(pod: PodInfo, nodes: Sequence[NodeInfo], profile: Profile) -> dict[str, int]:
-    """Return the weighted sum of all plugins' scores, by node."""
+    """Return the weighted sum of all plugins' scores, by node.
+
+    Kubernetes: `prioritizeNodes`, `RunPreScorePlugins`, `RunScorePlugins`.
+    """
     totals = dict.fromkeys((node.name for node in nodes), 0)
     for prescore in profile.prescores:
         prescore.prescore(pod, nodes)

@@ -38,7 +38,10 @@ class StorageCapacity:
             del self._limits[key]
 
     def suffices(self, storage_class: StorageClass, size: Decimal, node: NodeInfo) -> bool:
-        """Whether a volume of this class and size can be provisioned for a node."""
+        """Whether a volume of this class and size can be provisioned for a node.
+
+        Kubernetes: `hasEnoughCapacity`.
+        """
         is_limited = storage_class.provisioner in self.drivers
         return not is_limited or self.free(storage_class, size, node) is not None
 

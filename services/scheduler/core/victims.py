@@ -1,14 +1,18 @@
 """Selects a minimal set of preemption victims on one node.
 
-Most plugins can report an excess, and how much of it each pod holds, so selection is arithmetic.
-The others are simulated on the cluster cache: pods are removed from the node and added back.
+All pods of lower priority (`lower`) start out as victims. Each is then reprieved, in order, if the
+incoming pod still fits beside it.
+
+Most plugins can report an `Excess`: by how much a limit is exceeded, and how much of it each pod
+holds. For them the check is arithmetic. The others are simulated on the cluster cache: pods are
+removed from the node and added back.
 
 Source: kube-scheduler plugins/defaultpreemption (SelectVictimsOnNode).
 """
 
+import operator
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from operator import le, sub
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -17,14 +21,14 @@ from .framework import Change, Filter, NodeInfo, PodInfo, Profile, Rejection
 from .nominations import Nominations
 from .optional_methods import Excess, concerns
 
-_PODS = frozenset({Change.POD_ADDED, Change.POD_CHANGED, Change.POD_REMOVED})
+_POD_CHANGES = frozenset({Change.POD_ADDED, Change.POD_CHANGED, Change.POD_REMOVED})
 
 
 @dataclass(frozen=True, slots=True)
 class _Filter:
     plugin: Filter
     excesses: Callable[[PodInfo, NodeInfo, Sequence[PodInfo]], Iterable[Excess]] | None
-    """Set if the plugin is `Countable`."""
+    """The plugin's `excesses` method, if it has one."""
     depends_on_pods: bool
     """Whether the plugin's result can change when pods are removed."""
 
@@ -39,14 +43,14 @@ class Victims:
         self._cluster = cluster
         self._nominations = nominations
         self._filters = [
-            _Filter(plugin, getattr(plugin, "excesses", None), bool(plugin.wakes_on & _PODS))
+            _Filter(plugin, getattr(plugin, "excesses", None), bool(plugin.wakes_on & _POD_CHANGES))
             for plugin in profile.filters
             if concerns(plugin, pod)
         ]
         simulated = (
-            each for each in self._filters if each.depends_on_pods and each.excesses is None
+            entry for entry in self._filters if entry.depends_on_pods and entry.excesses is None
         )
-        self._simulated = replace(profile, filters=tuple(each.plugin for each in simulated))
+        self._simulated = replace(profile, filters=tuple(entry.plugin for entry in simulated))
         """The profile with only the filters that need simulation."""
 
     @property
@@ -55,10 +59,8 @@ class Victims:
         return bool(self._simulated.filters)
 
     def find_excesses(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
-        """Return the node's excesses, or the rejection if the pod does not fit even without
-        `lower`.
-        """
-        if not (ahead := self._nominations.ahead(self._pod, node)):
+        """Return the node's excesses; the rejection if evicting all of `lower` would not help."""
+        if not (ahead := self._nominations.pods_ahead(self._pod, node)):
             return self._excesses(node, lower)
         with self._cluster.with_pods(ahead, node.name):
             all_excesses = self._excesses(node, lower)
@@ -70,31 +72,36 @@ class Victims:
     def select(
         self, node: NodeInfo, lower: Sequence[PodInfo], excesses: Sequence[Excess]
     ) -> list[PodInfo]:
-        """Return the victims; earlier pods in `lower` are reprieved first."""
+        """Return the victims; earlier pods in `lower` are reprieved first.
+
+        Kubernetes: `SelectVictimsOnNode`.
+        """
         if not self.is_slow:
-            return _reprieve(lower, excesses, lambda each: True)
+            return _reprieve(lower, excesses, lambda other: True)
         with self._cluster.without_pods(lower, node.name):
 
-            def can_stay(each: PodInfo) -> bool:
-                self._cluster.put(each, node.name)
+            def can_stay(other: PodInfo) -> bool:
+                self._cluster.put(other, node.name)
                 if self._nominations.rejection(self._pod, node, self._simulated) is None:
                     return True
-                self._cluster.unassign(each.uid)
+                self._cluster.unassign(other.uid)
                 return False
 
             return _reprieve(lower, excesses, can_stay)
 
     def _excesses(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
         all_excesses: list[Excess] = []
-        for each in self._filters:
-            plugin = each.plugin
-            if each.excesses is not None:
-                excesses = list(each.excesses(self._pod, node, lower))
-                if unresolvable := [x for x in excesses if sum(map(x.held, lower)) < x.amount]:
+        for entry in self._filters:
+            plugin = entry.plugin
+            if entry.excesses is not None:
+                excesses = list(entry.excesses(self._pod, node, lower))
+                if unresolvable := [
+                    excess for excess in excesses if sum(map(excess.held, lower)) < excess.amount
+                ]:
                     return _merged_rejection(unresolvable)
                 all_excesses += excesses
             elif rejection := plugin.filter(self._pod, node):
-                if not each.depends_on_pods:
+                if not entry.depends_on_pods:
                     return rejection
                 with self._cluster.without_pods(lower, node.name):
                     if rejection := plugin.filter(self._pod, node):
@@ -108,7 +115,7 @@ def _merged_rejection(excesses: Sequence[Excess]) -> Rejection:
     if not excesses[0].is_reported_with_others:
         return first
     return replace(
-        first, reasons=tuple(text for each in excesses for text in each.rejection.reasons)
+        first, reasons=tuple(text for excess in excesses for text in excess.rejection.reasons)
     )
 
 
@@ -127,12 +134,13 @@ def _reprieve(
             else:
                 victims.append(pod)
         return victims
-    slacks = [sum(map(each.held, pods)) - each.amount for each in excesses]
+    # A slack is how much the reprieved pods may still hold together.
+    slacks = [sum(map(excess.held, pods)) - excess.amount for excess in excesses]
     victims = []
     for pod in pods:
-        amounts = [each.held(pod) for each in excesses]
-        if all(map(le, amounts, slacks)) and can_stay(pod):
-            slacks = [*map(sub, slacks, amounts)]
+        amounts = [excess.held(pod) for excess in excesses]
+        if all(map(operator.le, amounts, slacks)) and can_stay(pod):
+            slacks = [*map(operator.sub, slacks, amounts)]
         else:
             victims.append(pod)
     return victims

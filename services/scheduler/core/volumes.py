@@ -40,6 +40,11 @@ class Plan:
     def __bool__(self) -> bool:
         return bool(self.bindings or self.provisions)
 
+    @property
+    def claims(self) -> tuple[PersistentVolumeClaim, ...]:
+        """All PVCs that the plan binds or provisions."""
+        return (*(pvc for _, pvc in self.bindings), *self.provisions)
+
 
 class Volumes:
     """All PVCs, PVs and StorageClasses, updated by watch events."""
@@ -54,7 +59,7 @@ class Volumes:
         self._reserved: dict[str, dict[str, PersistentVolume]] = {}  # by PVC, then name
         self._assumed_claims: dict[str, str] = {}  # PV to PVC
         self._assumed_volumes: dict[str, str] = {}  # PVC to PV
-        self._selected: dict[str, str] = {}  # PVC to node
+        self._selected_nodes: dict[str, str] = {}  # PVC to node
 
     def set_claim(self, pvc: PersistentVolumeClaim) -> None:
         """Add or update a PVC."""
@@ -81,7 +86,10 @@ class Volumes:
                 del index[key]
 
     def claims_error(self, pod: Pod) -> str:
-        """Return why a pod's PVCs make it unschedulable on every node; empty if they do not."""
+        """Return why a pod's PVCs make it unschedulable on every node; empty if they do not.
+
+        Kubernetes: `podHasPVCs`, `GetPodVolumeClaims`.
+        """
         for name, is_ephemeral in _names(pod):
             pvc = self.claims.get(f"{pod.metadata.namespace}/{name}")
             if pvc is None:
@@ -101,12 +109,15 @@ class Volumes:
                 meta = pod.metadata
                 text = f"PVC {pvc.metadata.namespace}/{name} was not created for pod"
                 return f"{text} {meta.namespace}/{meta.name} (pod is not owner)"
-        if any(not self._is_delayed(pvc) for pvc in self._unbound(pod)):
+        if any(not self._is_delayed(pvc) for pvc in self._unbound_claims(pod)):
             return "pod has unbound immediate PersistentVolumeClaims"
         return ""
 
     def plan(self, pod: Pod, node: NodeInfo) -> Plan | str:
-        """Return the plan to bind a pod's PVCs on a node, or the reason why there is none."""
+        """Return the plan to bind a pod's PVCs on a node, or the reason why there is none.
+
+        Kubernetes: `FindPodVolumes`, `checkBoundClaims`.
+        """
         for pvc in self._claims(pod):
             if volumes.is_bound(pvc):
                 volume = self.volumes.get(pvc.spec.volume_name)
@@ -117,17 +128,22 @@ class Volumes:
         return self.plan_unbound(pod, node)
 
     def plan_unbound(self, pod: Pod, node: NodeInfo) -> Plan | str:
-        """Like `plan`, but without checking the PVCs that are bound already."""
+        """Like `plan`, but without checking the PVCs that are bound already.
+
+        Kubernetes: `findMatchingVolumes`.
+        """
         bindings: dict[str, tuple[PersistentVolume, PersistentVolumeClaim]] = {}
         provisions = []
-        for pvc in sorted(self._unbound(pod), key=volumes.requested):
-            prebound = self._prebound(pvc)
+        for pvc in sorted(self._unbound_claims(pod), key=volumes.requested):
+            prebound = self._prebound_volume(pvc)
             selected = self._node_of(pvc)
             if prebound is not None and not matches_node_affinity(prebound, node):
                 return NO_MATCH
             if prebound is None and selected not in ("", node.name):
                 return NO_MATCH
-            pv = prebound or (None if selected else self._match(pvc, node, bindings))
+            pv = prebound
+            if pv is None and not selected:
+                pv = self._match(pvc, node, bindings)
             if pv is not None:
                 bindings[pv.metadata.name] = pv, pvc
             elif error := self._provisioning_error(pvc, node):
@@ -143,13 +159,17 @@ class Volumes:
         """
         by_class: dict[str, tuple[Decimal, Decimal]] = {}
         for volume, pvc in plan.bindings:
-            used, size = by_class.get(name := volumes.class_of(volume), (0, 0))
+            name = volumes.class_of(volume)
+            used, size = by_class.get(name, (0, 0))
             by_class[name] = used + volumes.requested(pvc), size + volumes.capacity(volume)
-        for pvc in () if plan.bindings else plan.provisions:
+        if plan.bindings:
+            return by_class.values()
+        for pvc in plan.provisions:
             name = volumes.class_of(pvc)
             requested = volumes.requested(pvc)
             if (free := self.capacity.free(self.classes[name], requested, node)) is not None:
-                by_class[name] = by_class.get(name, (0, 0))[0] + requested, free
+                used, _ = by_class.get(name, (0, 0))
+                by_class[name] = used + requested, free
         return by_class.values()
 
     def bound(self, pod: Pod) -> Iterator[PersistentVolume | None]:
@@ -160,23 +180,26 @@ class Volumes:
 
     def has_unbound(self, pod: Pod) -> bool:
         """Whether a pod has unbound PVCs."""
-        return any(True for _ in self._unbound(pod))
+        return any(True for _ in self._unbound_claims(pod))
 
     def assume(self, plan: Plan) -> None:
-        """Assume a plan's bindings and provisions."""
+        """Assume a plan's bindings and provisions. Kubernetes: `AssumePodVolumes`."""
         for volume, pvc in plan.bindings:
             self._assumed_claims[volume.metadata.name] = key_of(pvc)
             self._assumed_volumes[key_of(pvc)] = volume.metadata.name
         for pvc in plan.provisions:
-            self._selected[key_of(pvc)] = plan.node
+            self._selected_nodes[key_of(pvc)] = plan.node
 
     def forget(self, plan: Plan) -> None:
-        """Drop a plan's assumptions, after it succeeded or failed."""
+        """Drop a plan's assumptions, after it succeeded or failed.
+
+        Kubernetes: `RevertAssumedPodVolumes`.
+        """
         for volume, pvc in plan.bindings:
             self._assumed_claims.pop(volume.metadata.name, None)
             self._assumed_volumes.pop(key_of(pvc), None)
         for pvc in plan.provisions:
-            self._selected.pop(key_of(pvc), None)
+            self._selected_nodes.pop(key_of(pvc), None)
 
     def outcome(self, plan: Plan, written: Mapping[str, int]) -> str | None:
         """Return "" if a plan has completed, the error if it failed, or None while pending.
@@ -186,15 +209,15 @@ class Volumes:
         """
         for volume, pvc in plan.bindings:
             name = volume.metadata.name
-            found = self.volumes.get(name)
-            if found is None:
+            cached = self.volumes.get(name)
+            if cached is None:
                 return f'persistentvolume "{name}" not found'
-            if int(found.metadata.resource_version) < written.get(name, 0):
+            if int(cached.metadata.resource_version) < written.get(name, 0):
                 return None
-            ref = found.spec.claim_ref
-            if ref is None or not ref.uid or not volumes.is_for(found, pvc):
+            ref = cached.spec.claim_ref
+            if ref is None or not ref.uid or not volumes.is_for(cached, pvc):
                 return f'ClaimRef got reset for pv "{name}"'
-        for pvc in (*(pvc for _, pvc in plan.bindings), *plan.provisions):
+        for pvc in plan.claims:
             name = pvc.metadata.name
             current = self.claims.get(key_of(pvc))
             if current is None or current.metadata.uid != pvc.metadata.uid:
@@ -210,12 +233,15 @@ class Volumes:
         return ""
 
     def outcome_on(self, node: NodeInfo, plan: Plan, written: Mapping[str, int]) -> str | None:
-        """Return a plan's `outcome`, which also requires that the node can use the bound PVs."""
+        """Return a plan's `outcome`, which also requires that the node can use the bound PVs.
+
+        Kubernetes: `checkBindings`.
+        """
         if node.node is None:
             return f'node "{node.name}" not found'
         if (outcome := self.outcome(plan, written)) != "":
             return outcome
-        for pvc in (*(pvc for _, pvc in plan.bindings), *plan.provisions):
+        for pvc in plan.claims:
             name = self.claims[key_of(pvc)].spec.volume_name
             if name not in self.volumes:
                 return None
@@ -239,6 +265,8 @@ class Volumes:
         """Return the driver of each existing or future volume of a pod's PVCs, by volume.
 
         A volume counts once, however many pods share it.
+
+        Kubernetes: `filterAttachableVolumes`.
         """
         drivers: dict[str, str] = {}
         for pvc in self._claims(pod):
@@ -262,7 +290,7 @@ class Volumes:
             if (pvc := self.claims.get(f"{pod.metadata.namespace}/{name}")) is not None:
                 yield pvc
 
-    def _unbound(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
+    def _unbound_claims(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
         return (pvc for pvc in self._claims(pod) if not volumes.is_bound(pvc))
 
     def _is_delayed(self, pvc: PersistentVolumeClaim) -> bool:
@@ -273,9 +301,9 @@ class Volumes:
     def _node_of(self, pvc: PersistentVolumeClaim) -> str:
         """Return a PVC's selected node, which may have been chosen for another pod."""
         annotations: Mapping[str, str] = pvc.metadata.annotations
-        return self._selected.get(key_of(pvc)) or annotations.get(volumes.SELECTED_NODE, "")
+        return self._selected_nodes.get(key_of(pvc)) or annotations.get(volumes.SELECTED_NODE, "")
 
-    def _prebound(self, pvc: PersistentVolumeClaim) -> PersistentVolume | None:
+    def _prebound_volume(self, pvc: PersistentVolumeClaim) -> PersistentVolume | None:
         """Return the PV that is assumed for, or pre-bound to, a PVC."""
         key = key_of(pvc)
         if (assumed := self.volumes.get(self._assumed_volumes.get(key, ""))) is not None:
@@ -294,7 +322,10 @@ class Volumes:
         return volumes.best_match(pvc, available, is_reachable=is_reachable, by_size=True)
 
     def _provisioning_error(self, pvc: PersistentVolumeClaim, node: NodeInfo) -> str:
-        """Return why a PVC cannot be provisioned for a node; empty if it can."""
+        """Return why a PVC cannot be provisioned for a node; empty if it can.
+
+        Kubernetes: `checkVolumeProvisions`.
+        """
         storage_class = self.classes.get(volumes.class_of(pvc))
         if (
             storage_class is None
@@ -336,4 +367,4 @@ def _names(pod: Pod) -> Iterator[tuple[str, bool]]:
 
 def _is_owned(pvc: PersistentVolumeClaim, pod: Pod) -> bool:
     owners = pvc.metadata.owner_references
-    return any(each.controller and each.uid == pod.metadata.uid for each in owners)
+    return any(ref.controller and ref.uid == pod.metadata.uid for ref in owners)

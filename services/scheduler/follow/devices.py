@@ -8,7 +8,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.rules import device_claims
 
 from ..core.devices.inventory import Devices
-from ..core.devices.slices import tainted
+from ..core.devices.slices import with_rule_taints
 from ..core.framework import Change, Wake
 
 DEVICES = (ResourceClaim, DeviceClass, ResourceSlice, DeviceTaintRule)
@@ -22,9 +22,8 @@ def follow_devices(
     pods.add_index("resource claim", device_claims.claim_keys)
 
     def on_claim(old: ResourceClaim | None, new: ResourceClaim | None) -> None:
-        was_allocated, is_allocated = (
-            each is not None and each.status.allocation is not None for each in (old, new)
-        )
+        was_allocated = old is not None and old.status.allocation is not None
+        is_allocated = new is not None and new.status.allocation is not None
         if new is not None:
             devices.set_claim(new)
         elif old is not None:
@@ -60,13 +59,13 @@ def _follow_slices(informers: Informers, devices: Devices, wake: Wake) -> None:
     """Give `devices` each ResourceSlice, with the taints of the DeviceTaintRules."""
     slices = informers.of(ResourceSlice)
     rules = informers.of(DeviceTaintRule)
-    slices.add_index("pool name", lambda each: (each.spec.pool.name,))
+    slices.add_index("pool name", lambda resource_slice: (resource_slice.spec.pool.name,))
     rules.add_index("pool name", _pools_of)
 
     def update(resource_slice: ResourceSlice) -> None:
         pools = ("", resource_slice.spec.pool.name)
-        found = [rule for pool in pools for rule in rules.by_index("pool name", pool)]
-        devices.set_slice(tainted(resource_slice, found))
+        pool_rules = [rule for pool in pools for rule in rules.by_index("pool name", pool)]
+        devices.set_slice(with_rule_taints(resource_slice, pool_rules))
 
     def on_slice(old: ResourceSlice | None, new: ResourceSlice | None) -> None:
         if new is not None:
@@ -79,8 +78,9 @@ def _follow_slices(informers: Informers, devices: Devices, wake: Wake) -> None:
         if old is not None and new is not None and old.spec == new.spec:
             return
         for pool in {pool for rule in (old, new) if rule for pool in _pools_of(rule)}:
-            for each in slices.by_index("pool name", pool) if pool else slices.list():
-                update(each)
+            affected = slices.by_index("pool name", pool) if pool else slices.list()
+            for resource_slice in affected:
+                update(resource_slice)
         if old is not None:
             wake(frozenset({Change.DEVICES}))
 

@@ -1,4 +1,4 @@
-"""Watches nodes and namespaces."""
+"""Keeps the nodes and namespaces in the scheduler's cache current."""
 
 from collections.abc import Callable
 
@@ -17,7 +17,10 @@ def follow_nodes(
     wake: Wake,
     on_removed: Callable[[str], None] = lambda name: None,
 ) -> None:
-    """Sync the nodes and namespace labels of `cluster` with the informers."""
+    """Sync `cluster` with the informers; `wake` retries the pods that a change may help.
+
+    Kubernetes: `addNodeToCache`, `updateNodeInCache`, `deleteNodeFromCache`.
+    """
 
     def on_node(old: Node | None, new: Node | None) -> None:
         if new is not None:

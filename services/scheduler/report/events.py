@@ -48,6 +48,8 @@ class Reporter:
 
         `nominated` is the new nominatedNodeName: empty clears it. `is_stale` means that the
         field may have been written since `pod` was read.
+
+        Kubernetes: `handleSchedulingFailure`, `updatePod`.
         """
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         log.info("pod not bound", pod=name, reason=reason, message=message)
@@ -93,9 +95,7 @@ class Reporter:
         self._recorder.event(pod, type_, reason, message, component=pod.spec.scheduler_name)
 
     def _condition(self, pod: Pod, reason: str, message: str) -> Json:
-        """Return the status patch that sets PodScheduled to False; empty if it is already
-        current.
-        """
+        """Return the status patch that sets PodScheduled to False; empty if nothing changes."""
         now = self._clock.now()
         since = now
         for condition in pod.status.conditions:

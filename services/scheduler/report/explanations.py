@@ -14,11 +14,11 @@ from pybernetes.rpc.scheduling import v1_pb2 as pb
 from pybernetes.rpc.scheduling import v1_pb2_grpc as pb_grpc
 
 from ..core.cluster import Cluster
-from ..core.explain import IN_QUEUE, Explanation, describe_queue_state, explain, skip_reason
+from ..core.explain import Explanation, describe_queue_state, explain, skip_reason
 from ..core.framework import PluginError, PodInfo, Profile, scheduler_of
 from ..core.nominations import Nominations
 from ..core.preemption import Declined, Preemption, PreemptionEvaluator
-from ..core.queue import SchedulingQueue
+from ..core.queue import SchedulingQueue, State
 from ..extenders import Extenders
 
 
@@ -45,7 +45,9 @@ class Explainer:
         self._queue = queue
         self._clock = clock
 
-    def explain(self, namespace: str, name: str) -> tuple[str, str, Explanation | None]:
+    def explain(
+        self, namespace: str, name: str, *, is_standby: bool = False
+    ) -> tuple[str, str, Explanation | None]:
         """Return a pod's node, its queue state, and the result of a dry run.
 
         Raises NotFound.
@@ -60,10 +62,12 @@ class Explainer:
         node_name = self._cluster.node_of(uid) or ""
         if node_name:
             state = "is being bound" if self._cluster.is_assumed(uid) else _since(pod)
+        elif queued is None:
+            state = ""
+        elif is_standby and queued.state is State.ACTIVE:
+            state = "has no node yet"  # a standby's queue does not reflect the leader's
         else:
-            state = (
-                "" if queued is None else describe_queue_state(queued, self._clock.monotonic_s())
-            )
+            state = describe_queue_state(queued, self._clock.monotonic_s())
         if nominated := self._nominations.node_of(uid):
             state = f"{state}; it is preempting pods on {nominated}"
         if self._extenders.filters_or_scores(pod):
@@ -91,17 +95,18 @@ class _Servicer(pb_grpc.SchedulingServicer):
     async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:
         """Authorize the caller, then explain the pod."""
         await require_list(self._client, context, "pods", "nodes")
-        node, state, explanation = self._explainer.explain(request.namespace, request.name)
-        if self._client.progress.stands_by:  # a standby's queue does not reflect the leader's
-            state = state.replace(IN_QUEUE, "has no node yet")
+        node, state, explanation = self._explainer.explain(
+            request.namespace, request.name, is_standby=self._client.progress.stands_by
+        )
         return _reply(node, state, explanation)
 
 
 def _since(pod: Pod) -> str:
     """Describe when a pod was scheduled."""
-    for each in pod.status.conditions:
-        if (each.type, each.status) == ("PodScheduled", "True") and each.last_transition_time:
-            return f"since {timestamps.format(each.last_transition_time)}"
+    for condition in pod.status.conditions:
+        is_scheduled = condition.type == "PodScheduled" and condition.status == "True"
+        if is_scheduled and condition.last_transition_time:
+            return f"since {timestamps.format(condition.last_transition_time)}"
     return ""
 
 
@@ -112,15 +117,15 @@ def _reply(node: str, state: str, explanation: Explanation | None) -> pb.Explain
     groups: dict[tuple[str, tuple[str, ...]], list[str]] = {}
     for name, rejection in explanation.rejections.items():
         groups.setdefault((rejection.plugin, rejection.reasons), []).append(name)
-    for (plugin, reasons), names in sorted(groups.items(), key=lambda each: -len(each[1])):
-        reply.refusals.add(plugin=plugin, reasons=reasons, nodes=names)
+    for plugin, reasons in sorted(groups, key=lambda key: -len(groups[key])):
+        reply.refusals.add(plugin=plugin, reasons=reasons, nodes=groups[plugin, reasons])
     for name, weight in explanation.scorers:
         reply.scorers.add(name=name, weight=weight)
-    for each in explanation.candidates:
-        reply.candidates.add(node=each.node, total=each.total, scores=each.scores)
+    for candidate in explanation.candidates:
+        reply.candidates.add(node=candidate.node, total=candidate.total, scores=candidate.scores)
     match explanation.eviction:
         case Preemption() as chosen:
-            pods = (each.pod.metadata for each in chosen.victims)
+            pods = (victim.pod.metadata for victim in chosen.victims)
             reply.eviction.node = chosen.node
             reply.eviction.pods.extend(f"{meta.namespace}/{meta.name}" for meta in pods)
         case Declined(message=message):

@@ -78,9 +78,9 @@ class World:
         self.api = api
         self._start = start
         self.rng = rng
-        self.cluster = Cluster()
+        self.cluster = Cluster(release())
         (settings,) = settings_of({**KIND, **file})[0].profiles
-        self.profile = profile_of(self.cluster, settings, release=release())
+        self.profile = profile_of(self.cluster, settings)
         for name in generated.NAMESPACES:
             labels = self.request("GET", f"/api/v1/namespaces/{name}")["metadata"]["labels"]
             self.cluster.counts.set_namespace(name, labels)

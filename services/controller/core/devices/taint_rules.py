@@ -119,10 +119,14 @@ def _describe(observed: Observed) -> tuple[str, str]:
         case "None":
             devices = (device for claim in observed.claims for device in eviction.devices_of(claim))
             allocated = sum(device_taints.selects(rule, device) for device in devices)
+            published_text = _format_count(
+                observed.published, "published device", "published devices"
+            )
+            allocated_text = _format_count(allocated, "allocated device", "allocated devices")
+            pods = _format_count(len(pending), "pod", "pods")
             return "NoEffect", (
-                f"{_format_count(observed.published, 'published device', 'published devices')} selected. "
-                f"{_format_count(allocated, 'allocated device', 'allocated devices')} selected. "
-                f"{_format_count(len(pending), 'pod', 'pods')} would be evicted in {where} if the effect "
+                f"{published_text} selected. {allocated_text} selected. "
+                f"{pods} would be evicted in {where} if the effect "
                 "was NoExecute. This information will not be updated again. "
                 "Recreate the DeviceTaintRule to trigger an update."
             )

@@ -26,7 +26,10 @@ class Owners:
         self._absent: dict[tuple[str, ...], None] = {}
 
     def known(self, item: Object, ref: OwnerReference) -> Owner | None:
-        """Return the state of an owner of `item`; None if only a live read can tell."""
+        """Return the state of an owner of `item`; None if only a live read can tell.
+
+        Kubernetes: `isDangling`.
+        """
         if _key(item, ref) in self._absent:
             return Owner.ABSENT
         owner = self._graph.get(ref.uid)

@@ -11,7 +11,6 @@ from pybernetes.api.core_v1 import (
     EndpointPort,
     Endpoints,
     EndpointSubset,
-    ObjectReference,
     Pod,
     Service,
 )
@@ -54,7 +53,7 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Sync the Endpoints object with the Service's pods."""
+    """Sync the Endpoints object with the Service's pods. Kubernetes: `syncService`."""
     service = observed.service
     existing = observed.endpoints
     if service is None:
@@ -68,11 +67,11 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         return
     if not membership.has_managed_endpoints(service):
         return
-    subsets, is_truncated = _truncated(_grouped(_backends(service, observed.pods)))
+    subsets, is_truncated = _truncate(_group_into_subsets(_backends(service, observed.pods)))
     old = existing or Endpoints()
     patch: Json = {}
     annotations: Json = {}
-    is_same = subsets == old.subsets or subsets == _grouped(_backends_in(old.subsets))
+    is_same = subsets == old.subsets or subsets == _group_into_subsets(_backends_in(old.subsets))
     if existing is None or not is_same:
         patch["subsets"] = [tree_of(subset) for subset in subsets]
         transitions = membership.transition_times(service, observed.pods)
@@ -112,20 +111,25 @@ def _backends(service: Service, candidates: tuple[Pod, ...]) -> Iterator[Backend
 
 def _backends_in(subsets: Iterable[EndpointSubset]) -> Iterator[Backend]:
     for subset in subsets:
-        ports = tuple(
-            Port(port.name, port.protocol or "TCP", port.port, port.app_protocol or "")
-            for port in subset.ports
-        )
+        ports = membership.ports_of_subset(subset)
         yield from ((address, True, ports) for address in subset.addresses)
         yield from ((address, False, ports) for address in subset.not_ready_addresses)
 
 
-def _grouped(backends: Iterable[Backend]) -> tuple[EndpointSubset, ...]:
-    """Return one subset for each set of ports that have the same addresses, sorted."""
+def _by_ip_and_uid(backend: Backend) -> tuple[str, str]:
+    address, _, _ = backend
+    return address.ip, _uid(address)
+
+
+def _group_into_subsets(backends: Iterable[Backend]) -> tuple[EndpointSubset, ...]:
+    """Return one subset for each set of ports that have the same addresses, sorted.
+
+    Kubernetes: `RepackSubsets`.
+    """
     by_port: dict[Ports, list[tuple[EndpointAddress, bool]]] = {}
-    for address, is_ready, ports in sorted(backends, key=lambda each: (each[0].ip, _uid(each[0]))):
+    for address, is_ready, ports in sorted(backends, key=_by_ip_and_uid):
         keys: list[Ports] = [(port,) for port in ports]
-        for key in keys or [()]:
+        for key in keys or [()]:  # a headless Service may have no ports
             by_port.setdefault(key, []).append((address, is_ready))
     groups: dict[tuple[tuple[EndpointAddress, bool], ...], list[Port]] = {}
     for key, addresses in sorted(by_port.items()):
@@ -148,23 +152,30 @@ def _grouped(backends: Iterable[Backend]) -> tuple[EndpointSubset, ...]:
     )
 
 
-def _truncated(
+def _truncate(
     subsets: tuple[EndpointSubset, ...],
 ) -> tuple[tuple[EndpointSubset, ...], bool]:
-    """Keep as many addresses as fit, ready ones first; each subset keeps its share."""
+    """Return the subsets cut to ADDRESSES_MAX, and whether any address was dropped.
+
+    Ready addresses are kept first, and each subset keeps its share.
+
+    Kubernetes: `truncateEndpoints`.
+    """
     if sum(len(sub.addresses) + len(sub.not_ready_addresses) for sub in subsets) <= ADDRESSES_MAX:
         return subsets, False
     ready = [*_shares([sub.addresses for sub in subsets], ADDRESSES_MAX)]
     capacity = ADDRESSES_MAX - sum(map(len, ready))
     not_ready = _shares([sub.not_ready_addresses for sub in subsets], capacity)
-    return tuple(
+    truncated = tuple(
         EndpointSubset(addresses=addresses, not_ready_addresses=others, ports=subset.ports)
         for subset, addresses, others in zip(subsets, ready, not_ready, strict=True)
         if addresses or others
-    ), True
+    )
+    return truncated, True
 
 
 def _shares(lists: list[Addresses], capacity: int) -> Iterator[Addresses]:
+    """Cut each list in proportion to its length, to at most `capacity` addresses in total."""
     total = sum(map(len, lists)) or 1
     left = capacity
     for addresses in lists:
@@ -178,16 +189,12 @@ def _readiness(subsets: Iterable[EndpointSubset]) -> dict[str, bool]:
 
 
 def _address(service: Service, pod: Pod, ip: str) -> EndpointAddress:
+    """Return a pod's entry in a subset. Kubernetes: `podToEndpointAddressForService`."""
     return EndpointAddress(
         ip=ip,
         hostname=membership.hostname(service, pod),
         node_name=pod.spec.node_name or None,
-        target_ref=ObjectReference(
-            kind="Pod",
-            namespace=pod.metadata.namespace,
-            name=pod.metadata.name,
-            uid=pod.metadata.uid,
-        ),
+        target_ref=membership.pod_reference(pod),
     )
 
 
@@ -196,10 +203,4 @@ def _uid(address: EndpointAddress) -> str:
 
 
 def _labels(service: Service) -> dict[str, str]:
-    managed_labels = {well_known.ENDPOINTS_MANAGED_BY: MANAGER}
-    if membership.is_headless(service):
-        managed_labels[well_known.HEADLESS] = ""
-    inherited = {
-        key: value for key, value in service.metadata.labels.items() if key != well_known.HEADLESS
-    }
-    return inherited | managed_labels
+    return membership.endpoint_labels(service, {well_known.ENDPOINTS_MANAGED_BY: MANAGER})

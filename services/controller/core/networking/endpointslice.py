@@ -10,7 +10,7 @@ from collections.abc import Container, Iterator, Mapping
 from dataclasses import field
 from datetime import datetime
 
-from pybernetes.api.core_v1 import ObjectReference, Pod, Service
+from pybernetes.api.core_v1 import Pod, Service
 from pybernetes.api.discovery_v1 import (
     Endpoint,
     EndpointConditions,
@@ -52,9 +52,7 @@ class Observed:
     zones: Mapping[str, str]
     """Node's name → its zone, for nodes that have one."""
     zone_shares: Mapping[str, float] = field(default_factory=dict)
-    """Each zone's share of the cluster's CPUs; only for a Service with the topology mode
-    annotation.
-    """
+    """Each zone's share of the cluster's CPUs, if the Service has the topology mode annotation."""
     missing_nodes: Container[str] = ()
     """Nodes of the pods that no longer exist."""
     was_automatic: bool = False
@@ -62,44 +60,63 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Create, update and delete EndpointSlices to match the Service's pods."""
-    if not membership.has_managed_endpoints(observed.service):
+    """Create, update and delete EndpointSlices to match the Service's pods.
+
+    Kubernetes: `syncService`, `Reconciler.Reconcile`.
+    """
+    service = observed.service
+    if not membership.has_managed_endpoints(service):
         return
     desired = _desired_endpoints(observed)
     existing: dict[Group, list[EndpointSlice]] = {}
-    slices = [each for each in observed.slices if each.metadata.deletion_timestamp is None]
-    for endpoint_slice in sorted(slices, key=lambda each: each.metadata.name):
-        if controls(observed.service, endpoint_slice):
+    slices = [slice_ for slice_ in observed.slices if slice_.metadata.deletion_timestamp is None]
+    for endpoint_slice in sorted(slices, key=lambda slice_: slice_.metadata.name):
+        if controls(service, endpoint_slice):
             existing.setdefault(group_of(endpoint_slice), []).append(endpoint_slice)
+    yield from _sync_slices(observed, desired, existing)
+    if ORPHAN not in service.metadata.finalizers:
+        # The slices of an earlier Service with this name would not be deleted with this one.
+        yield from (Delete(slice_) for slice_ in slices if not controls(service, slice_))
+    if hints.is_automatic(service) or observed.was_automatic:
+        for group, by_uid in desired.items():
+            family, _ = group
+            old = (endpoint for slice_ in existing.get(group, ()) for endpoint in slice_.endpoints)
+            yield from hints.report(service, family, old, by_uid.values(), observed.zone_shares)
+
+
+def _sync_slices(
+    observed: Observed,
+    desired: Mapping[Group, dict[str, Endpoint]],
+    existing: Mapping[Group, list[EndpointSlice]],
+) -> Iterator[Action]:
+    """Update the existing slices, reuse or create others as needed, and delete the rest.
+
+    Kubernetes: `reconcileByAddressType`, `finalize`.
+    """
     service = observed.service
     transitions = membership.transition_times(service, observed.pods)
     unused: list[EndpointSlice] = []
     new: list[tuple[Group, Endpoints]] = []
     for group in sorted(desired.keys() | existing.keys()):
+        needs_placeholder = desired.get(group) == {}  # a family without endpoints keeps one slice
         for target, endpoints in _distribute(desired.get(group), existing.get(group, [])):
             if target is None:
                 new.append((group, endpoints))
-            elif endpoints or (desired.get(group) == {} and target is existing[group][0]):
+            elif endpoints or (needs_placeholder and target is existing[group][0]):
                 yield from _update_slice(service, target, group, endpoints, transitions)
             else:
                 unused.append(target)
     for group, endpoints in new:
-        if spare := next((each for each in unused if each.address_type == group[0]), None):
+        family, _ = group
+        if spare := next((slice_ for slice_ in unused if slice_.address_type == family), None):
             unused.remove(spare)
             yield from _update_slice(service, spare, group, endpoints, transitions)
         elif service.metadata.deletion_timestamp is None:  # or the GC would delete a new slice
             tree = _slice(service, group, endpoints)
-            if since := membership.trigger_time({}, _serving(endpoints), transitions):
+            if since := membership.trigger_time({}, _serving_by_uid(endpoints), transitions):
                 tree["metadata"]["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
             yield Create(EndpointSlice, tree)
     yield from map(Delete, unused)
-    if ORPHAN not in service.metadata.finalizers:
-        # those of an earlier Service with this name would not be deleted with this one
-        yield from (Delete(each) for each in slices if not controls(service, each))
-    if hints.is_automatic(service) or observed.was_automatic:
-        for group, by_uid in desired.items():
-            old = (each for part in existing.get(group, ()) for each in part.endpoints)
-            yield from hints.report(service, group[0], old, by_uid.values(), observed.zone_shares)
 
 
 def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:
@@ -116,21 +133,26 @@ def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:
                 group = (family, membership.ports_of(observed.service, pod))
                 endpoint = _endpoint(observed, pod, ip)
                 groups.setdefault(group, {})[pod.metadata.uid] = endpoint
-        if not any(group[0] == family for group in groups):
+        if not any(group_family == family for group_family, _ in groups):
             groups[empty] = {}
     for endpoints in groups.values():
-        endpoints.update(hints.hinted(observed.service, endpoints, observed.zone_shares))
+        endpoints.update(
+            hints.endpoints_with_hints(observed.service, endpoints, observed.zone_shares)
+        )
     return groups
 
 
 def _distribute(
     desired: Mapping[str, Endpoint] | None, existing: list[EndpointSlice]
 ) -> Iterator[tuple[EndpointSlice | None, Endpoints]]:
-    """Distribute the endpoints of one group, filling existing slices before new ones (None)."""
+    """Distribute the endpoints of one group, filling existing slices before new ones (None).
+
+    Kubernetes: `reconcileByPortMapping`.
+    """
     unassigned = dict(desired or {})
     kept = [
-        [unassigned.pop(uid) for uid in map(_uid_of, each.endpoints) if uid in unassigned]
-        for each in existing
+        [unassigned.pop(uid) for uid in map(_uid_of, slice_.endpoints) if uid in unassigned]
+        for slice_ in existing
     ]
     new = tuple(unassigned.values())
     for endpoint_slice, assigned in zip(existing, kept, strict=True):
@@ -153,11 +175,12 @@ def _update_slice(
     patch: Json = {}
     metadata: Json = {}
     if group != group_of(endpoint_slice):
-        patch["ports"] = [port_tree(port) for port in group[1]]
+        _, ports = group
+        patch["ports"] = [port_tree(port) for port in ports]
     if endpoints != endpoint_slice.endpoints:
         patch["endpoints"] = [tree_of(endpoint) for endpoint in endpoints]
-        before = _serving(endpoint_slice.endpoints)
-        since = membership.trigger_time(before, _serving(endpoints), transitions)
+        before = _serving_by_uid(endpoint_slice.endpoints)
+        since = membership.trigger_time(before, _serving_by_uid(endpoints), transitions)
         if since != endpoint_slice.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME):
             metadata["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
     if labels := labels_patch(endpoint_slice.metadata.labels, _labels(service)):
@@ -168,11 +191,12 @@ def _update_slice(
         yield Patch(endpoint_slice, patch)
 
 
-def _serving(endpoints: Endpoints) -> dict[str, bool | None]:
-    return {_uid_of(each): each.conditions.serving for each in endpoints}
+def _serving_by_uid(endpoints: Endpoints) -> dict[str, bool | None]:
+    return {_uid_of(endpoint): endpoint.conditions.serving for endpoint in endpoints}
 
 
 def _slice(service: Service, group: Group, endpoints: Endpoints) -> Json:
+    """Build a new EndpointSlice. Kubernetes: `newEndpointSlice`."""
     family, ports = group
     return {
         "metadata": {
@@ -188,16 +212,13 @@ def _slice(service: Service, group: Group, endpoints: Endpoints) -> Json:
 
 
 def _labels(service: Service) -> dict[str, str]:
+    """Return the labels of a Service's slices. Kubernetes: `setEndpointSliceLabels`."""
     managed_labels = {well_known.SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}
-    if membership.is_headless(service):
-        managed_labels[well_known.HEADLESS] = ""
-    inherited = {
-        key: value for key, value in service.metadata.labels.items() if key != well_known.HEADLESS
-    }
-    return inherited | managed_labels
+    return membership.endpoint_labels(service, managed_labels)
 
 
 def _endpoint(observed: Observed, pod: Pod, ip: str) -> Endpoint:
+    """Return a pod's entry in a slice. Kubernetes: `podToEndpoint`."""
     serving = pods.is_ready(pod)
     terminating = pod.metadata.deletion_timestamp is not None
     publish_not_ready = observed.service.spec.publish_not_ready_addresses
@@ -210,12 +231,7 @@ def _endpoint(observed: Observed, pod: Pod, ip: str) -> Endpoint:
         ),
         hostname=membership.hostname(observed.service, pod) or None,
         node_name=pod.spec.node_name or None,
-        target_ref=ObjectReference(
-            kind="Pod",
-            namespace=pod.metadata.namespace,
-            name=pod.metadata.name,
-            uid=pod.metadata.uid,
-        ),
+        target_ref=membership.pod_reference(pod),
         zone=observed.zones.get(pod.spec.node_name),
     )
 

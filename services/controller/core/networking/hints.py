@@ -43,7 +43,10 @@ def capacity(node: Node | None) -> tuple[str, int] | None:
 
 
 def zone_shares(nodes: Iterable[Node]) -> dict[str, float]:
-    """Return each zone's share of the CPUs; empty if a node lacks its zone or its CPUs."""
+    """Return each zone's share of the CPUs; empty if a node lacks its zone or its CPUs.
+
+    Kubernetes: `SetNodes`.
+    """
     cpus: Counter[str] = Counter()
     for zone, cpu in filter(None, map(capacity, nodes)):
         if not zone or not cpu:
@@ -52,19 +55,24 @@ def zone_shares(nodes: Iterable[Node]) -> dict[str, float]:
     return {zone: cpu / cpus.total() for zone, cpu in sorted(cpus.items())}
 
 
-def hinted(
+def endpoints_with_hints(
     service: Service, endpoints: Mapping[str, Endpoint], shares: Mapping[str, float]
 ) -> dict[str, Endpoint]:
-    """Return the endpoints that get hints, by pod UID, with the hints set."""
+    """Return the endpoints that get hints, by pod UID, with the hints set.
+
+    Kubernetes: `AddHints`, `ReconcileHints`.
+    """
     distribution = service.spec.traffic_distribution
     is_auto = is_automatic(service)
     if not distribution and not is_auto:
         return {}
-    ready = {uid: each for uid, each in sorted(endpoints.items()) if each.conditions.ready}
-    zones = {uid: each.zone or "" for uid, each in ready.items()}
+    ready = {
+        uid: endpoint for uid, endpoint in sorted(endpoints.items()) if endpoint.conditions.ready
+    }
+    zones = {uid: endpoint.zone or "" for uid, endpoint in ready.items()}
     if is_auto:
-        zones = {} if _obstacle(zones.values(), shares) else _balanced(zones, shares)
-    with_hints = {}
+        zones = {} if _obstacle(zones.values(), shares) else _balance_zones(zones, shares)
+    by_uid = {}
     for uid, zone in zones.items():
         node = ready[uid].node_name if distribution == "PreferSameNode" and not is_auto else None
         if zone or node:
@@ -72,8 +80,8 @@ def hinted(
                 for_zones=(ForZone(name=zone),) if zone else (),
                 for_nodes=(ForNode(name=node),) if node else (),
             )
-            with_hints[uid] = msgspec.structs.replace(ready[uid], hints=hints)
-    return with_hints
+            by_uid[uid] = msgspec.structs.replace(ready[uid], hints=hints)
+    return by_uid
 
 
 def report(
@@ -86,12 +94,14 @@ def report(
     """Record that the annotation has led to hints, why it has not, or that it was removed."""
     where = f", addressType: {family}"
     if not is_automatic(service):
-        if any(each.hints for each in old):
+        if any(endpoint.hints for endpoint in old):
             text = f"Topology Aware Hints has been disabled{where}"
             yield RecordEvent(service, "Warning", "TopologyAwareHintsDisabled", text)
-    elif obstacle := _obstacle([each.zone or "" for each in new if each.conditions.ready], shares):
+    elif obstacle := _obstacle(
+        [endpoint.zone or "" for endpoint in new if endpoint.conditions.ready], shares
+    ):
         yield RecordEvent(service, "Warning", "TopologyAwareHintsDisabled", obstacle + where)
-    elif not any(each.hints for each in old):
+    elif not any(endpoint.hints for endpoint in old):
         text = f"Topology Aware Hints has been enabled{where}"
         yield RecordEvent(service, "Normal", "TopologyAwareHintsEnabled", text)
 
@@ -115,12 +125,19 @@ def _obstacle(zones: Collection[str], shares: Mapping[str, float]) -> str:
 
 
 def _minimums(endpoints: int, shares: Mapping[str, float]) -> dict[str, int]:
+    """Return the fewest endpoints that each zone needs to avoid an overload.
+
+    Kubernetes: `getAllocations`.
+    """
     return {zone: math.ceil(share * endpoints / OVERLOAD_MAX) for zone, share in shares.items()}
 
 
-def _balanced(endpoint_zones: Mapping[str, str], shares: Mapping[str, float]) -> dict[str, str]:
-    """Return the zone hint of each endpoint: its own zone, unless another zone has too few
-    endpoints.
+def _balance_zones(
+    endpoint_zones: Mapping[str, str], shares: Mapping[str, float]
+) -> dict[str, str]:
+    """Return each endpoint's zone hint: its own zone, unless another zone has too few.
+
+    Kubernetes: `redistributeHints`.
     """
     minimums = _minimums(len(endpoint_zones), shares)
     members: dict[str, list[str]] = {zone: [] for zone in shares}
@@ -131,6 +148,8 @@ def _balanced(endpoint_zones: Mapping[str, str], shares: Mapping[str, float]) ->
         return len(members[zone]) - shares.get(zone, 0.0) * len(endpoint_zones)
 
     while underserved := [zone for zone in shares if len(members[zone]) < minimums[zone]]:
-        donor = max((z for z in members if len(members[z]) > minimums.get(z, 0)), key=surplus)
-        members[min(underserved, key=surplus)].append(members[donor].pop())
+        donors = [zone for zone in members if len(members[zone]) > minimums.get(zone, 0)]
+        donor = max(donors, key=surplus)
+        recipient = min(underserved, key=surplus)
+        members[recipient].append(members[donor].pop())
     return {uid: zone for zone, uids in members.items() for uid in uids}

@@ -36,7 +36,7 @@ class Observed:
     is_contested: bool = False
     """Whether another controller keeps removing our address from the status."""
     has_reservations: bool = True
-    """Whether the release has IPAddress objects, which mark a former load balancer as ours."""
+    """Whether the Kubernetes release has IPAddress objects, which mark an address as ours."""
 
 
 class _NoAddress(Exception):
@@ -44,12 +44,15 @@ class _NoAddress(Exception):
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Reserve an address, publish it in the status, and release all others, in this order."""
+    """Reserve an address, publish it in the status, and release all others, in this order.
+
+    Kubernetes: `syncLoadBalancerIfNeeded`.
+    """
     service = observed.service
     address = ""
     if service is not None:
-        reserved = {each.metadata.name for each in observed.reserved}
-        published = [each.ip for each in service.status.load_balancer.ingress]
+        reserved = {reservation.metadata.name for reservation in observed.reserved}
+        published = [ingress.ip for ingress in service.status.load_balancer.ingress]
         owned = reserved | _lost_reservation(observed, service, published)
         is_foreign = not owned.issuperset(published)
         is_deleted = service.metadata.deletion_timestamp is not None
@@ -62,16 +65,17 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             yield _reserve(service, address)
         # Other load balancers use the same finalizer, so leave it on Services we never managed.
         may_be_former = not observed.has_reservations and service.spec.type != "LoadBalancer"
-        is_over = may_be_former or (is_deleted and is_managed(service))
-        if address or owned or (is_over and observed.pool and not published):
+        has_ended = may_be_former or (is_deleted and is_managed(service))
+        may_have_our_finalizer = has_ended and observed.pool is not None and not published
+        if address or owned or may_have_our_finalizer:
             yield from _publish(service, address, is_foreign=is_foreign)
-    for each in observed.reserved:
-        if each.metadata.name != address:
-            yield Delete(each)
+    for reservation in observed.reserved:
+        if reservation.metadata.name != address:
+            yield Delete(reservation)
 
 
 def is_managed(service: Service) -> bool:
-    """Whether a Service uses the default load balancer."""
+    """Whether a Service uses the default load balancer. Kubernetes: `wantsLoadBalancer`."""
     return service.spec.type == "LoadBalancer" and not service.spec.load_balancer_class
 
 
@@ -100,11 +104,17 @@ def _lost_reservation(observed: Observed, service: Service, published: list[str]
     ):
         return set()
     return {
-        each for each in published if is_in(observed.pool, each) and not observed.is_taken(each)
+        address
+        for address in published
+        if is_in(observed.pool, address) and not observed.is_taken(address)
     }
 
 
 def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
+    """Return the requested address, else the current one, else a free one.
+
+    Return "" if the load balancer is disabled. Raises _NoAddress.
+    """
     pool = observed.pool
     if pool is None:
         return ""
@@ -118,7 +128,7 @@ def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
         if requested not in owned and observed.is_taken(requested):
             raise _NoAddress(f"loadBalancerIP {requested} is already in use")
         return requested
-    published = (each.ip for each in service.status.load_balancer.ingress)
+    published = (ingress.ip for ingress in service.status.load_balancer.ingress)
     for address in (*published, *sorted(owned)):
         if is_in(pool, address):
             return address
@@ -134,6 +144,7 @@ def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
 
 
 def _host_range(pool: IPv4Network) -> range:
+    """Return a pool's addresses, without network and broadcast address unless it has no others."""
     numbers = range(int(pool.network_address), int(pool.broadcast_address) + 1)
     return numbers[1:-1] or numbers
 
@@ -152,9 +163,9 @@ def _publish(service: Service, address: str, *, is_foreign: bool) -> Iterator[Pa
     event = None
     finalizers = service.metadata.finalizers
     if bool(address) != (FINALIZER in finalizers):
-        others = [each for each in finalizers if each != FINALIZER]
+        others = [name for name in finalizers if name != FINALIZER]
         tree["metadata"] = {"finalizers": [*others, FINALIZER] if address else others}
-    published = [each.ip for each in service.status.load_balancer.ingress]
+    published = [ingress.ip for ingress in service.status.load_balancer.ingress]
     if address and published != [address]:
         tree["status"] = {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}
         event = WriteEvents(service, "EnsuredLoadBalancer", f"Assigned the address {address}")
@@ -162,4 +173,4 @@ def _publish(service: Service, address: str, *, is_foreign: bool) -> Iterator[Pa
         tree["status"] = {"loadBalancer": {"ingress": None}}
         event = WriteEvents(service, "DeletedLoadBalancer", "Released the address")
     if tree:
-        yield Patch(service, tree, "status", events=event)
+        yield Patch(service, tree, subresource="status", events=event)

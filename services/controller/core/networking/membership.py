@@ -7,8 +7,15 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import NamedTuple
 
-from pybernetes.api.core_v1 import Container, Pod, Service, ServicePort
-from pybernetes.machinery import timestamps
+from pybernetes.api.core_v1 import (
+    Container,
+    EndpointSubset,
+    ObjectReference,
+    Pod,
+    Service,
+    ServicePort,
+)
+from pybernetes.machinery import timestamps, well_known
 
 from .. import pods
 
@@ -35,7 +42,10 @@ def is_headless(service: Service) -> bool:
 
 
 def members(service: Service, candidates: Iterable[Pod]) -> list[Pod]:
-    """Return the selected, non-terminal pods that have an IP, sorted by name."""
+    """Return the selected, non-terminal pods that have an IP, sorted by name.
+
+    Kubernetes: `ShouldPodBeInEndpoints`.
+    """
     selector = service.spec.selector.items()
     selected = [
         pod
@@ -48,18 +58,48 @@ def members(service: Service, candidates: Iterable[Pod]) -> list[Pod]:
 
 
 def ports_of(service: Service, pod: Pod) -> Ports:
-    """Resolve the Service's target ports for a pod; omit named ports that the pod lacks."""
+    """Resolve the Service's target ports for a pod; omit named ports that the pod lacks.
+
+    Kubernetes: `getEndpointPorts`.
+    """
     ports = []
     for port in service.spec.ports:
-        number = _number(port, pod)
+        number = _target_port_number(port, pod)
         if number is not None:
             protocol = port.protocol or "TCP"
             ports.append(Port(port.name, protocol, number, port.app_protocol or ""))
     return tuple(sorted(ports))
 
 
+def ports_of_subset(subset: EndpointSubset) -> Ports:
+    return tuple(
+        Port(port.name, port.protocol or "TCP", port.port, port.app_protocol or "")
+        for port in subset.ports
+    )
+
+
+def pod_reference(pod: Pod) -> ObjectReference:
+    """Return the targetRef of a pod's endpoint."""
+    meta = pod.metadata
+    return ObjectReference(kind="Pod", namespace=meta.namespace, name=meta.name, uid=meta.uid)
+
+
+def endpoint_labels(service: Service, managed: Mapping[str, str]) -> dict[str, str]:
+    """Return the labels for Endpoints or slices: the Service's, `managed`, and the headless one."""
+    labels = {
+        key: value for key, value in service.metadata.labels.items() if key != well_known.HEADLESS
+    }
+    labels.update(managed)
+    if is_headless(service):
+        labels[well_known.HEADLESS] = ""
+    return labels
+
+
 def families(service: Service) -> tuple[str, ...]:
-    """Return the address families of the Service: `IPv4`, `IPv6`."""
+    """Return the address families of the Service: `IPv4`, `IPv6`.
+
+    Kubernetes: `getAddressTypesForService`.
+    """
     return service.spec.ip_families or ("IPv4",)
 
 
@@ -73,7 +113,10 @@ def address(pod: Pod, family: str) -> str | None:
 
 
 def hostname(service: Service, pod: Pod) -> str:
-    """Return the name that the pod has within the Service's domain, if any."""
+    """Return the name that the pod has within the Service's domain, if any.
+
+    Kubernetes: `ShouldSetHostname`.
+    """
     return pod.spec.hostname if pod.spec.subdomain == service.metadata.name else ""
 
 
@@ -81,29 +124,35 @@ def transition_times(service: Service, candidates: Iterable[Pod]) -> dict[str, d
     """Return each pod's last readiness transition by uid, but not before the Service's creation."""
     created = service.metadata.creation_timestamp
     ready_times = ((pod.metadata.uid, pods.ready_transition_time(pod)) for pod in candidates)
-    return {uid: max(at, created or at) for uid, at in ready_times if at is not None}
+    return {uid: max(time, created or time) for uid, time in ready_times if time is not None}
 
 
 def trigger_time(
     old: Mapping[str, object], new: Mapping[str, object], transitions: Mapping[str, datetime]
 ) -> str | None:
-    """Return the earliest transition of the pods whose readiness differs in `old` and `new`."""
+    """Return the value of the last-change-trigger-time annotation; None if no pod's readiness
+    changed.
+
+    It is the earliest transition of the pods whose readiness differs in `old` and `new`, by uid.
+
+    Kubernetes: `ComputeEndpointLastChangeTriggerTime`.
+    """
     changed = [transitions[uid] for uid in new if uid in transitions and old.get(uid) != new[uid]]
     return timestamps.format(min(changed)) if changed else None
 
 
-def _number(port: ServicePort, pod: Pod) -> int | None:
+def _target_port_number(port: ServicePort, pod: Pod) -> int | None:
+    """Resolve a targetPort; None if it names a port that the pod lacks. Kubernetes: `FindPort`."""
     target = port.target_port
     if isinstance(target, int) and target > 0:
         return target
     if not isinstance(target, str) or not target:
         return port.port
     containers = (*pod.spec.containers, *_sidecars(pod))
+    protocol = port.protocol or "TCP"
     for container in containers:
         for container_port in container.ports:
-            if container_port.name == target and (container_port.protocol or "TCP") == (
-                port.protocol or "TCP"
-            ):
+            if container_port.name == target and (container_port.protocol or "TCP") == protocol:
                 return container_port.container_port
     return None
 
@@ -115,7 +164,7 @@ def _sidecars(pod: Pod) -> Iterable[Container]:
 
 
 def has_same_endpoint(old: Pod, new: Pod) -> bool:
-    """Whether a pod update leaves its endpoint unchanged."""
+    """Whether a pod update leaves its endpoint unchanged. Kubernetes: `podEndpointsChanged`."""
     return (
         old.metadata.labels == new.metadata.labels
         and old.status.pod_ip == new.status.pod_ip

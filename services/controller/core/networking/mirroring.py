@@ -18,7 +18,7 @@ from ..actions import Action, Create, Delete, Patch, RecordEvent, labels_patch, 
 from ..ownership import controller_reference
 from .endpoints import LEADER
 from .endpointslice import MANAGED_BY, Group, group_of, port_tree
-from .membership import Port, Ports
+from .membership import Ports, ports_of_subset
 
 ADDRESSES_MAX = 1_000
 """Maximum addresses mirrored per subset. Source: --mirroring-max-endpoints-per-subset."""
@@ -39,16 +39,21 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Sync the mirrored EndpointSlices with the Endpoints; delete them if mirroring stops."""
+    """Sync the mirrored EndpointSlices with the Endpoints; delete them if mirroring stops.
+
+    Kubernetes: `syncEndpoints`.
+    """
     source = observed.endpoints
     desired: dict[Group, list[Endpoint]] = {}
     skipped = 0
     if source is not None and _is_mirrored(observed.service, source):
         desired, skipped = _desired_endpoints(source)
     existing: dict[Group, list[EndpointSlice]] = {}
-    for each in sorted(observed.slices, key=lambda each: each.metadata.name):
-        if each.metadata.deletion_timestamp is None:
-            existing.setdefault(group_of(each), []).append(each)
+    for endpoint_slice in sorted(
+        observed.slices, key=lambda endpoint_slice: endpoint_slice.metadata.name
+    ):
+        if endpoint_slice.metadata.deletion_timestamp is None:
+            existing.setdefault(group_of(endpoint_slice), []).append(endpoint_slice)
     changes: list[Action] = []
     for group, endpoints in desired.items():
         assert source is not None
@@ -67,8 +72,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _is_mirrored(service: Service | None, source: Endpoints) -> bool:
-    """Whether the Endpoints are user-managed, for a Service without a selector, and not
-    opted out.
+    """Whether the Endpoints belong to a Service without a selector, and have not opted out.
+
+    Kubernetes: `shouldMirror`.
     """
     meta = source.metadata
     if meta.deletion_timestamp is not None or meta.labels.get(well_known.SKIP_MIRROR) == "true":
@@ -80,12 +86,7 @@ def _desired_endpoints(source: Endpoints) -> tuple[dict[Group, list[Endpoint]], 
     """Return the endpoints of each group, and the number of addresses over the limit."""
     addresses: dict[Ports, dict[str, Endpoint]] = {}
     for subset in source.subsets:
-        ports = tuple(
-            sorted(
-                Port(port.name, port.protocol or "TCP", port.port, port.app_protocol or "")
-                for port in subset.ports
-            )
-        )
+        ports = tuple(sorted(ports_of_subset(subset)))
         by_ip = addresses.setdefault(ports, {})
         for is_ready, subset_addresses in (
             (True, subset.addresses),
@@ -114,7 +115,7 @@ def _endpoint(address: EndpointAddress, *, is_ready: bool) -> Endpoint:
 def _sync_slice(
     source: Endpoints, group: Group, endpoints: tuple[Endpoint, ...], mirror: EndpointSlice | None
 ) -> Iterator[Action]:
-    """Create or update the EndpointSlice of one group."""
+    """Create or update the EndpointSlice of one group. Kubernetes: `reconcileByPortMapping`."""
     meta = source.metadata
     labels = {**meta.labels, well_known.SERVICE_NAME: meta.name, MANAGED_BY: MANAGER}
     annotations = {key: text for key, text in meta.annotations.items() if key not in _NOT_COPIED}

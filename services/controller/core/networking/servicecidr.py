@@ -18,9 +18,7 @@ from ..actions import Action, Patch, RecheckAt
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
 
 DELETION_GRACE = timedelta(seconds=10)
-"""A grace period for API servers that have not seen the deletion and still allocate from
-the range.
-"""
+"""How long API servers that have not seen the deletion may still allocate from the range."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +34,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Add the finalizer and set Ready; remove the finalizer once a deleted range is unused."""
+    """Add the finalizer and set Ready; remove the finalizer once a deleted range is unused.
+
+    Kubernetes: `sync`.
+    """
     cidr = observed.cidr
     deleted = cidr.metadata.deletion_timestamp
     finalizers = cidr.metadata.finalizers
@@ -57,7 +58,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _is_in_use(observed: Observed) -> bool:
-    """Whether the range has an allocated address that no other ready range covers."""
+    """Whether the range has an allocated address that no other ready range covers.
+
+    Kubernetes: `canDeleteCIDR`.
+    """
     other_networks = [
         network
         for other in observed.others
@@ -73,7 +77,7 @@ def _is_in_use(observed: Observed) -> bool:
 
 
 def _networks(cidr: ServiceCIDR) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
-    return [ipaddress.ip_network(each) for each in cidr.spec.cidrs]
+    return [ipaddress.ip_network(text) for text in cidr.spec.cidrs]
 
 
 def _patch_ready(observed: Observed, *, is_ready: bool) -> Patch:

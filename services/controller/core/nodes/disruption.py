@@ -25,11 +25,8 @@ def is_disruption_target(pod: Pod) -> bool:
 def set_disruption_target(pod: Pod, reason: str, message: str, now: datetime) -> Iterator[Patch]:
     """Set the pod's DisruptionTarget condition, unless it is already set."""
     existing = pods.condition(pod, TYPE)
-    if existing is None or (existing.status, existing.reason, existing.message) != (
-        "True",
-        reason,
-        message,
-    ):
+    desired = ("True", reason, message)
+    if existing is None or (existing.status, existing.reason, existing.message) != desired:
         status: Json = {"conditions": conditions(pod, reason, message, now)}
         yield Patch(pod, {"status": status}, subresource="status")
 

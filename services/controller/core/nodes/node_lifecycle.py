@@ -69,7 +69,10 @@ Observation = Observed | Removed
 
 
 def reconcile(observed: Observation) -> Iterator[Action]:
-    """Update the node's conditions and taints from its heartbeats, and its beta labels."""
+    """Update the node's conditions and taints from its heartbeats, and its beta labels.
+
+    Kubernetes: `monitorNodeHealth`.
+    """
     node = observed.node
     name = observed.node.metadata.name
     if isinstance(observed, Removed):
@@ -81,22 +84,42 @@ def reconcile(observed: Observation) -> Iterator[Action]:
         yield RecordEvent(node, "Normal", "RegisteredNode", message)
     is_expired = is_heartbeat_expired(observed)
     if is_expired and _status(node, "Ready") != "Unknown":
-        trees = [tree_of(condition) for condition in _unknown_conditions(node, observed.now)]
-        yield Patch(node, {"status": {"conditions": trees}}, subresource="status")
-        if is_ready(node):
-            message = f"Node {name} status is now: NodeNotReady"
-            yield RecordEvent(node, "Normal", "NodeNotReady", message)
+        yield from _mark_unknown(node, observed.now)
         return  # the write triggers another reconcile with the updated node
     if is_expired:
-        yield from _mark_not_ready(observed)
+        yield from _mark_pods_not_ready(observed)
     else:
         yield RecheckAt(observed.heartbeat_at + timedelta(seconds=observed.grace_s))
+    yield from _sync_taints(observed)
+    yield from _sync_beta_labels(node)
+
+
+def _mark_unknown(node: Node, now: datetime) -> Iterator[Action]:
+    """Set a silent node's conditions to Unknown. Kubernetes: `tryUpdateNodeHealth`."""
+    trees = [tree_of(condition) for condition in _unknown_conditions(node, now)]
+    yield Patch(node, {"status": {"conditions": trees}}, subresource="status")
+    if is_ready(node):
+        message = f"Node {node.metadata.name} status is now: NodeNotReady"
+        yield RecordEvent(node, "Normal", "NodeNotReady", message)
+
+
+def _sync_taints(observed: Observed) -> Iterator[Action]:
+    """Make the node's taints follow its conditions; requeue for a withheld NoExecute taint.
+
+    Kubernetes: `doNoScheduleTaintingPass`, `doNoExecuteTaintingPass`, `processTaintBaseEviction`.
+    """
+    node = observed.node
     evicts_at = _evicts_at(observed)
     if evicts_at is not None and evicts_at > observed.now and not is_ready(node):
         yield RecheckAt(evicts_at)
-    taints = _taints(node, observed.now, evicts=evicts_at is not None and evicts_at <= observed.now)
+    may_evict = evicts_at is not None and evicts_at <= observed.now
+    taints = _taints(node, observed.now, evicts=may_evict)
     if taints != node.spec.taints:
         yield Patch(node, {"spec": {"taints": [tree_of(taint) for taint in taints] or None}})
+
+
+def _sync_beta_labels(node: Node) -> Iterator[Action]:
+    """Copy the OS and architecture labels to their old keys. Kubernetes: `reconcileNodeLabels`."""
     labels = node.metadata.labels
     beta = {copy: labels[key] for key, copy in _BETA_LABELS.items() if key in labels}
     if not beta.items() <= labels.items():
@@ -105,8 +128,10 @@ def reconcile(observed: Observation) -> Iterator[Action]:
 
 def reported_at(node: Node) -> datetime | None:
     """Return the time of the node's last status report, which is a heartbeat too."""
-    reports = (x for x in node.status.conditions if x.type == "Ready" and x.status != "Unknown")
-    return next((each.last_heartbeat_time for each in reports), None)
+    for condition in node.status.conditions:
+        if condition.type == "Ready" and condition.status != "Unknown":
+            return condition.last_heartbeat_time
+    return None
 
 
 def is_heartbeat_expired(observed: Observed) -> bool:
@@ -120,7 +145,10 @@ def needs_pods(node: Node) -> bool:
 
 
 def _evicts_at(observed: Observed) -> datetime | None:
-    """Return the earliest time for a NoExecute taint; None while no node is ready."""
+    """Return the earliest time for a NoExecute taint; None while no node is ready.
+
+    Kubernetes: `handleDisruption`.
+    """
     if observed.any_ready_since is None:
         return None
     if _evicting_taint(observed.node) is not None:
@@ -130,18 +158,25 @@ def _evicts_at(observed: Observed) -> datetime | None:
 
 def _evicting_taint(node: Node) -> Taint | None:
     keys = _READINESS_TAINTS.values()
-    return next((x for x in node.spec.taints if x.effect == "NoExecute" and x.key in keys), None)
+    return next(
+        (taint for taint in node.spec.taints if taint.effect == "NoExecute" and taint.key in keys),
+        None,
+    )
 
 
 def _unknown_conditions(node: Node, now: datetime) -> tuple[NodeCondition, ...]:
     """Return the node's conditions with those that its agent reports set to Unknown."""
     before = {condition.type: condition for condition in node.status.conditions}
-    unknown = {type_: _unknown(before.get(type_), type_, node, now) for type_ in _REPORTED}
+    unknown = {
+        type_: _unknown_condition(before.get(type_), type_, node, now) for type_ in _REPORTED
+    }
     updated = tuple(unknown.pop(condition.type, condition) for condition in node.status.conditions)
     return (*updated, *unknown.values())
 
 
-def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -> NodeCondition:
+def _unknown_condition(
+    old: NodeCondition | None, type_: str, node: Node, now: datetime
+) -> NodeCondition:
     timestamp = now.replace(microsecond=0)
     if old is None:
         return NodeCondition(
@@ -166,18 +201,25 @@ def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -
 def _taints(node: Node, now: datetime, *, evicts: bool) -> tuple[Taint, ...]:
     """Return the desired taints: those that the conditions require, plus all unmanaged ones."""
     existing = {(taint.key, taint.effect): taint for taint in node.spec.taints}
-    required = [each for each in _required_taints(node) if evicts or each[1] != "NoExecute"]
-    taints = [x for pair, x in existing.items() if pair in required or pair not in _MANAGED_TAINTS]
+    required = [
+        (key, effect) for key, effect in _required_taints(node) if evicts or effect != "NoExecute"
+    ]
+    taints = [
+        taint for pair, taint in existing.items() if pair in required or pair not in _MANAGED_TAINTS
+    ]
     for key, effect in required:
         if (key, effect) not in existing:
             # a change between not-ready and unreachable does not restart the tolerations
             replaced = _evicting_taint(node) if effect == "NoExecute" else None
-            since = (replaced and replaced.time_added) or now.replace(microsecond=0)
+            since = now.replace(microsecond=0)
+            if replaced is not None and replaced.time_added is not None:
+                since = replaced.time_added
             taints.append(Taint(key=key, effect=effect, time_added=since))
     return tuple(taints)
 
 
 def _required_taints(node: Node) -> Iterator[tuple[str, str]]:
+    """Yield the key and effect of each taint that the node's state calls for."""
     if readiness := _READINESS_TAINTS.get(_status(node, "Ready")):
         yield (readiness, "NoSchedule")
         yield (readiness, "NoExecute")
@@ -191,10 +233,12 @@ def _required_taints(node: Node) -> Iterator[tuple[str, str]]:
         yield (well_known.UNSCHEDULABLE, "NoSchedule")
 
 
-def _mark_not_ready(observed: Observed) -> Iterator[Action]:
+def _mark_pods_not_ready(observed: Observed) -> Iterator[Action]:
     """Mark the pods on an unreachable node as not ready.
 
     Differs: also if the node reported `Ready=False` before. Kubernetes keeps those in Services.
+
+    Kubernetes: `MarkPodsNotReady`, `processPod`.
     """
     for pod in observed.pods:
         ready = pods.condition(pod, "Ready")
@@ -212,6 +256,7 @@ def _mark_not_ready(observed: Observed) -> Iterator[Action]:
 
 
 def _status(node: Node, type_: str) -> str:
+    """Return the status of one of the node's conditions; "" if it has none of this type."""
     condition = next(
         (condition for condition in node.status.conditions if condition.type == type_), None
     )

@@ -53,15 +53,25 @@ Observation: TypeAlias = Observed | TerminatedPods
 
 
 def reconcile(observed: Observation) -> Iterator[Action]:
-    """Delete an orphaned or stuck pod, or the oldest terminated pods above the threshold."""
+    """Delete an orphaned or stuck pod, or the oldest terminated pods above the threshold.
+
+    Kubernetes: `gc`.
+    """
     if isinstance(observed, TerminatedPods):
         yield from _delete_surplus(observed)
     elif observed.node_missing_since is not None:
         yield from _delete_orphan(observed, observed.node_missing_since)
-    elif observed.pod.metadata.deletion_timestamp is not None and (
-        not observed.pod.spec.node_name
-        or (observed.node is not None and is_out_of_service(observed.node))
-    ):
+    elif observed.pod.metadata.deletion_timestamp is not None:
+        yield from _delete_if_stuck(observed)
+
+
+def _delete_if_stuck(observed: Observed) -> Iterator[Action]:
+    """Force-delete a terminating pod whose deletion no node agent will complete.
+
+    Kubernetes: `gcTerminating`, `gcUnscheduledTerminating`.
+    """
+    is_unscheduled = not observed.pod.spec.node_name
+    if is_unscheduled or (observed.node is not None and is_out_of_service(observed.node)):
         yield from _force_delete(observed.pod, {})
 
 
@@ -71,6 +81,10 @@ def is_out_of_service(node: Node) -> bool:
 
 
 def _delete_orphan(observed: Observed, since: datetime) -> Iterator[Action]:
+    """Force-delete a pod once its node has been missing for the quarantine.
+
+    Kubernetes: `gcOrphaned`.
+    """
     if observed.now < since + QUARANTINE:
         yield RecheckAt(since + QUARANTINE)
         return
@@ -80,7 +94,10 @@ def _delete_orphan(observed: Observed, since: datetime) -> Iterator[Action]:
 
 
 def _force_delete(pod: Pod, status: Json) -> Iterator[Action]:
-    """Set the pod's phase to Failed, for controllers with finalizers on it, and force-delete it."""
+    """Set the pod's phase to Failed, for controllers with finalizers on it, and force-delete it.
+
+    Kubernetes: `markFailedAndDeletePodWithCondition`.
+    """
     if not pods.is_terminal(pod):
         failed = PodStatus(phase="Failed", observed_generation=pod.metadata.generation)
         yield Patch(pod, {"status": {**tree_of(failed), **status}}, subresource="status")
@@ -88,6 +105,7 @@ def _force_delete(pod: Pod, status: Json) -> Iterator[Action]:
 
 
 def _delete_surplus(observed: TerminatedPods) -> Iterator[Action]:
+    """Delete the terminated pods above the threshold. Kubernetes: `gcTerminated`."""
     surplus = len(observed.pods) - observed.threshold
     if surplus > 0:
         oldest = sorted(observed.pods, key=_rank)[: min(surplus, BURST)]

@@ -41,13 +41,14 @@ class Observed:
     controlled_toleration_s: int | None = None
     """The default toleration for pods with a controller; None means `default_toleration_s`."""
     not_before: datetime = _MIN_TIME
-    """No pod is evicted for node readiness before this time, because the node cache may be
-    stale.
-    """
+    """No pod is evicted for node readiness before this time: the node cache may be stale."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Delete the pods whose tolerations have expired; requeue for the next expiry."""
+    """Delete the pods whose tolerations have expired; requeue for the next expiry.
+
+    Kubernetes: `handleNodeUpdate`, `processPodOnNode`, `addConditionAndDeletePod`.
+    """
     evict_at = deadlines(observed)
     patches: list[Patch] = []
     deletes: list[Delete] = []
@@ -89,14 +90,17 @@ def deadlines(observed: Observed) -> dict[str, datetime]:
 
 
 def no_execute_taints(node: Node) -> list[Taint]:
-    """Return the node's NoExecute taints, except stale readiness taints on a ready node."""
+    """Return the node's NoExecute taints, except stale readiness taints on a ready node.
+
+    Kubernetes: `getNoExecuteTaints`.
+    """
     outdated = (
         (well_known.NOT_READY, well_known.UNREACHABLE)
         if node.spec.taints and is_ready(node)
         else ()
     )
     taints = node.spec.taints
-    return [each for each in taints if each.effect == "NoExecute" and each.key not in outdated]
+    return [taint for taint in taints if taint.effect == "NoExecute" and taint.key not in outdated]
 
 
 def taint_key(taint: Taint) -> TaintKey:
@@ -104,8 +108,13 @@ def taint_key(taint: Taint) -> TaintKey:
 
 
 def _tolerated_until(pod: Pod, taint: Taint, observed: Observed) -> datetime | None:
-    """Return until when the pod tolerates a taint; the first matching toleration wins."""
-    toleration = next((each for each in pod.spec.tolerations if covers(each, taint)), None)
+    """Return until when the first matching toleration lets the pod stay; None means forever.
+
+    Kubernetes: `getMinTolerationTime`.
+    """
+    toleration = next(
+        (candidate for candidate in pod.spec.tolerations if covers(candidate, taint)), None
+    )
     is_readiness_taint = taint.key in (well_known.NOT_READY, well_known.UNREACHABLE)
     if toleration is not None:
         seconds = toleration.toleration_seconds
@@ -123,7 +132,7 @@ def _tolerated_until(pod: Pod, taint: Taint, observed: Observed) -> datetime | N
 
 
 def _default_toleration_s(pod: Pod, observed: Observed) -> int:
-    is_controlled = any(each.controller for each in pod.metadata.owner_references)
+    is_controlled = any(ref.controller for ref in pod.metadata.owner_references)
     if is_controlled and observed.controlled_toleration_s is not None:
         return observed.controlled_toleration_s
     return observed.default_toleration_s

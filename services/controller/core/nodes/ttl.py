@@ -41,7 +41,7 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Update the node's TTL annotation."""
+    """Update the node's TTL annotation. Kubernetes: `updateNodeIfNeeded`."""
     if not has_ttl(observed.node, observed.ttl_s):
         tree = {"metadata": {"annotations": {ANNOTATION: str(observed.ttl_s)}}}
         yield Patch(observed.node, tree, is_versioned=False)
@@ -53,7 +53,7 @@ def has_ttl(node: Node, ttl_s: int) -> bool:
 
 
 def next_step(step: int, nodes: int) -> int:
-    """Return the step for a cluster of `nodes` nodes, starting from the current `step`."""
+    """Return the index in `_STEPS` for a cluster of `nodes` nodes, given the current index."""
     while nodes > _STEPS[step].nodes_max:
         step += 1
     while nodes < _STEPS[step].nodes_min:

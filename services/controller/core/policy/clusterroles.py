@@ -22,7 +22,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Set the role's rules to the deduplicated rules of the ClusterRoles that it selects."""
+    """Set the role's rules to the deduplicated rules of the ClusterRoles that it selects.
+
+    Kubernetes: `syncClusterRole`.
+    """
     if observed.role.aggregation_rule is None:
         return
     others = sorted(observed.others, key=lambda role: role.metadata.name)

@@ -27,7 +27,7 @@ STALE_AFTER = timedelta(minutes=2)
 """How long a pod that is not deleted keeps its DisruptionTarget condition."""
 
 RETRY_AFTER = timedelta(seconds=30)
-"""No event tells when a failed scale lookup would succeed."""
+"""The retry delay after a failed scale lookup; no event tells when it would succeed."""
 
 ALLOWED = "DisruptionAllowed"
 TARGET = "DisruptionTarget"
@@ -66,7 +66,10 @@ class _ScaleError(Exception):
 
 
 def reconcile(observed: Observation) -> Iterator[Action]:
-    """Update a PDB's status, or reset a pod's stale DisruptionTarget condition."""
+    """Update a PDB's status, or reset a pod's stale DisruptionTarget condition.
+
+    Kubernetes: `trySync`.
+    """
     if isinstance(observed, DisruptedPod):
         yield from _reset_stale_condition(observed)
         return
@@ -75,12 +78,8 @@ def reconcile(observed: Observation) -> Iterator[Action]:
     except _ScaleError as error:
         yield from _fail(observed, str(error))
         return
-    disrupted, overdue = _disrupted(observed)
-    healthy = sum(
-        pods.is_ready(pod)
-        for pod in observed.pods
-        if pod.metadata.deletion_timestamp is None and pod.metadata.name not in disrupted
-    )
+    disrupted, overdue = _disrupted_pods(observed)
+    healthy = _count_healthy(observed, disrupted)
     allowed = max(healthy - desired, 0) if expected else 0
     old = observed.pdb.status
     generation = observed.pdb.metadata.generation
@@ -119,7 +118,10 @@ def stale_at(pod: Pod) -> datetime | None:
 
 
 def _expected_counts(observed: Observed) -> tuple[int, int]:
-    """Return the expected pod count and the desired healthy count."""
+    """Return the expected pod count and the desired healthy count.
+
+    Kubernetes: `getExpectedPodCount`, `getExpectedScale`.
+    """
     spec = observed.pdb.spec
     if not needs_scales(observed.pdb):
         return len(observed.pods), int(spec.min_available or 0)
@@ -134,8 +136,20 @@ def _expected_counts(observed: Observed) -> tuple[int, int]:
     return expected, intstr.scaled(spec.min_available or 0, expected, round_up=True)
 
 
-def _disrupted(observed: Observed) -> tuple[dict[str, datetime], list[Pod]]:
-    """Return the evicted pods whose deletion is pending, and those whose deletion is overdue."""
+def _count_healthy(observed: Observed, disrupted: Mapping[str, datetime]) -> int:
+    """Count the ready pods that are neither deleted nor evicted. Kubernetes: `countHealthyPods`."""
+    return sum(
+        pods.is_ready(pod)
+        for pod in observed.pods
+        if pod.metadata.deletion_timestamp is None and pod.metadata.name not in disrupted
+    )
+
+
+def _disrupted_pods(observed: Observed) -> tuple[dict[str, datetime], list[Pod]]:
+    """Return the evicted pods whose deletion is pending, and those whose deletion is overdue.
+
+    Kubernetes: `buildDisruptedPodMap`.
+    """
     disrupted: dict[str, datetime] = {}
     overdue: list[Pod] = []
     for pod in observed.pods:
@@ -172,7 +186,10 @@ def _conditions(
 
 
 def _fail(observed: Observed, failure: str) -> Iterator[Action]:
-    """Allow no disruptions after a sync failure; the other counts keep their last values."""
+    """Allow no disruptions after a sync failure; the other counts keep their last values.
+
+    Kubernetes: `failSafe`.
+    """
     old = observed.pdb.status
     updated = _conditions(observed, 0, old.observed_generation, failure)
     if old.disruptions_allowed or updated != old.conditions:
@@ -203,7 +220,10 @@ def _warning_events(observed: Observed, overdue: list[Pod]) -> Iterator[Action]:
 
 
 def _status_patch(pdb: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -> Patch:
-    """Patch the whole status, with a resourceVersion precondition: evictions write it too."""
+    """Patch the whole status, with a resourceVersion precondition: evictions write it too.
+
+    Kubernetes: `updatePdbStatus`.
+    """
     timestamps_by_pod = {
         name: timestamps.format(since) for name, since in status.disrupted_pods.items()
     }
@@ -225,7 +245,7 @@ def _tree(condition: Condition) -> Json:
 
 
 def _reset_stale_condition(observed: DisruptedPod) -> Iterator[Action]:
-    """Set a stale DisruptionTarget condition to False."""
+    """Set a stale DisruptionTarget condition to False. Kubernetes: `syncStalePodDisruption`."""
     when = stale_at(observed.pod)
     if when is None:
         return

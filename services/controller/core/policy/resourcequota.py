@@ -31,7 +31,7 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Write status.hard and status.used."""
+    """Write status.hard and status.used. Kubernetes: `syncResourceQuota`."""
     hard = observed.resource_quota.spec.hard
     status = observed.resource_quota.status
     used: dict[str, str] = {}
@@ -42,6 +42,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
                 amounts = (usage.get(name, "0") for usage in all_usages)
                 used[name] = quota.total((used.get(name, "0"), *amounts))
     if hard != status.hard or not quantity.are_equal(used, status.used):
+        # In a merge patch, None removes the names that the quota no longer has.
         change = {
             "hard": {**dict.fromkeys(status.hard), **hard},
             "used": {**dict.fromkeys(status.used), **used},
@@ -51,7 +52,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield RecheckAt(observed.recheck_at)
 
 
-def tracked(resource_quota: ResourceQuota) -> dict[quota.GroupResource, None]:
+def tracked_resources(resource_quota: ResourceQuota) -> dict[quota.GroupResource, None]:
     """Return the resources whose objects a quota counts, as an ordered set."""
     consumers = (
         resource for name in resource_quota.spec.hard for resource in quota.consumers(name)
@@ -110,7 +111,7 @@ def _resource_status(pod: Pod) -> object:
     """Return the resource-related status fields of a pod's containers."""
     running = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     container_resources = [
-        (each.name, each.resources, each.allocated_resources) for each in running
+        (status.name, status.resources, status.allocated_resources) for status in running
     ]
     pending = pods.condition(pod, "PodResizePending")
     return container_resources, pending.reason if pending else ""

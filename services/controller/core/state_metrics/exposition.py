@@ -38,6 +38,7 @@ class Table(Generic[T]):
 
     kind: type[T]
     name_label: str
+    """The label that holds the object's name, such as `pod`."""
     families: tuple[Family[T], ...]
     has_uid_label: bool = False
 
@@ -62,6 +63,7 @@ def render(table: Table[T], objects: Sequence[T]) -> Iterator[bytes]:
 
 
 def _identity(table: Table[Any], obj: Object) -> str:
+    """Format the labels that identify an object: namespace, name and perhaps uid."""
     meta = obj.metadata
     text = f'{table.name_label}="{escape_label(meta.name)}"'
     if meta.namespace:

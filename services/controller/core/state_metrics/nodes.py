@@ -13,7 +13,7 @@ _ROLE_PREFIX: Final = "node-role.kubernetes.io/"
 
 def _info(node: Node) -> Samples:
     system = node.status.node_info
-    addresses = {each.type: each.address for each in node.status.addresses}
+    addresses = {address.type: address.address for address in node.status.addresses}
     values = (
         system.kernel_version,
         system.os_image,

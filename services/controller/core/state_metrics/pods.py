@@ -43,7 +43,9 @@ def _reasons(pod: Pod) -> Samples:
     status = pod.status
     candidates = [condition.reason for condition in status.conditions]
     candidates += [
-        c.state.terminated.reason for c in status.container_statuses if c.state.terminated
+        container.state.terminated.reason
+        for container in status.container_statuses
+        if container.state.terminated
     ]
     reasons = [reason for reason in candidates if reason in _REASONS]
     if status.reason:
@@ -129,7 +131,10 @@ PODS: Final = Table[Pod](
             "kube_pod_container_status_restarts_total",
             "Restarts of the container.",
             ("container",),
-            lambda pod: {(c.name,): c.restart_count for c in pod.status.container_statuses},
+            lambda pod: {
+                (container.name,): container.restart_count
+                for container in pod.status.container_statuses
+            },
         ),
     ),
     has_uid_label=True,

@@ -1,4 +1,7 @@
-"""The encodings that several kinds share: numbers, phases, conditions, owners and resources."""
+"""Builds the state metrics' series for numbers, phases, conditions, owners and resources.
+
+`Samples` maps a tuple of label values to a number, and holds one object's series of one metric.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -39,12 +42,17 @@ class Condition(Protocol):
 
 def number(name: str, help: str, read: Callable[[T], int | None]) -> Family[T]:
     """Return a family with one series per object, or none if the field is unset."""
-    return Family(name, help, (), lambda obj: {} if (value := read(obj)) is None else {(): value})
+
+    def samples_of(obj: T) -> Samples:
+        value = read(obj)
+        return {} if value is None else {(): value}
+
+    return Family(name, help, labels=(), samples=samples_of)
 
 
 def phase(current: str, phases: Iterable[str]) -> Samples:
     """Return 1 for the current phase and 0 for the others; nothing if there is no phase yet."""
-    return {(each,): int(each == current) for each in phases} if current else {}
+    return {(name,): int(name == current) for name in phases} if current else {}
 
 
 def statuses(condition: Condition, *labels: str) -> Samples:
@@ -54,9 +62,9 @@ def statuses(condition: Condition, *labels: str) -> Samples:
 
 def condition(conditions: Iterable[Condition], type_: str) -> Samples:
     """Return the statuses of one condition; nothing if the object does not have it."""
-    for each in conditions:
-        if each.type == type_:
-            return statuses(each)
+    for candidate in conditions:
+        if candidate.type == type_:
+            return statuses(candidate)
     return {}
 
 

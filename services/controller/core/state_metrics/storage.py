@@ -12,7 +12,10 @@ _EXCLUDED: Final = "excluded_from_alerts"
 
 
 def _labels(claim: PersistentVolumeClaim) -> Samples:
-    """Differs: there is no allowlist to configure. This is the label that the alerts read."""
+    """Return the PVC's label excluded-from-alerts, which kubernetes-mixin's alerts read.
+
+    Differs: kube-state-metrics has a configurable allowlist of labels.
+    """
     labels = claim.metadata.labels
     return {(value,): 1 for key, value in labels.items() if sanitize(key) == _EXCLUDED}
 

@@ -29,9 +29,9 @@ _DEPLOYMENT_REASONS: Final = frozenset(
 
 def _deployment_conditions(deployment: Deployment) -> Samples:
     samples: dict[tuple[str, ...], float] = {}
-    for each in deployment.status.conditions:
-        reason = each.reason if each.reason in _DEPLOYMENT_REASONS else "unknown"
-        samples.update(statuses(each, reason, each.type))
+    for entry in deployment.status.conditions:
+        reason = entry.reason if entry.reason in _DEPLOYMENT_REASONS else "unknown"
+        samples.update(statuses(entry, reason, entry.type))
     return samples
 
 

@@ -36,20 +36,40 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Attach the PV to the nodes that use it, and detach it once the others have unmounted it."""
+    """Attach the PV to the nodes that use it, and detach it once the others have unmounted it.
+
+    Kubernetes: `reconciler.reconcile`.
+    """
     source = observed.volume.spec.csi
-    users = _users(observed)
     assert source is not None
-    existing = {
-        each.metadata.name: each
-        for each in observed.attachments
-        if each.metadata.name == name_of(source.volume_handle, source.driver, each.spec.node_name)
+    users = _users(observed)
+    existing = {}  # only those with the name that this controller would give them
+    for attachment in observed.attachments:
+        name = attachment.metadata.name
+        if name == name_of(source.volume_handle, source.driver, attachment.spec.node_name):
+            existing[name] = attachment
+    volume_id = f"kubernetes.io/csi/{source.driver}^{source.volume_handle}"
+    mounting = {
+        node.metadata.name: node
+        for node in observed.nodes
+        if volume_id in node.status.volumes_in_use
     }
-    mount = f"kubernetes.io/csi/{source.driver}^{source.volume_handle}"
-    mounting = {x.metadata.name: x for x in observed.nodes if mount in x.status.volumes_in_use}
-    for each in existing.values():
-        if each.spec.node_name not in users and each.metadata.deletion_timestamp is None:
-            yield from _detach(each, mounting.get(each.spec.node_name), observed.now)
+    for attachment in existing.values():
+        node_name = attachment.spec.node_name
+        if node_name not in users and attachment.metadata.deletion_timestamp is None:
+            yield from _detach(attachment, mounting.get(node_name), observed.now)
+    yield from _attach(observed, users, existing)
+
+
+def _attach(
+    observed: Observed, users: dict[str, Pod], existing: dict[str, VolumeAttachment]
+) -> Iterator[Action]:
+    """Create the missing VolumeAttachments, as far as the PV's access modes allow.
+
+    Kubernetes: `attachDesiredVolumes`, `reportMultiAttachError`.
+    """
+    source = observed.volume.spec.csi
+    assert source is not None
     name = observed.volume.metadata.name
     is_attached = bool(existing)
     for node, pod in sorted(users.items()):
@@ -73,24 +93,35 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _users(observed: Observed) -> dict[str, Pod]:
-    """Return a pod for each node that needs the PV; a released PV's PVC name may be reused."""
+    """Return the nodes that need the PV attached, each with one of its pods.
+
+    Only a Bound PV has users: the name in a released PV's claimRef may belong to a new PVC.
+    """
     is_needed = observed.driver is None or observed.driver.spec.attach_required is not False
     if not is_needed or observed.volume.status.phase != "Bound":
         return {}
-    return {x.spec.node_name: x for x in observed.pods if x.spec.node_name and not is_terminal(x)}
+    return {
+        pod.spec.node_name: pod
+        for pod in observed.pods
+        if pod.spec.node_name and not is_terminal(pod)
+    }
 
 
 def _detach(attachment: VolumeAttachment, mounting: Node | None, now: datetime) -> Iterator[Action]:
-    """Wait for a node that still mounts the volume, unless it is shut down or long lost."""
+    """Delete a VolumeAttachment, once its node has unmounted the volume or is given up.
+
+    `mounting` is the node if it still has the volume mounted.
+    """
     if mounting is None or is_out_of_service(mounting):
         yield Delete(attachment)
         return
-    for each in mounting.status.conditions:
-        if each.type == "Ready" and each.status != "True":
-            forced_at = (each.last_transition_time or now) + UNMOUNT_MAX
+    for condition in mounting.status.conditions:
+        if condition.type == "Ready" and condition.status != "True":
+            forced_at = (condition.last_transition_time or now) + UNMOUNT_MAX
             yield RecheckAt(forced_at) if now < forced_at else Delete(attachment)
 
 
 def name_of(handle: str, driver: str, node: str) -> str:
     """Return the deterministic VolumeAttachment name that attachers and node agents expect."""
-    return f"csi-{hashlib.sha256(f'{handle}{driver}{node}'.encode()).hexdigest()}"
+    digest = hashlib.sha256(f"{handle}{driver}{node}".encode()).hexdigest()
+    return f"csi-{digest}"

@@ -24,32 +24,50 @@ def bind(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Act
     """Write the missing parts of a PV-PVC binding; nothing if it is complete.
 
     A PV is not bound while its node is copying data into it.
+
+    Kubernetes: `bind`.
     """
     if local_volumes.COPY_FROM in volume.metadata.annotations:
         if error := volume.metadata.annotations.get(local_volumes.COPY_ERROR):
             yield RecordEvent(claim, "Warning", "ProvisioningFailed", error)
         return
+    yield from _bind_volume_to_claim(volume, claim)
+    yield from set_phase(volume, "Bound")
+    yield from _bind_claim_to_volume(volume, claim)
+    yield from _write_claim_status(volume, claim)
+
+
+def _bind_volume_to_claim(
+    volume: PersistentVolume, claim: PersistentVolumeClaim
+) -> Iterator[Action]:
+    """Set the PV's claimRef. Kubernetes: `bindVolumeToClaim`."""
     ref = volume.spec.claim_ref
-    meta = claim.metadata
-    if ref is None or ref.uid != meta.uid:
+    if ref is None or ref.uid != claim.metadata.uid:
         change: Json = {"spec": {"claimRef": reference(claim)}}
         if not volumes.is_for(volume, claim):
             change["metadata"] = {"annotations": {volumes.BOUND_BY_CONTROLLER: "yes"}}
         yield Patch(volume, change)
-    yield from set_phase(volume, "Bound")
+
+
+def _bind_claim_to_volume(
+    volume: PersistentVolume, claim: PersistentVolumeClaim
+) -> Iterator[Action]:
+    """Set the PVC's volumeName and annotations. Kubernetes: `bindClaimToVolume`."""
     annotations = {}
     if claim.spec.volume_name != volume.metadata.name:
         annotations[volumes.BOUND_BY_CONTROLLER] = "yes"
-    if volumes.BIND_COMPLETED not in meta.annotations:
+    if volumes.BIND_COMPLETED not in claim.metadata.annotations:
         annotations[volumes.BIND_COMPLETED] = "yes"
     if annotations:
         change = {"metadata": {"annotations": annotations}}
         yield Patch(claim, {**change, "spec": {"volumeName": volume.metadata.name}})
-    yield from _write_claim_status(volume, claim)
 
 
 def unbind(volume: PersistentVolume) -> Iterator[Action]:
-    """Undo an incomplete binding; a user's pre-binding to a PVC name is kept."""
+    """Undo an incomplete binding; a user's pre-binding to a PVC name is kept.
+
+    Kubernetes: `unbindVolume`.
+    """
     if volumes.BOUND_BY_CONTROLLER in volume.metadata.annotations:
         annotations = {volumes.BOUND_BY_CONTROLLER: None}
         yield Patch(volume, {"metadata": {"annotations": annotations}, "spec": {"claimRef": None}})
@@ -74,14 +92,17 @@ def reference(claim: PersistentVolumeClaim) -> Json:
 def set_phase(
     volume: PersistentVolume, phase: str, message: str = "", *, is_versioned: bool = False
 ) -> Iterator[Patch]:
-    """Set the PV's phase, unless it is already set."""
+    """Set the PV's phase, unless it is already set. Kubernetes: `updateVolumePhase`."""
     if volume.status.phase != phase:
         status = {"phase": phase, "message": message or None}
         yield Patch(volume, {"status": status}, subresource="status", is_versioned=is_versioned)
 
 
 def _write_claim_status(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
-    """Update the PVC's status. Capacity is set only on binding; resizes are the expander's job."""
+    """Update the PVC's status. Capacity is set only on binding; resizes are the expander's job.
+
+    Kubernetes: `updateClaimStatus`.
+    """
     spec = volume.spec
     change: Json = {}
     if claim.status.phase != "Bound":

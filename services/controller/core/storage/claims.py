@@ -37,7 +37,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Find or provision a PV for the PVC, or complete a partial binding."""
+    """Find or provision a PV for the PVC, or complete a partial binding.
+
+    Kubernetes: `syncClaim`.
+    """
     if volumes.BIND_COMPLETED in observed.claim.metadata.annotations:
         yield from _sync_bound(observed)
     elif observed.claim.metadata.deletion_timestamp is not None:
@@ -49,7 +52,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _sync_bound(observed: Observed) -> Iterator[Action]:
-    """Sync a bound PVC; mark it Lost if its PV is missing or bound to another PVC."""
+    """Sync a bound PVC; mark it Lost if its PV is missing or bound to another PVC.
+
+    Kubernetes: `syncBoundClaim`.
+    """
     pvc = observed.claim
     volume = observed.volume
     if not pvc.spec.volume_name:
@@ -66,7 +72,10 @@ def _sync_bound(observed: Observed) -> Iterator[Action]:
 
 
 def _bind_named(observed: Observed) -> Iterator[Action]:
-    """Bind the PV in spec.volumeName, if it is available and compatible."""
+    """Bind the PV in spec.volumeName, if it is available and compatible.
+
+    Kubernetes: `syncUnboundClaim`, `checkVolumeSatisfyClaim`.
+    """
     pvc = observed.claim
     volume = observed.volume
     if volume is None:
@@ -89,11 +98,15 @@ def _bind_named(observed: Observed) -> Iterator[Action]:
 
 
 def _sync_unbound(observed: Observed) -> Iterator[Action]:
+    """Bind the best matching PV; without one, set the default class, wait or provision.
+
+    Kubernetes: `syncUnboundClaim`, `findBestMatchForClaim`, `assignDefaultStorageClass`.
+    """
     pvc = observed.claim
     is_delayed = volumes.waits_for_consumer(pvc, observed.storage_class)
     is_copy = volumes.is_local_copy(pvc, observed.storage_class)
     # unlike the scheduler, the binder also checks the access modes of a pre-bound PV
-    candidates = (each for each in observed.candidates if volumes.has_access_modes(each, pvc))
+    candidates = (volume for volume in observed.candidates if volumes.has_access_modes(volume, pvc))
     pv = volumes.best_match(pvc, candidates, only_reserved=is_delayed or is_copy)
     if pv is not None:
         yield from bind(pv, pvc)
@@ -124,6 +137,10 @@ def _mark_lost(pvc: PersistentVolumeClaim, reason: str, message: str) -> Iterato
 
 
 def _wait_for_consumer(observed: Observed) -> RecordEvent:
+    """Return the Event that says why a WaitForFirstConsumer PVC is pending.
+
+    Kubernetes: `emitEventForUnboundDelayBindingClaim`.
+    """
     reason = "WaitForFirstConsumer"
     text = "waiting for first consumer to be created before binding"
     if observed.waiting:

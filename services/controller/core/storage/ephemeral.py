@@ -24,7 +24,7 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Create the missing PVCs."""
+    """Create the missing PVCs. Kubernetes: `syncHandler`, `handleVolume`."""
     pod = observed.pod
     if pod.metadata.deletion_timestamp is not None:
         return

@@ -29,7 +29,10 @@ def needs_expansion(pvc: PersistentVolumeClaim) -> bool:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Set the new capacity on the PV and PVC; a local directory is limited only by its disk."""
+    """Set the new capacity on the PV and PVC; a local directory is limited only by its disk.
+
+    Kubernetes: `expandController.syncHandler`, `expand`.
+    """
     pvc = observed.claim
     volume = observed.volume
     if not needs_expansion(pvc) or not volumes.is_for(volume, pvc):

@@ -1,5 +1,9 @@
 """StorageVersionMigrations: runs those of one resource in turn, and reports on them and on its CRD.
 
+A migration rewrites all stored objects of a resource. It gets the Running condition, then a
+resourceVersion. `loops/storage/rewriting.py` rewrites the objects up to that version, and the
+migration ends as Succeeded or Failed.
+
 Source: Kubernetes pkg/controller/storageversionmigrator. Differs: a failed migration never changes
 the CRD's status.storedVersions.
 """
@@ -25,7 +29,7 @@ _MIGRATING = "StorageMigrating"
 
 
 @dataclass(frozen=True, slots=True)
-class Rewritten:
+class RewriteProgress:
     """How far the objects of a migration have been rewritten."""
 
     total: int | None = None
@@ -45,45 +49,59 @@ class Observed:
     resource: Resource | None
     """The resource in discovery."""
     version: str
-    """For a migration without one: the resource's latest version; empty if it lacks a verb."""
-    rewritten: Rewritten
+    """The resource's latest resourceVersion, fetched only if the migration has none yet.
+
+    It is also empty if the resource does not support all of VERBS.
+    """
+    rewritten: RewriteProgress
     now: datetime
 
 
 def pick(migrations: Sequence[StorageVersionMigration]) -> StorageVersionMigration | None:
     """Return the migration of a resource that is running, or else the oldest that waits."""
-    return min(
-        (each for each in migrations if _is(each, "Running") or not _has_ended(each)),
-        key=lambda x: (not _is(x, "Running"), str(x.metadata.creation_timestamp), x.metadata.name),
-        default=None,
+    unfinished = (
+        migration
+        for migration in migrations
+        if _has_condition(migration, "Running") or not _has_ended(migration)
     )
+    return min(unfinished, key=_running_then_oldest, default=None)
+
+
+def _running_then_oldest(migration: StorageVersionMigration) -> tuple[bool, str, str]:
+    meta = migration.metadata
+    return not _has_condition(migration, "Running"), str(meta.creation_timestamp), meta.name
 
 
 def is_rewriting(migration: StorageVersionMigration) -> bool:
     """Whether the migration's objects are to be rewritten now."""
-    is_running = _is(migration, "Running") and not _has_ended(migration)
+    is_running = _has_condition(migration, "Running") and not _has_ended(migration)
     return is_running and bool(migration.status.resource_version)
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Take the migration's next step."""
+    """Take the migration's next step. Kubernetes: `SVMController.sync`."""
     migration = observed.migration
     rewritten = observed.rewritten
     if _has_ended(migration):  # by another writer of the status
         yield from _finish(observed, None)
-    elif not _is(migration, "Running"):
+    elif not _has_condition(migration, "Running"):
         yield from _report(observed, _RUNNING)
     elif not migration.status.resource_version:
         yield from _begin(observed)
     elif rewritten.is_over:
-        error = rewritten.error and f"migration encountered unhandled error: {rewritten.error}"
+        error = ""
+        if rewritten.error:
+            error = f"migration encountered unhandled error: {rewritten.error}"
         yield from _finish(observed, error)
-    elif rewritten != Rewritten():
-        yield from _report(observed, _progress(rewritten))
+    elif rewritten != RewriteProgress():
+        yield from _report(observed, _progress_message(rewritten))
 
 
 def _begin(observed: Observed) -> Iterator[Action]:
-    """Record the CRD's generation, and the resourceVersion up to which objects are rewritten."""
+    """Record the CRD's generation, and the resourceVersion up to which objects are rewritten.
+
+    Kubernetes: `ResourceVersionController.sync`.
+    """
     migration = observed.migration
     resource = observed.resource
     if resource is None:
@@ -103,7 +121,7 @@ def _begin(observed: Observed) -> Iterator[Action]:
         yield _patch(migration, {"resourceVersion": observed.version})
 
 
-def _progress(rewritten: Rewritten) -> str:
+def _progress_message(rewritten: RewriteProgress) -> str:
     text = _RUNNING
     total = rewritten.total
     if total is not None and total > rewritten.done:
@@ -114,6 +132,7 @@ def _progress(rewritten: Rewritten) -> str:
 
 
 def _report(observed: Observed, message: str) -> Iterator[Action]:
+    """Set the Running condition with this message. Kubernetes: `markAsActive`."""
     old = [*map(tree_of, observed.migration.status.conditions)]
     new = conditions.put(
         old, "Running", "True", now=observed.now, reason="MigrationRunning", message=message
@@ -123,14 +142,15 @@ def _report(observed: Observed, message: str) -> Iterator[Action]:
 
 
 def _finish(observed: Observed, error: str | None) -> Iterator[Action]:
-    """End with an error, with success ("") or with the result in the status (None).
+    """End the migration: as Failed with `error`, or as Succeeded if that is empty.
 
-    The CRD comes first, so that whoever waits for the migration finds it updated.
+    None keeps the result that the status already has. The CRD is written first, so that a client
+    that waits for the migration finds it updated.
     """
     migration = observed.migration
     now = observed.now
     if observed.crd is not None:
-        has_succeeded = _is(migration, "Succeeded") if error is None else not error
+        has_succeeded = _has_condition(migration, "Succeeded") if error is None else not error
         yield from _finish_crd(observed.crd, has_succeeded, now)
     new = conditions.put(
         map(tree_of, migration.status.conditions),
@@ -152,18 +172,28 @@ def _finish(observed: Observed, error: str | None) -> Iterator[Action]:
 def _finish_crd(
     crd: CustomResourceDefinition, has_succeeded: bool, now: datetime
 ) -> Iterator[Action]:
-    """Drop the old stored versions, unless the storage version may have changed meanwhile."""
-    began = next((each for each in crd.status.conditions if each.type == _MIGRATING), None)
-    if began is None or began.status != "True":
+    """Drop the old stored versions, unless the storage version may have changed meanwhile.
+
+    Kubernetes: `finishCRDMigration`.
+    """
+    migrating = next(
+        (condition for condition in crd.status.conditions if condition.type == _MIGRATING), None
+    )
+    if migrating is None or migrating.status != "True":
         return
-    text = "The migration has succeeded {} the stored versions have {}"
     if not has_succeeded:
         yield _patch_crd(crd, "MigrationFailed", "The migration has failed", now, {})
-    elif began.observed_generation == crd.metadata.generation:
-        stored = {"storedVersions": [each.name for each in crd.spec.versions if each.storage]}
-        yield _patch_crd(crd, "MigrationSucceeded", text.format("and", "been updated"), now, stored)
+    elif migrating.observed_generation == crd.metadata.generation:
+        stored = {
+            "storedVersions": [version.name for version in crd.spec.versions if version.storage]
+        }
+        text = "The migration has succeeded and the stored versions have been updated"
+        yield _patch_crd(crd, "MigrationSucceeded", text, now, stored)
     else:
-        text = text.format("but", "not been updated due to a generation mismatch")
+        text = (
+            "The migration has succeeded but the stored versions have not been updated "
+            "due to a generation mismatch"
+        )
         yield _patch_crd(crd, "MigrationSucceeded", text, now, {})
 
 
@@ -186,9 +216,12 @@ def _patch(obj: StorageVersionMigration | CustomResourceDefinition, status: Json
     return Patch(obj, {"status": status}, subresource="status")
 
 
-def _is(migration: StorageVersionMigration, type_: str) -> bool:
-    return any((each.type, each.status) == (type_, "True") for each in migration.status.conditions)
+def _has_condition(migration: StorageVersionMigration, type_: str) -> bool:
+    return any(
+        (condition.type, condition.status) == (type_, "True")
+        for condition in migration.status.conditions
+    )
 
 
 def _has_ended(migration: StorageVersionMigration) -> bool:
-    return _is(migration, "Succeeded") or _is(migration, "Failed")
+    return _has_condition(migration, "Succeeded") or _has_condition(migration, "Failed")

@@ -22,7 +22,10 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Keep the protection finalizer until the object is deleted and no longer in use."""
+    """Keep the protection finalizer until the object is deleted and no longer in use.
+
+    Kubernetes: `processPVC`, `processPV`, `processVAC`.
+    """
     meta = observed.obj.metadata
     has_finalizer = observed.finalizer in meta.finalizers
     if meta.deletion_timestamp is None:
@@ -30,7 +33,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             finalizers = [*meta.finalizers, observed.finalizer]
             yield Patch(observed.obj, {"metadata": {"finalizers": finalizers}})
     elif has_finalizer and not observed.is_used:
-        remaining = [each for each in meta.finalizers if each != observed.finalizer]
+        remaining = [name for name in meta.finalizers if name != observed.finalizer]
         yield Patch(observed.obj, {"metadata": {"finalizers": remaining or None}})
 
 
@@ -39,6 +42,8 @@ def uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
 
     An ephemeral volume's PVC counts as unused once only finalizers hold the pod, since those may be
     waiting for the PVC.
+
+    Kubernetes: `podIsShutDown`.
     """
     meta = pod.metadata
     if not pod.spec.node_name or meta.namespace != claim.metadata.namespace:
@@ -50,8 +55,8 @@ def uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
             return True
         if volume.ephemeral is not None and f"{meta.name}-{volume.name}" == name:
             owner = controller_of(claim.metadata)
-            is_shut_down = meta.deletion_timestamp is not None
-            is_shut_down = is_shut_down and meta.deletion_grace_period_seconds == 0
+            is_deleted = meta.deletion_timestamp is not None
+            is_shut_down = is_deleted and meta.deletion_grace_period_seconds == 0
             return owner is not None and owner.uid == meta.uid and not is_shut_down
     return False
 

@@ -1,5 +1,4 @@
-"""Dynamic provisioning for PVCs: creates a local directory PV, or defers to an external
-provisioner.
+"""Dynamic provisioning: creates a local directory PV, or leaves a PVC to an external provisioner.
 
 A node publishes its volume root in an annotation. It creates the directory when a pod first mounts
 it, and removes it when the PV is deleted; the PV's finalizer waits for that.
@@ -23,7 +22,7 @@ from ..actions import Action, Create, Patch, RecordEvent, WriteEvents
 from . import sources
 from .binding import reference
 
-_PROVISIONER = (
+_PROVISIONER_ANNOTATIONS = (
     "volume.beta.kubernetes.io/storage-provisioner",
     "volume.kubernetes.io/storage-provisioner",
 )
@@ -37,7 +36,10 @@ def provision(
     nodes: Sequence[Node],
     source: PersistentVolumeClaim | PersistentVolume | None,
 ) -> Iterator[Action]:
-    """Create a PV, hand the PVC to an external provisioner, or record a failure Event."""
+    """Create a PV, hand the PVC to an external provisioner, or record a failure Event.
+
+    Kubernetes: `provisionClaim`, `provisionClaimOperationExternal`.
+    """
     if storage_class is None:
         name = volumes.class_of(claim)
         text = f'storageclass.storage.k8s.io "{name}" not found'
@@ -48,8 +50,11 @@ def provision(
         text = f"no volume plugin matched name: {provisioner}"
         yield RecordEvent(claim, "Warning", _FAILED, text)
         return
-    if any(claim.metadata.annotations.get(key) != provisioner for key in _PROVISIONER):
-        yield Patch(claim, {"metadata": {"annotations": dict.fromkeys(_PROVISIONER, provisioner)}})
+    if any(claim.metadata.annotations.get(key) != provisioner for key in _PROVISIONER_ANNOTATIONS):
+        yield Patch(
+            claim,
+            {"metadata": {"annotations": dict.fromkeys(_PROVISIONER_ANNOTATIONS, provisioner)}},
+        )
     if provisioner != local_volumes.PROVISIONER:
         yield _external_provisioning_event(claim, provisioner)
     elif reason := _unsupported_reason(claim, storage_class) or sources.error(claim, source):
@@ -64,8 +69,11 @@ def provision(
 def _provision_local(
     claim: PersistentVolumeClaim, storage_class: StorageClass, nodes: Sequence[Node]
 ) -> Iterator[Action]:
-    """Create a PV on one of the nodes; if none is usable, have the scheduler select again."""
-    usable = _usable(nodes, storage_class)
+    """Create a PV on one of the nodes; if none is usable, have the scheduler select again.
+
+    Kubernetes: `provisionClaimOperation`, `rescheduleProvisioning`.
+    """
+    usable = _nodes_for_class(nodes, storage_class)
     if not usable:
         selected = claim.metadata.annotations.get(volumes.SELECTED_NODE)
         text = (
@@ -77,7 +85,7 @@ def _provision_local(
         if selected:
             yield Patch(claim, {"metadata": {"annotations": {volumes.SELECTED_NODE: None}}})
         return
-    node = min(usable, key=lambda each: _spread(claim, each))
+    node = min(usable, key=lambda candidate: _spread_key(claim, candidate))
     tree = _volume(claim, storage_class, node)
     name = tree["metadata"]["name"]
     provisioner = storage_class.provisioner
@@ -93,7 +101,7 @@ def _provision_copy(
 ) -> Action:
     """Create a PV on the source's node, whose agent copies the data."""
     node = source.metadata.labels[local_volumes.NODE]
-    if not (usable := _usable(nodes, storage_class)):
+    if not (usable := _nodes_for_class(nodes, storage_class)):
         text = f'the data source is on node "{node}", which is missing or not in allowedTopologies'
         return RecordEvent(claim, "Warning", _FAILED, f"failed to provision volume: {text}")
     tree = _volume(claim, storage_class, usable[0])
@@ -102,7 +110,7 @@ def _provision_copy(
     return _create(claim, tree, "Provisioning", text)
 
 
-def _usable(nodes: Sequence[Node], storage_class: StorageClass) -> list[Node]:
+def _nodes_for_class(nodes: Sequence[Node], storage_class: StorageClass) -> list[Node]:
     return [
         node
         for node in nodes
@@ -166,7 +174,7 @@ def _external_provisioning_event(claim: PersistentVolumeClaim, provisioner: str)
     return RecordEvent(claim, "Normal", "ExternalProvisioning", text)
 
 
-def _spread(claim: PersistentVolumeClaim, node: Node) -> bytes:
+def _spread_key(claim: PersistentVolumeClaim, node: Node) -> bytes:
     """Return a sort key for nodes that varies between PVCs but is stable for each."""
     return hashlib.sha256(f"{claim.metadata.uid}/{node.metadata.name}".encode()).digest()
 

@@ -26,7 +26,7 @@ RECYCLER_S = 60
 Source: pv-recycler-minimum-timeout-hostpath.
 """
 _MIN_TIME = datetime.min.replace(tzinfo=UTC)
-_RECYCLER = "recycler-for-"
+_RECYCLER_PREFIX = "recycler-for-"
 _FAILED_DELETE = "VolumeFailedDelete"
 _RELEASED_BY = "pybernetes.io/released-by"
 """On a recycler pod: the uid of the PVC whose data it scrubs."""
@@ -50,7 +50,7 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Update the PV's phase, and reclaim the PV once it is released."""
+    """Update the PV's phase, and reclaim the PV once it is released. Kubernetes: `syncVolume`."""
     volume = observed.volume
     pvc = observed.claim
     ref = volume.spec.claim_ref
@@ -60,7 +60,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield from _release(observed)
     elif not pvc.spec.volume_name:
         if not volumes.has_same_mode(volume, pvc):
-            yield from _mismatch(volume, pvc)
+            yield from _report_mode_mismatch(volume, pvc)
     elif pvc.spec.volume_name == volume.metadata.name:
         yield from set_phase(volume, "Bound", is_versioned=True)
     elif _is_provisioned(volume) and volume.spec.persistent_volume_reclaim_policy == "Delete":
@@ -73,18 +73,21 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 def recycler_key(volume: PersistentVolume) -> tuple[str, str]:
     """Return the namespace and name of a PV's recycler pod."""
-    return RECYCLER_NAMESPACE, f"{_RECYCLER}{volume.metadata.name}"
+    return RECYCLER_NAMESPACE, f"{_RECYCLER_PREFIX}{volume.metadata.name}"
 
 
 def recycled_by(pod: Pod) -> str:
     """Return the name of the PV that a pod recycles; empty if it is not a recycler pod."""
     meta = pod.metadata
-    is_recycler = meta.namespace == RECYCLER_NAMESPACE and meta.name.startswith(_RECYCLER)
-    return meta.name.removeprefix(_RECYCLER) if is_recycler else ""
+    is_recycler = meta.namespace == RECYCLER_NAMESPACE and meta.name.startswith(_RECYCLER_PREFIX)
+    return meta.name.removeprefix(_RECYCLER_PREFIX) if is_recycler else ""
 
 
 def _release(observed: Observed) -> Iterator[Action]:
-    """Set Released, which triggers a reconcile, then reclaim. Failed is kept for users to see."""
+    """Set Released, which triggers a reconcile, then reclaim. Failed is kept for users to see.
+
+    Kubernetes: `reclaimVolume`.
+    """
     volume = observed.volume
     if volume.status.phase not in ("Released", "Failed"):
         yield from set_phase(volume, "Released", is_versioned=True)
@@ -102,8 +105,9 @@ def _release(observed: Observed) -> Iterator[Action]:
 
 
 def _delete(observed: Observed) -> Iterator[Action]:
-    """Delete a built-in local PV or a hostPath under /tmp; external provisioners delete
-    their own.
+    """Delete a built-in local PV or a hostPath under /tmp; other provisioners delete theirs.
+
+    Kubernetes: `deleteVolumeOperation`, `findDeletablePlugin`.
     """
     volume = observed.volume
     provisioner = volume.metadata.annotations.get(volumes.PROVISIONED_BY, "")
@@ -124,7 +128,10 @@ def _delete(observed: Observed) -> Iterator[Action]:
 
 
 def _scrub(observed: Observed) -> Iterator[Action]:
-    """Scrub a PV with a recycler pod, then make it Available or delete it, per its policy."""
+    """Scrub a PV with a recycler pod, then make it Available or delete it, per its policy.
+
+    Kubernetes: `recycleVolumeOperation`.
+    """
     volume = observed.volume
     pod = observed.recycler
     should_delete = volume.spec.persistent_volume_reclaim_policy == "Delete"
@@ -133,7 +140,7 @@ def _scrub(observed: Observed) -> Iterator[Action]:
         text = f"Volume is used by pods: {','.join(observed.users)}"
         yield RecordEvent(volume, "Normal", reason, text)
     elif pod is None:
-        yield Create(Pod, _recycler(volume))
+        yield Create(Pod, _recycler_pod(volume))
     elif pod.metadata.deletion_timestamp is not None:
         return  # an earlier recycler; its removal triggers a reconcile
     elif pod.metadata.annotations.get(_RELEASED_BY) != _claim_uid(volume):
@@ -152,7 +159,7 @@ def _scrub(observed: Observed) -> Iterator[Action]:
         yield Delete(pod) if retry_at <= observed.now else RecheckAt(retry_at)
 
 
-def _recycler(volume: PersistentVolume) -> Json:
+def _recycler_pod(volume: PersistentVolume) -> Json:
     source: Json = {}
     if (path := volume.spec.host_path) is not None:
         source = {"hostPath": {"path": path.path}}
@@ -193,7 +200,7 @@ def _fail(volume: PersistentVolume, reason: str, message: str) -> Iterator[Actio
         yield RecordEvent(volume, "Warning", reason, message)
 
 
-def _mismatch(volume: PersistentVolume, pvc: PersistentVolumeClaim) -> Iterator[Action]:
+def _report_mode_mismatch(volume: PersistentVolume, pvc: PersistentVolumeClaim) -> Iterator[Action]:
     detail = "due to incompatible volumeMode."
     text = f'Cannot bind PersistentVolume to requested PersistentVolumeClaim "{pvc.metadata.name}"'
     yield RecordEvent(volume, "Warning", "VolumeMismatch", f"{text} {detail}")
@@ -210,7 +217,7 @@ def _remove_directory_finalizer(volume: PersistentVolume) -> Iterator[Action]:
         and local_volumes.FINALIZER in meta.finalizers
         and well_known.PV_FINALIZER not in meta.finalizers
     ):
-        remaining = [each for each in meta.finalizers if each != local_volumes.FINALIZER]
+        remaining = [name for name in meta.finalizers if name != local_volumes.FINALIZER]
         yield Patch(volume, {"metadata": {"finalizers": remaining or None}})
 
 

@@ -1,4 +1,8 @@
-"""The data sources of PVCs: whether the built-in provisioner can copy one, and why not."""
+"""The data sources of PVCs: whether the built-in provisioner can copy one, and why not.
+
+A `source` here is the PV that holds the data of a PVC or VolumeSnapshot. It is the source PVC
+itself if that has no usable PV, and None if the source does not exist.
+"""
 
 from collections.abc import Iterator
 
@@ -33,7 +37,7 @@ def error(
 
 
 def copy_error(source: PersistentVolumeClaim | PersistentVolume | None) -> str:
-    """Return why a result of `stored_in` cannot be copied, as a predicate; empty if it can."""
+    """Return why a source cannot be copied, such as "does not exist"; empty if it can."""
     if source is None:
         return "does not exist"
     if source.metadata.deletion_timestamp is not None:

@@ -33,12 +33,18 @@ class Observed:
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Set the condition; an unbound PVC gets none, since that would conflict with its binding."""
+    """Set the condition; an unbound PVC gets none, since that would conflict with its binding.
+
+    Kubernetes: `setUnusedCondition`.
+    """
     claim = observed.claim
     if claim.status.phase != "Bound" or claim.metadata.deletion_timestamp is not None:
         return
     status = str(not any(_uses(pod, claim) for pod in observed.pods))
-    if not any((each.type, each.status) == (UNUSED, status) for each in claim.status.conditions):
+    if not any(
+        (condition.type, condition.status) == (UNUSED, status)
+        for condition in claim.status.conditions
+    ):
         reason, message = _TEXTS[status]
         old = map(tree_of, claim.status.conditions)
         new = conditions.put(old, UNUSED, status, now=observed.now, reason=reason, message=message)
@@ -47,12 +53,14 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 def has_ended(pod: Pod) -> bool:
     """Whether a pod has finished, or is deleted and runs no container."""
-    if pod.metadata.deletion_timestamp is None or pods.is_terminal(pod):
-        return pods.is_terminal(pod)
+    if pods.is_terminal(pod):
+        return True
+    if pod.metadata.deletion_timestamp is None:
+        return False
     status = pod.status
     return all(
-        each.state.terminated is not None or each.state.waiting is not None
-        for each in (
+        container.state.terminated is not None or container.state.waiting is not None
+        for container in (
             *status.init_container_statuses,
             *status.container_statuses,
             *status.ephemeral_container_statuses,
@@ -61,9 +69,12 @@ def has_ended(pod: Pod) -> bool:
 
 
 def _uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
-    """An unscheduled pod counts too. An ephemeral volume uses only a PVC that its pod owns."""
+    """Whether a pod, even an unscheduled one, uses the PVC.
+
+    An ephemeral volume uses only a PVC that its pod owns.
+    """
     owner = controller_of(claim.metadata)
     sources = (volume.persistent_volume_claim for volume in pod.spec.volumes)
-    is_named = any(each and each.claim_name == claim.metadata.name for each in sources)
+    is_named = any(source and source.claim_name == claim.metadata.name for source in sources)
     is_owned = owner is not None and owner.uid == pod.metadata.uid
     return (is_named or is_owned) and not has_ended(pod)

@@ -15,6 +15,7 @@ from ...core.networking import endpoints, endpointslice, hints, membership
 from ..parts import ControllerContext, Loop
 
 AUTOMATIC = "automatic-hints"
+"""The index of the Services that have the topology mode annotation."""
 ENDPOINTS_COST = 5
 """The cost of rewriting a whole Endpoints object, relative to an EndpointSlice reconcile."""
 
@@ -22,9 +23,11 @@ ENDPOINTS_COST = 5
 def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     """Publish each Service's backends in EndpointSlices."""
     caches = context.caches
-    caches.services.add_index(AUTOMATIC, lambda each: ("",) if hints.is_automatic(each) else ())
+    caches.services.add_index(
+        AUTOMATIC, lambda service: ("",) if hints.is_automatic(service) else ()
+    )
     zone_shares = cache(lambda: hints.zone_shares(caches.nodes.list()))
-    automatic: set[Key] = set()
+    automatic: set[Key] = set()  # the Services that had the annotation at their last reconcile
 
     async def observe(key: Key) -> endpointslice.Observed | None:
         service = caches.services.get(*key)
@@ -58,18 +61,23 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     )
 
     def slice_changed(old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        for each in (old, new):
-            if each is not None:
-                name = each.metadata.labels.get(well_known.SERVICE_NAME, "")
-                if caches.services.get(each.metadata.namespace, name) is not None:
-                    controller.queue.add((each.metadata.namespace, name))
+        for endpoint_slice in (old, new):
+            if endpoint_slice is not None:
+                name = endpoint_slice.metadata.labels.get(well_known.SERVICE_NAME, "")
+                if caches.services.get(endpoint_slice.metadata.namespace, name) is not None:
+                    controller.queue.add((endpoint_slice.metadata.namespace, name))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
+        """Enqueue the Services whose hints or endpoints depend on the node's zone or CPUs.
+
+        Kubernetes: `checkNodeTopologyDistribution`.
+        """
         if hints.capacity(old) != hints.capacity(new):
             zone_shares.cache_clear()
             for service in caches.services.by_index(AUTOMATIC, ""):
                 controller.queue.add(key_of(service))
-        before, after = (n and n.metadata.labels.get(well_known.ZONE, "") for n in (old, new))
+        before = old.metadata.labels.get(well_known.ZONE, "") if old else None
+        after = new.metadata.labels.get(well_known.ZONE, "") if new else None
         if before != after and (node := new or old):
             for pod in caches.pods.by_index("node", node.metadata.name):
                 for service in _services_of(caches, pod):
@@ -82,7 +90,10 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
 
 
 def endpoint_objects(context: ControllerContext, _: Config) -> Loop:
-    """Publish each Service's backends in one Endpoints object."""
+    """Publish each Service's backends in one Endpoints object.
+
+    Kubernetes: `NewEndpointController`.
+    """
     caches = context.caches
     deleted_services: set[Key] = set()
     """The keys of deleted Services whose Endpoints may still exist."""
@@ -97,7 +108,10 @@ def endpoint_objects(context: ControllerContext, _: Config) -> Loop:
         return endpoints.Observed(service, existing, _candidates(caches, service))
 
     def initial_keys() -> Iterator[Key]:
-        """Yield the keys at the start of a term, including Services deleted before it."""
+        """Yield the keys for a new leader, including Services that were deleted before.
+
+        Kubernetes: `checkLeftoverEndpoints`.
+        """
         deleted_services.update(
             key for key in map(key_of, caches.endpoints.list()) if caches.services.get(*key) is None
         )
@@ -113,9 +127,9 @@ def endpoint_objects(context: ControllerContext, _: Config) -> Loop:
     )
 
     def endpoints_changed(old: Endpoints | None, new: Endpoints | None) -> None:
-        for found in (old, new):
-            if found is not None:
-                controller.queue.add(key_of(found))
+        for version in (old, new):
+            if version is not None:
+                controller.queue.add(key_of(version))
 
     def service_deleted(old: Service | None, new: Service | None) -> None:
         if old is not None and new is None:
@@ -152,6 +166,7 @@ def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
 
 
 def _services_of(caches: Caches, pod: Pod) -> Iterator[Service]:
+    """Yield the Services that select a pod. Kubernetes: `GetServicesToUpdate`."""
     labels = pod.metadata.labels.items()
     for key in label_keys(pod):
         for service in caches.services.by_index("selector", key):
@@ -160,6 +175,7 @@ def _services_of(caches: Caches, pod: Pod) -> Iterator[Service]:
 
 
 def _candidates(caches: Caches, service: Service) -> tuple[Pod, ...]:
+    """Return the pods that have one label of the Service's selector, and so may match."""
     if not service.spec.selector:
         return ()
     key = key_for(service.metadata.namespace, service.spec.selector)

@@ -1,4 +1,8 @@
-"""The load balancer controller."""
+"""Wires up the controller that gives Services of type LoadBalancer an address from a range.
+
+Its decisions are in `core/networking/load_balancer.py`. It reserves an address by creating an
+IPAddress object. A Service is "pending" while it has no address.
+"""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -18,8 +22,9 @@ from ..parts import ControllerContext, Loop
 INDEX = "load-balancer"
 PENDING = "pending"
 REMOVALS_MAX = 3
-"""How often another client may remove a Service's address before the controller stops restoring it,
-until the spec changes.
+"""How often another client may remove a Service's address before the controller gives up.
+
+A change of the Service's spec resets the count.
 """
 
 
@@ -31,12 +36,12 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
     addresses.add_index(INDEX, owner_of)
     services.add_index(INDEX, lambda service: (PENDING,) if _is_pending(service) else ())
     removals: Counter[Key] = Counter()
-    has_objects = config.release.serves("networking.k8s.io", "ipaddresses")
-    in_status = None if has_objects else _StatusReservations(services)
+    has_ip_addresses = config.release.serves("networking.k8s.io", "ipaddresses")
+    status_reservations = None if has_ip_addresses else _StatusReservations(services)
 
     def is_taken(address: str, key: Key) -> bool:
-        if in_status is not None:
-            return in_status.is_taken(address, key)
+        if status_reservations is not None:
+            return status_reservations.is_taken(address, key)
         return addresses.get("", address) is not None
 
     async def observe(key: Key) -> load_balancer.Observed:
@@ -46,28 +51,32 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
             pool,
             lambda address: is_taken(address, key),
             removals[key] >= REMOVALS_MAX,
-            has_objects,
+            has_ip_addresses,
         )
 
     controller = context.controller(
         "service",
         observe=observe,
-        reconcile=in_status.reconcile if in_status else load_balancer.reconcile,
+        reconcile=status_reservations.reconcile if status_reservations else load_balancer.reconcile,
         keys=lambda: map(key_of, filter(_is_relevant, services.list())),
         needs=(services, addresses),
     )
 
     def service_changed(old: Service | None, new: Service | None) -> None:
-        either = new or old
-        if either is None or not any(_is_relevant(each) for each in (old, new) if each):
+        service = new or old
+        if service is None or not any(_is_relevant(version) for version in (old, new) if version):
             return
-        key = key_of(either)
+        key = key_of(service)
         if old is None or new is None or old.spec != new.spec:
             del removals[key]
         elif _is_pending(new) and not _is_pending(old):
             removals[key] += 1
         controller.queue.add(key)
-        if in_status and old and not _published(old) <= _published(new):
+        if (
+            status_reservations
+            and old
+            and not _published_addresses(old) <= _published_addresses(new)
+        ):
             retry_pending()
 
     def retry_pending() -> None:
@@ -75,9 +84,10 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
             controller.queue.add(key_of(service))
 
     def address_changed(old: IPAddress | None, new: IPAddress | None) -> None:
-        for owner in (name for each in (old, new) if each is not None for name in owner_of(each)):
-            namespace, _, name = owner.partition("/")
-            controller.queue.add((namespace, name))
+        for address in filter(None, (old, new)):
+            for owner in owner_of(address):
+                namespace, _, name = owner.partition("/")
+                controller.queue.add((namespace, name))
         if old is not None and new is None and is_in(pool, old.metadata.name):
             retry_pending()
 
@@ -92,16 +102,23 @@ class _StatusReservations:
     def __init__(self, services: Informer[Service]) -> None:
         self._services = services
         self._chosen: dict[str, Service] = {}
-        """Holds an address until the cache has a newer version of its Service."""
-        services.add_index("address", lambda each: {*each.spec.cluster_ips, *_published(each)})
+        """The Service that each address was given to; valid until the cache has a newer version."""
+        services.add_index(
+            "address", lambda service: {*service.spec.cluster_ips, *_published_addresses(service)}
+        )
 
     def is_taken(self, address: str, key: Key) -> bool:
+        """Whether an address is a ClusterIP, or belongs to a Service other than `key`."""
         holders = self._services.by_index("address", address)
-        if (chosen := self._chosen.get(address)) and self._services.get(*key_of(chosen)) is chosen:
+        chosen = self._chosen.get(address)
+        if chosen is not None and self._services.get(*key_of(chosen)) is chosen:
             holders.append(chosen)
-        return any(key_of(each) != key or address in each.spec.cluster_ips for each in holders)
+        return any(
+            key_of(holder) != key or address in holder.spec.cluster_ips for holder in holders
+        )
 
     def reconcile(self, observed: load_balancer.Observed) -> Iterator[Action]:
+        """Reconcile, but remember an address instead of creating its IPAddress."""
         for action in load_balancer.reconcile(observed):
             if isinstance(action, Create) and observed.service is not None:
                 self._chosen[action.tree["metadata"]["name"]] = observed.service
@@ -109,8 +126,8 @@ class _StatusReservations:
                 yield action
 
 
-def _published(service: Service | None) -> set[str]:
-    return {each.ip for each in service.status.load_balancer.ingress} if service else set()
+def _published_addresses(service: Service | None) -> set[str]:
+    return {ingress.ip for ingress in service.status.load_balancer.ingress} if service else set()
 
 
 def _is_relevant(service: Service) -> bool:

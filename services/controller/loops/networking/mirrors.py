@@ -33,18 +33,22 @@ def endpoint_mirrors(context: ControllerContext, _: Config) -> Loop:
     )
 
     def service_changed(old: Service | None, new: Service | None) -> None:
-        has_selector = [bool(each.spec.selector) if each else None for each in (old, new)]
+        had_selector = bool(old.spec.selector) if old else None
+        has_selector = bool(new.spec.selector) if new else None
         obj = new or old
-        if obj is not None and has_selector[0] != has_selector[1]:
+        if obj is not None and had_selector != has_selector:
             controller.queue.add(key_of(obj))
 
     def slice_changed(old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         for obj in (old, new):
             if obj is not None:
-                for name in _endpoints_of(obj):
-                    controller.queue.add((obj.metadata.namespace, name.partition("/")[2]))
+                for key in _endpoints_of(obj):
+                    namespace, _, name = key.partition("/")
+                    controller.queue.add((namespace, name))
 
-    caches.endpoints.add_handler(on_change(lambda each: controller.queue.add(key_of(each))))
+    caches.endpoints.add_handler(
+        on_change(lambda endpoints: controller.queue.add(key_of(endpoints)))
+    )
     caches.services.add_handler(service_changed)
     caches.slices.add_handler(slice_changed)
     return controller

@@ -27,7 +27,10 @@ EXCLUDE_DISRUPTION = "node.kubernetes.io/exclude-disruption"
 
 
 def node_lifecycle_controller(context: ControllerContext, config: Config) -> Loop:
-    """Monitor node Leases, and taint the nodes that are not ready."""
+    """Monitor node Leases, and taint the nodes that are not ready.
+
+    Kubernetes: `NewNodeLifecycleController`.
+    """
     monitor = _Monitor(context, config)
     return ProbingLoop(monitor.loop, monitor.reachability)
 
@@ -40,10 +43,13 @@ class _Monitor:
         self._grace_s = config.node_monitor_grace_s
         self._heartbeats: dict[str, datetime] = {}
         self._uids: dict[str, str] = {}
+        """The uid of each node that has been reconciled, by name."""
         self._not_ready: set[str] = set()
+        # Only nodes without the EXCLUDE_DISRUPTION label count towards an outage.
         self._counted_ready: set[str] = set()
         self._counted_not_ready: set[str] = set()
         self._any_ready_since: datetime | None = None
+        """When the last outage of all nodes ended; None during one."""
         self.reachability = Reachability(context, config)
         caches = context.caches
         self.loop: Controller[str, node_lifecycle.Observation] = context.controller(
@@ -119,12 +125,14 @@ class _Monitor:
         if new is not None and not is_ready(new):
             self._not_ready.add(name)
         if new is not None and EXCLUDE_DISRUPTION not in new.metadata.labels:
-            (self._counted_ready if is_ready(new) else self._counted_not_ready).add(name)
+            counted = self._counted_ready if is_ready(new) else self._counted_not_ready
+            counted.add(name)
         is_outage = bool(self._counted_not_ready) and not self._counted_ready
-        if is_outage != (self._any_ready_since is None):
+        was_outage = self._any_ready_since is None
+        if is_outage != was_outage:
             self._any_ready_since = None if is_outage else self._context.clock.now()
-            for each in self._not_ready:
-                self.loop.queue.add(each)
+            for unready_name in self._not_ready:
+                self.loop.queue.add(unready_name)
         self.loop.queue.add(name)
 
     def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
@@ -133,6 +141,7 @@ class _Monitor:
 
 
 def _has_reported(old: Node, new: Node) -> bool:
+    """Whether a node's update is a status report, which counts as a heartbeat."""
     is_newer = node_lifecycle.reported_at(new) not in (None, node_lifecycle.reported_at(old))
     return is_newer or (is_ready(new) and not is_ready(old))
 

@@ -37,6 +37,10 @@ def pod_garbage(context: ControllerContext, _: Config) -> Loop:
         return pod_gc.Observed(pod, node, missing, clock.now())
 
     async def missing_since(node: str) -> datetime | None:
+        """Return since when a node is missing, or None; a live read confirms it before deletion.
+
+        Kubernetes: `discoverDeletedNodes`.
+        """
         if not node or caches.nodes.get("", node) is not None:
             return None
         since = missing_nodes.setdefault(node, clock.now())

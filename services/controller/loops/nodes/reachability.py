@@ -43,21 +43,26 @@ class Reachability:
         return self._clock.now() if self._is_overdue() else self._since
 
     def _is_overdue(self) -> bool:
-        """A clock that was set forward is a gap too: no node could renew its Lease in it."""
+        """Whether the last response is so old that this is a gap.
+
+        A wall clock that was set forward counts too: no node could renew its Lease in the skipped
+        time.
+        """
         elapsed_s = self._clock.monotonic_s() - self._responded_s
-        shown_s = (self._clock.now() - self._responded_at).total_seconds()
-        return max(elapsed_s, shown_s) > self._period_s + LATE_S
+        wall_elapsed_s = (self._clock.now() - self._responded_at).total_seconds()
+        return max(elapsed_s, wall_elapsed_s) > self._period_s + LATE_S
 
     async def run(self) -> None:
         """Probe in every period without a renewal, until cancelled."""
         loop = asyncio.get_running_loop()
         self._responded_s = float("-inf")  # a new leader begins with a full grace period
         while True:
-            if await self._responds():
+            if await self._probe():
                 self._record_response()
             else:
                 self._responded_s = float("-inf")
             self._probe_due_s = max(self._probe_due_s, loop.time() + self._period_s)
+            # Each Lease renewal postpones the probe, so sleep until the time no longer moves.
             awaited_s = 0.0
             while awaited_s < self._probe_due_s:
                 awaited_s = self._probe_due_s
@@ -73,9 +78,11 @@ class Reachability:
         if self._is_overdue():
             self._since = self._clock.now()
             log.debug("API server is reachable again: restarting node grace periods")
-        self._responded_s, self._responded_at = self._clock.monotonic_s(), self._clock.now()
+        self._responded_s = self._clock.monotonic_s()
+        self._responded_at = self._clock.now()
 
-    async def _responds(self) -> bool:
+    async def _probe(self) -> bool:
+        """Make a cheap request; return whether the API server handled it."""
         try:
             await self._client.get(Node, "any")
         except errors.NotFound:

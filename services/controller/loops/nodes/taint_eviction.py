@@ -57,12 +57,18 @@ def taint_evictions(context: ControllerContext, config: Config) -> Loop:
     )
 
     def node_changed(old: Node | None, new: Node | None) -> None:
-        before, after = (no_execute_taints(node) if node else [] for node in (old, new))
+        """Enqueue a node whose NoExecute taints changed. Kubernetes: `NodeUpdated`."""
+        before = no_execute_taints(old) if old else []
+        after = no_execute_taints(new) if new else []
         obj = new or old
         if obj is not None and before != after:
             controller.queue.add(obj.metadata.name)
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
+        """Enqueue the pod's node if that has a NoExecute taint.
+
+        Kubernetes: `PodUpdated`, `handlePodUpdate`.
+        """
         if new is None or not new.spec.node_name:
             return
         node = caches.nodes.get("", new.spec.node_name)

@@ -18,7 +18,8 @@ def node_ttls(context: ControllerContext, _: Config) -> Loop:
     """Annotate every node with the TTL for the cluster's size."""
     nodes = context.caches.nodes
     clock = context.clock
-    count = step = 0
+    count = 0
+    step = 0  # the size class of the cluster; see `ttl.next_step`
     last_join_s = clock.monotonic_s()
 
     async def observe(name: str) -> ttl.Observed | None:
@@ -50,8 +51,10 @@ def node_ttls(context: ControllerContext, _: Config) -> Loop:
 
     def node_changed(old: Node | None, new: Node | None) -> None:
         nonlocal count, step, last_join_s
-        count += (new is not None) - (old is not None)
+        if new is None:
+            count -= 1
         if old is None:
+            count += 1
             last_join_s = clock.monotonic_s()
         before = step
         step = ttl.next_step(step, count)

@@ -40,11 +40,13 @@ def disruption_budgets(context: ControllerContext, _: Config) -> Loop:
         pdb = pdbs.get(*key)
         if pdb is None:
             return None
-        selected = _selected(caches.pods, pdb)
+        selected = _selected_pods(caches.pods, pdb)
         replicas: dict[str, int | str] = {}
         if disruption.needs_scales(pdb):
             refs = {ref.uid: (ref, pod) for pod in selected if (ref := controller_of(pod.metadata))}
-            replicas = dict([await scales.of(*each) for each in refs.values()])
+            for ref, owned_pod in refs.values():
+                workload_uid, scale = await scales.of(ref, owned_pod)
+                replicas[workload_uid] = scale
         return disruption.Observed(pdb, selected, replicas, clock.now())
 
     controller: Controller[ObjectKey, disruption.Observation] = context.controller(
@@ -102,7 +104,8 @@ def _selector_keys(pdb: PodDisruptionBudget) -> tuple[str, ...]:
     return (selector_key(pdb, pdb.spec.selector),)
 
 
-def _selected(pod_cache: Informer[Pod], pdb: PodDisruptionBudget) -> tuple[Pod, ...]:
+def _selected_pods(pod_cache: Informer[Pod], pdb: PodDisruptionBudget) -> tuple[Pod, ...]:
+    """Return the pods that a PDB selects. Kubernetes: `getPodsForPdb`."""
     selector = pdb.spec.selector
     if selector is None:
         return ()
@@ -114,6 +117,7 @@ def _selected(pod_cache: Informer[Pod], pdb: PodDisruptionBudget) -> tuple[Pod, 
 def _matching_pdbs(
     pdbs: Informer[PodDisruptionBudget], pod_or_template: Pod | PodTemplateSpec, namespace: str
 ) -> Iterator[PodDisruptionBudget]:
+    """Yield the PDBs that select these labels. Kubernetes: `getPdbForPod`."""
     pod_labels = pod_or_template.metadata.labels
     keys = {
         key_for(namespace, {}),

@@ -1,4 +1,8 @@
-"""The ResourceQuota controller."""
+"""Wires up the ResourceQuota controller, whose decisions are in `core/policy/resourcequota.py`.
+
+The API server "charges" a quota when it admits an object: it raises `status.used`. The controller
+recounts from its caches, so it must wait until they have every object that was charged.
+"""
 
 from collections.abc import Iterator
 from typing import Any
@@ -24,8 +28,9 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
     charges = resourcequota.Charges()
 
     def objects_changed(resource: quota.GroupResource, namespace: str) -> None:
+        """Enqueue the namespace's quotas that count a resource. Kubernetes: `replenishQuota`."""
         for obj in quotas.list(namespace):
-            if resource in resourcequota.tracked(obj):
+            if resource in resourcequota.tracked_resources(obj):
                 controller.queue.add(key_of(obj))
 
     usages = Usages(context, objects_changed)
@@ -35,7 +40,8 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
         if obj is None:
             return None
         informers = {
-            resource: await usages.follow(resource) for resource in resourcequota.tracked(obj)
+            resource: await usages.follow(resource)
+            for resource in resourcequota.tracked_resources(obj)
         }
         synced = {resource: cache for resource, cache in informers.items() if cache is not None}
         obj = quotas.get(*key)  # the quota may have been charged while an informer synced
@@ -45,7 +51,9 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
         now = clock.now()
         namespace = obj.metadata.namespace
         spec = msgspec.to_builtins(obj.spec)
-        by_kind = {kind: [*usages.of(each, namespace, spec, now)] for kind, each in synced.items()}
+        by_kind = {
+            kind: [*usages.of(cache, namespace, spec, now)] for kind, cache in synced.items()
+        }
         recheck_at = usages.next_expiry(namespace, now) if quota.PODS in synced else None
         return resourcequota.Observed(obj, by_kind, recheck_at)
 

@@ -23,7 +23,10 @@ class Scales:
         self._discovery = context.discovery
 
     async def of(self, ref: OwnerReference, pod: Pod) -> tuple[str, int | str]:
-        """Return the uid of a pod's workload, and its desired replicas or an error message."""
+        """Return the uid of a pod's workload, and its desired replicas or an error message.
+
+        Kubernetes: `getPodReplicaSet`, `getPodDeployment`.
+        """
         rs = self._caches.replicasets.get(pod.metadata.namespace, ref.name)
         if rs is None or rs.metadata.uid != ref.uid:
             return ref.uid, await self._from_scale_subresource(ref, pod)
@@ -32,6 +35,10 @@ class Scales:
         return workload.metadata.uid, rollout.replicas(workload)
 
     async def _from_scale_subresource(self, ref: OwnerReference, pod: Pod) -> int | str:
+        """Return the desired replicas of any scalable owner, or an error message.
+
+        Kubernetes: `getScaleController`.
+        """
         namespace = pod.metadata.namespace
         resource = await self._discovery.of_version(ref.api_version, ref.kind)
         if resource is None:
@@ -44,7 +51,7 @@ class Scales:
                 name = errors.qualified(resource.group, resource.plural)
                 return f"{name} does not implement the scale subresource"
             scale = {"metadata": {}}
-        except errors.ApiError as error:  # the budget must not stay open on old counts
+        except errors.ApiError as error:  # a retry would leave the PDB's old allowance in force
             return error.message
         if scale["metadata"].get("uid") != ref.uid:
             return f'found no controllers for pod "{pod.metadata.name}"'

@@ -23,25 +23,27 @@ from ...core.policy import resourcequota
 from ..parts import ControllerContext
 
 SYNC_S = 10.0
-"""A resource that cannot be listed must not hold the workers that other quotas need."""
+"""How long to wait for an informer; one that cannot list must not hold up other quotas."""
 
 
 @dataclass(frozen=True, slots=True)
 class _CachedUsage:
     version: str
+    """The object's resourceVersion when its usage was computed."""
     usage: quota.Amounts
     scoped: Json
+    """The fields of the object that quota scopes look at."""
 
 
 class Usages:
-    """Watches every resource that a ResourceQuota counts."""
+    """Watches every resource that a ResourceQuota counts. Kubernetes: `QuotaMonitor`."""
 
     def __init__(
-        self, context: ControllerContext, changed: Callable[[quota.GroupResource, str], None]
+        self, context: ControllerContext, on_change: Callable[[quota.GroupResource, str], None]
     ) -> None:
-        """`changed` is called with each namespace whose usage changed; "" means all."""
+        """`on_change` is called with each namespace whose usage changed; "" means all."""
         self._context = context
-        self._changed = changed
+        self._on_change = on_change
         self._typed_informers: dict[quota.GroupResource, Informer[Any]] = {
             quota.PODS: context.caches.pods,
             quota.SERVICES: context.caches.services,
@@ -54,19 +56,21 @@ class Usages:
         self._absent: dict[quota.GroupResource, None] = {}
         """Resources that quotas limit but the API server does not serve yet."""
         context.discovery.add_handler(self._retry_absent)
-        context.caches.drop_handlers.append(lambda resource: changed(resource, ""))
+        context.caches.drop_handlers.append(lambda resource: on_change(resource, ""))
 
     @cached_property
     def _classes(self) -> Informer[DeviceClass]:
         """The DeviceClass informer, started once a quota counts ResourceClaims."""
         classes = self._context.caches.of(DeviceClass)
-        classes.add_handler(lambda old, new: self._changed(quota.DEVICE_CLAIMS, ""))
+        classes.add_handler(lambda old, new: self._on_change(quota.DEVICE_CLAIMS, ""))
         return classes
 
     async def follow(self, resource: quota.GroupResource) -> Informer[Any] | None:
         """Return the synced informer of a resource; None if the API server does not serve it.
 
         Raises Conflict if its CRD was deleted or changed meanwhile, or Timeout.
+
+        Kubernetes: `SyncMonitors`.
         """
         informer = self._typed_informers.get(resource)
         if informer is None:
@@ -105,40 +109,50 @@ class Usages:
             return
         if resource == quota.DEVICE_CLAIMS:
             if quota.is_in_scope(spec, resource, {}):
-                yield from self._of_claims(objects, namespace, now)
+                yield from self._usage_of_claims(objects, namespace, now)
             return
         for obj in objects:
-            cached = self._of_object(resource, obj, now)
+            cached = self._usage_of_object(resource, obj, now)
             if quota.is_in_scope(spec, resource, cached.scoped):
                 yield cached.usage
 
     def next_expiry(self, namespace: str, now: datetime) -> datetime | None:
         """Return when the next terminating pod stops counting, even if it is stuck."""
-        deadlines = [
-            meta.deletion_timestamp + timestamps.span(meta.deletion_grace_period_seconds or 0)
-            for pod in self._context.caches.pods.list(namespace)
-            if (meta := pod.metadata).deletion_timestamp is not None and not pods.is_terminal(pod)
-        ]
+        deadlines = []
+        for pod in self._context.caches.pods.list(namespace):
+            meta = pod.metadata
+            if meta.deletion_timestamp is not None and not pods.is_terminal(pod):
+                grace = timestamps.span(meta.deletion_grace_period_seconds or 0)
+                deadlines.append(meta.deletion_timestamp + grace)
         return min((end for end in deadlines if end > now), default=None)
 
-    def _of_claims(
+    def _usage_of_claims(
         self, claims: list[ResourceClaim], namespace: str, now: datetime
     ) -> Iterator[quota.Amounts]:
-        """Yield the usage of ResourceClaims; a pod's own usage is deducted from one of them."""
+        """Yield the usage of ResourceClaims.
+
+        The claim for a pod's extended resources counts only what the pod is not charged for itself.
+        """
         names = {
-            each.metadata.name: each.spec.extended_resource_name or ""
-            for each in self._classes.list()
+            device_class.metadata.name: device_class.spec.extended_resource_name or ""
+            for device_class in self._classes.list()
         }
         owners = {pod.metadata.uid: pod for pod in self._context.caches.pods.list(namespace)}
-        for claim in sorted(claims, key=lambda each: str(each.metadata.creation_timestamp)):
+        for claim in sorted(claims, key=lambda claim: str(claim.metadata.creation_timestamp)):
             charged: quota.Amounts = {}
             is_extended = claim.metadata.annotations.get(device_claims.EXTENDED_CLAIM) == "true"
             if is_extended and (pod := owners.pop(device_claims.owner_uid(claim), None)):
-                charged = self._of_object(quota.PODS, pod, now).usage
-            claim_usage = self._of_object(quota.DEVICE_CLAIMS, claim, now).usage
+                charged = self._usage_of_object(quota.PODS, pod, now).usage
+            claim_usage = self._usage_of_object(quota.DEVICE_CLAIMS, claim, now).usage
             yield device_quota.with_extended(claim_usage, names, charged)
 
-    def _of_object(self, resource: quota.GroupResource, obj: Object, now: datetime) -> _CachedUsage:
+    def _usage_of_object(
+        self, resource: quota.GroupResource, obj: Object, now: datetime
+    ) -> _CachedUsage:
+        """Return an object's usage.
+
+        That of a terminating one depends on `now`, so is recomputed.
+        """
         meta = obj.metadata
         cached = self._usage_cache.get(meta.uid)
         if cached is None or cached.version != meta.resource_version or meta.deletion_timestamp:
@@ -155,7 +169,7 @@ class Usages:
         absent = self._absent
         self._absent = {}
         for resource in absent:
-            self._changed(resource, "")
+            self._on_change(resource, "")
 
     def _object_changed(
         self, resource: quota.GroupResource, old: Object | None, new: Object | None
@@ -165,4 +179,4 @@ class Usages:
         if old is None or new is None or not resourcequota.has_same_usage(old, new):
             for obj in (old, new):
                 if obj is not None:
-                    self._changed(resource, obj.metadata.namespace)
+                    self._on_change(resource, obj.metadata.namespace)

@@ -10,28 +10,37 @@ from ..parts import ControllerContext, Loop, on_change
 
 
 def attacher(context: ControllerContext, _: Config) -> Loop:
-    """Create and delete VolumeAttachments, which the CSI drivers act on."""
+    """Create and delete VolumeAttachments, which the CSI drivers act on.
+
+    Kubernetes: `NewAttachDetachController`.
+    """
     caches = context.caches
     volumes = caches.of(PersistentVolume)
     volumes.add_index("csi claim", _claim_keys)
-    volumes.add_index("driver", lambda each: (each.spec.csi.driver,) if each.spec.csi else ())
+    volumes.add_index("driver", lambda pv: (pv.spec.csi.driver,) if pv.spec.csi else ())
     attachments = caches.of(VolumeAttachment)
     drivers = caches.of(CSIDriver)
-    attachments.add_index("volume", lambda each: (each.spec.source.persistent_volume_name or "",))
-    attachments.add_index("node", lambda each: (each.spec.node_name,))
+    attachments.add_index(
+        "volume",
+        lambda attached_volume: (attached_volume.spec.source.persistent_volume_name or "",),
+    )
+    attachments.add_index("node", lambda attached_volume: (attached_volume.spec.node_name,))
 
     async def observe(key: Key) -> attachment.Observed | None:
         volume = volumes.get(*key)
         if volume is None or volume.spec.csi is None:
             return None
-        attached = tuple(attachments.by_index("volume", key[1]))
+        attached = tuple(attachments.by_index("volume", volume.metadata.name))
+        nodes = (caches.nodes.get("", entry.spec.node_name) for entry in attached)
         return attachment.Observed(
-            volume,
-            context.clock.now(),
-            tuple(pod for key in _claim_keys(volume) for pod in caches.pods.by_index("claim", key)),
-            attached,
-            drivers.get("", volume.spec.csi.driver),
-            tuple(filter(None, (caches.nodes.get("", each.spec.node_name) for each in attached))),
+            volume=volume,
+            now=context.clock.now(),
+            pods=tuple(
+                pod for claim in _claim_keys(volume) for pod in caches.pods.by_index("claim", claim)
+            ),
+            attachments=attached,
+            driver=drivers.get("", volume.spec.csi.driver),
+            nodes=tuple(node for node in nodes if node is not None),
         )
 
     controller = context.controller(
@@ -48,12 +57,12 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
             for volume in volumes.by_index(index, value):
                 controller.queue.add(key_of(volume))
 
-    def attachment_changed(each: VolumeAttachment) -> None:
-        controller.queue.add(("", each.spec.source.persistent_volume_name or ""))
+    def attachment_changed(attached_volume: VolumeAttachment) -> None:
+        controller.queue.add(("", attached_volume.spec.source.persistent_volume_name or ""))
 
     def node_changed(node: Node) -> None:
-        for each in attachments.by_index("node", node.metadata.name):
-            attachment_changed(each)
+        for attached_volume in attachments.by_index("node", node.metadata.name):
+            attachment_changed(attached_volume)
 
     caches.nodes.add_handler(on_change(node_changed))
     volumes.add_handler(on_change(lambda volume: controller.queue.add(key_of(volume))))

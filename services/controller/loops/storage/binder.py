@@ -20,7 +20,7 @@ from .observing import NO_CLASS, Observation, Observer
 
 
 def binder(context: ControllerContext, _: Config) -> Loop:
-    """Keep the PV and PVC of every binding consistent."""
+    """Keep the PV and PVC of every binding consistent. Kubernetes: `PersistentVolumeController`."""
     caches = context.caches
     observer = Observer(context)
     controller: Controller[Key, Observation] = context.controller(

@@ -19,8 +19,8 @@ def ephemeral_volumes(context: ControllerContext, _: Config) -> Loop:
         if pod is None:
             return None
         names = [volumes.claim_name(pod, volume) for volume in pod.spec.volumes]
-        pod_pvcs = (pvcs.get(key[0], name) for name in names if name)
-        return ephemeral.Observed(pod, {each.metadata.name: each for each in pod_pvcs if each})
+        pod_pvcs = (pvcs.get(pod.metadata.namespace, name) for name in names if name)
+        return ephemeral.Observed(pod, {pvc.metadata.name: pvc for pvc in pod_pvcs if pvc})
 
     controller = context.controller(
         "ephemeral-volume",

@@ -1,4 +1,8 @@
-"""The storage version migrator."""
+"""Wires up the storage version migrator, whose decisions are in `core/storage/migration.py`.
+
+A queue key is the group and plural of a resource, whose StorageVersionMigrations run one at a time.
+The rewriting of objects takes long, so it is a background task that enqueues the key to report.
+"""
 
 import asyncio
 from collections.abc import Iterator
@@ -34,7 +38,7 @@ class Migrator:
     def __init__(self, context: ControllerContext) -> None:
         self._context = context
         self._migrations = migrations = context.caches.of(StorageVersionMigration)
-        migrations.add_index("resource", lambda each: ("/".join(_key(each)),))
+        migrations.add_index("resource", lambda obj: ("/".join(_key(obj)),))
         self._running: dict[GroupResource, _Running] = {}
         self._undiscovered: set[GroupResource] = set()
         self._tasks = TaskGroup()
@@ -45,15 +49,15 @@ class Migrator:
             keys=lambda: map(_key, migrations.list()),
             needs=(migrations,),
         )
-        migrations.add_handler(on_change(lambda each: self._controller.queue.add(_key(each))))
+        migrations.add_handler(on_change(lambda obj: self._controller.queue.add(_key(obj))))
         context.discovery.add_handler(self._retry_undiscovered)
         context.client.progress.add(self)
 
     def left(self) -> Iterator[str]:
         """Yield the resources that are being rewritten."""
-        for (group, plural), each in self._running.items():
+        for (group, plural), running in self._running.items():
             name = errors.qualified(group, plural)
-            error = each.rewriter.state.error
+            error = running.rewriter.state.error
             yield Blocked(f"{name} ({error})") if error else name
 
     async def run(self, workers: int) -> None:
@@ -66,45 +70,52 @@ class Migrator:
 
     async def _observe(self, key: GroupResource) -> migration.Observed | None:
         current = migration.pick(self._migrations.by_index("resource", "/".join(key)))
-        rewritten = self._follow(key, current)
+        rewritten = self._sync_rewriter(key, current)
         if current is None:
             return None
         self._undiscovered.add(key)  # before the request: a CRD may appear meanwhile
         discovered = (await self._context.discovery.all()).get(key)
-        crd = await self._crd(key)
+        crd = await self._get_crd(key)
         version = ""
         if discovered is not None:
             self._undiscovered.discard(key)
-            if not current.status.resource_version:  # after the CRD, whose change it must follow
+            # Read it after the CRD, so that it covers all writes before the CRD's last change.
+            if not current.status.resource_version:
                 version = await self._latest_version(discovered)
         resource = None if discovered is None else discovered.resource
         now = self._context.clock.now()
         return migration.Observed(current, crd, resource, version, rewritten, now)
 
-    def _follow(
+    def _sync_rewriter(
         self, key: GroupResource, current: StorageVersionMigration | None
-    ) -> migration.Rewritten:
+    ) -> migration.RewriteProgress:
         """Start or stop the resource's Rewriter, and return its state."""
         uid = current.metadata.uid if current and migration.is_rewriting(current) else ""
         if key in self._running and self._running[key].uid != uid:
             self._running.pop(key).task.cancel()
         if current is None or not uid:
-            return migration.Rewritten()
+            return migration.RewriteProgress()
         if key not in self._running:
             version = int(current.status.resource_version)
             queue = self._controller.queue
             rewriter = Rewriter(self._context, key, version, lambda: queue.add(key))
-            task = self._tasks.create_task(rewriter.run(), name=f"migration-{key[1]}")
+            _, plural = key
+            task = self._tasks.create_task(rewriter.run(), name=f"migration-{plural}")
             self._running[key] = _Running(uid, rewriter, task)
         return self._running[key].rewriter.state
 
-    async def _crd(self, key: GroupResource) -> CustomResourceDefinition | None:
+    async def _get_crd(self, key: GroupResource) -> CustomResourceDefinition | None:
         try:
             return await self._context.client.get(CustomResourceDefinition, errors.qualified(*key))
         except errors.NotFound:
             return None
 
     async def _latest_version(self, discovered: ApiResource) -> str:
+        """Return a resource's current resourceVersion; "" if it lacks a verb that migration
+        needs.
+
+        Kubernetes: `getLatestResourceVersion`.
+        """
         if not set(migration.VERBS).issubset(discovered.verbs):
             return ""
         kind = metadata_type(discovered.resource)

@@ -35,7 +35,7 @@ class Observer:
         self.volumes.add_index("snapshot", sources.snapshots_in)
         self.volumes.add_index("free", _free_keys)
         self.volumes.add_index("claim", _claim_keys)
-        self.volumes.add_index("node", lambda v: (v.metadata.labels.get(local_volumes.NODE, ""),))
+        self.volumes.add_index("node", lambda pv: (pv.metadata.labels.get(local_volumes.NODE, ""),))
 
     def keys(self) -> Iterator[Key]:
         """Yield the keys of all PVCs and PVs."""
@@ -44,17 +44,18 @@ class Observer:
 
     async def observe(self, key: Key) -> Observation | None:
         """Return the inputs of one reconcile; None if the object does not exist."""
-        if key[0]:
+        namespace, _ = key
+        if namespace:  # a PVC; PVs are cluster-scoped
             pvc = self.claims.get(*key)
-            return None if pvc is None else await self._claim(pvc)
+            return None if pvc is None else await self._observe_claim(pvc)
         volume = self.volumes.get(*key)
-        return None if volume is None else await self._volume(volume)
+        return None if volume is None else await self._observe_volume(volume)
 
-    async def _claim(self, pvc: PersistentVolumeClaim) -> claims.Observed:
+    async def _observe_claim(self, pvc: PersistentVolumeClaim) -> claims.Observed:
         if name := pvc.spec.volume_name:
             volume = self.volumes.get("", name)
             if volume is None and volumes.BIND_COMPLETED in pvc.metadata.annotations:
-                volume = await self._live(PersistentVolume, name)
+                volume = await self._get_live(PersistentVolume, name)
             return claims.Observed(pvc, volume)
         class_name = volumes.class_of(pvc)
         key = "/".join(key_of(pvc))
@@ -77,7 +78,7 @@ class Observer:
             ),
         )
 
-    async def _volume(self, volume: PersistentVolume) -> reclaiming.Observed:
+    async def _observe_volume(self, volume: PersistentVolume) -> reclaiming.Observed:
         ref = volume.spec.claim_ref
         node = volume.metadata.labels.get(local_volumes.NODE)
         has_node = node is None or self._caches.nodes.get("", node) is not None
@@ -85,7 +86,7 @@ class Observer:
             return reclaiming.Observed(volume, has_node=has_node)
         pvc = self.claims.get(ref.namespace, ref.name)
         if pvc is None or pvc.metadata.uid != ref.uid:
-            pvc = await self._live(PersistentVolumeClaim, ref.name, ref.namespace)
+            pvc = await self._get_live(PersistentVolumeClaim, ref.name, ref.namespace)
         return reclaiming.Observed(
             volume,
             pvc,
@@ -102,6 +103,7 @@ class Observer:
     def _source(
         self, pvc: PersistentVolumeClaim
     ) -> PersistentVolumeClaim | PersistentVolume | None:
+        """Return the PV with the PVC's data source, else a source PVC without one, else None."""
         ref = pvc.spec.data_source_ref
         namespace = pvc.metadata.namespace
         assert ref is not None
@@ -111,7 +113,7 @@ class Observer:
         volume = self.volumes.get("", source.spec.volume_name) if source else None
         return sources.stored_in(source, volume)
 
-    async def _live(self, kind: type[T], name: str, namespace: str = "") -> T | None:
+    async def _get_live(self, kind: type[T], name: str, namespace: str = "") -> T | None:
         """Read from the API server: acting on a stale cache miss could lose data."""
         try:
             return await self._client.get(kind, name, namespace)
@@ -121,7 +123,7 @@ class Observer:
     def _default_class(self) -> str:
         return volumes.default_class(
             (meta.name, meta.creation_timestamp.timestamp(), meta.annotations)
-            for meta in (each.metadata for each in self.classes.list())
+            for meta in (storage_class.metadata for storage_class in self.classes.list())
             if meta.creation_timestamp is not None
         )
 

@@ -25,11 +25,12 @@ def claim_protection(context: ControllerContext, config: Config) -> Loop:
         return protection.Observed(pvc, well_known.PVC_FINALIZER, await is_used(pvc))
 
     async def is_used(pvc: PersistentVolumeClaim) -> bool:
-        """Whether a pod uses the PVC; confirmed by a live list, since the cache may miss a
-        new pod.
+        """Whether a pod uses the PVC. A live list confirms a "no": the cache may miss a pod.
+
+        Kubernetes: `isBeingUsed`, `askInformer`, `askAPIServer`.
         """
         if pvc.metadata.deletion_timestamp is None:
-            return True
+            return True  # the result matters only for a deleted PVC
         cached = caches.pods.by_index("claim", "/".join(key_of(pvc)))
         if any(protection.uses(pod, pvc) for pod in cached):
             return True
@@ -108,7 +109,8 @@ def attributes_protection(context: ControllerContext, _: Config) -> Loop:
         attributes_class = classes.get(*key)
         if attributes_class is None:
             return None
-        is_used = any(informer.by_index("attributes", key[1]) for informer in users)
+        name = attributes_class.metadata.name
+        is_used = any(informer.by_index("attributes", name) for informer in users)
         return protection.Observed(attributes_class, well_known.VAC_FINALIZER, is_used)
 
     controller = context.controller(
@@ -124,7 +126,9 @@ def attributes_protection(context: ControllerContext, _: Config) -> Loop:
             controller.queue.add(key_of(new))
 
     def user_changed(old: Any, new: Any) -> None:
-        for name in () if old is None else protection.attributes_of(old):
+        if old is None:
+            return
+        for name in protection.attributes_of(old):
             controller.queue.add(("", name))
 
     classes.add_handler(class_changed)

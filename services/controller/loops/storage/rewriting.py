@@ -19,7 +19,7 @@ from pybernetes.primitives.backoff import delay_s
 from pybernetes.tasks import TaskGroup
 
 from ...caches import Metadata, metadata_type
-from ...core.storage.migration import VERBS, Rewritten
+from ...core.storage.migration import VERBS, RewriteProgress
 from ...discovery import GroupResource
 from ..parts import ControllerContext
 
@@ -47,19 +47,22 @@ class Rewriter:
         context: ControllerContext,
         key: GroupResource,
         version: int,
-        moved: Callable[[], None],
+        on_progress: Callable[[], None],
     ) -> None:
-        """`moved` is called when `state` is worth reporting."""
-        self.state = Rewritten()
+        """`on_progress` is called when `state` is worth reporting."""
+        self.state = RewriteProgress()
         self._context = context
         self._key = key
         self._version = version
-        self._moved = moved
+        self._on_progress = on_progress
         self._last = ""
         """The last rewritten object, at which a retry continues: lists are in key order."""
 
     async def run(self) -> None:
-        """Run until all objects are rewritten, or a request is refused."""
+        """Run until all objects are rewritten, or a request is refused.
+
+        Kubernetes: `runMigration`.
+        """
         rng = random.Random()
         for attempt in count():
             try:
@@ -86,15 +89,18 @@ class Rewriter:
             async for page in pages:
                 for start in range(0, len(page), CONCURRENT_PATCHES):
                     await self._rewrite(page[start : start + CONCURRENT_PATCHES])
-                self._moved()
+                self._on_progress()
         return ""
 
     async def _pages(self, resource: Resource) -> AsyncGenerator[list[Metadata], None]:
+        """Yield, page by page, the objects that still need a rewrite."""
         after = self._last
         kind = metadata_type(resource)
         async with aclosing(self._context.client.pages(kind, limit=PAGE_OBJECTS)) as pages:
             async for page in pages:
-                old = (x for x in page.items if int(x.metadata.resource_version) <= self._version)
+                old = (
+                    obj for obj in page.items if int(obj.metadata.resource_version) <= self._version
+                )
                 yield [obj for obj in old if _key(obj) > after]
 
     async def _rewrite(self, objects: list[Metadata]) -> None:
@@ -112,11 +118,11 @@ class Rewriter:
 
     def _report(self, **changes: Any) -> None:
         self.state = replace(self.state, **changes)
-        self._moved()
+        self._on_progress()
 
 
 async def _patch(client: ObjectsClient, obj: Metadata) -> None:
-    """An object that was written or deleted since the list needs no rewrite."""
+    """Send an empty patch. An object that was written or deleted since the list needs none."""
     meta = obj.metadata
     patch = {"metadata": {"resourceVersion": meta.resource_version}}
     try:

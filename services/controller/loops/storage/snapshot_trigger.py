@@ -13,12 +13,19 @@ if TYPE_CHECKING:
     from .snapshots import Snapshots
 
 CRDS: Final = Resource(
-    "apiextensions.k8s.io", "v1", "CustomResourceDefinition", "customresourcedefinitions", False
+    "apiextensions.k8s.io",
+    "v1",
+    "CustomResourceDefinition",
+    "customresourcedefinitions",
+    namespaced=False,
 )
 
 
 class SnapshotTrigger:
-    """Until then it costs nothing: the garbage collector already watches CRDs."""
+    """Stands in for the snapshot controller, and imports it when a VolumeSnapshot CRD appears.
+
+    Waiting costs nothing, because the garbage collector already watches CRDs.
+    """
 
     def __init__(self, context: ControllerContext) -> None:
         self._context = context

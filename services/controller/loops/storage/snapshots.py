@@ -1,6 +1,8 @@
-"""The snapshot controller for local PVs.
+"""Wires up the snapshot controller for local PVs; its decisions are in `core/storage/snapshots/`.
 
-VolumeSnapshots, their contents and the PVs that store them share one queue.
+A VolumeSnapshot is bound to a VolumeSnapshotContent ("content"), whose handle names the PV that
+stores the data. An annotation of that PV lists the snapshots that PVCs can restore from it. All
+three kinds share one queue, and a change of one enqueues the others through `_related_keys`.
 """
 
 from collections.abc import Iterator
@@ -48,12 +50,12 @@ class Snapshots:
         self._storage_classes = context.caches.of(StorageClass)
         self._informers = Informers(context.client, context.tasks, managed_fields=False)
         self._informers.start()
-        self._watched: dict[type, Informer[Any]] = {}
+        self._informer_by_kind: dict[type, Informer[Any]] = {}
         self.controller: Controller[Key, Observation] = context.controller(
             "local-snapshot",
             observe=self._observe,
             reconcile=_reconcile,
-            keys=tuple,  # the handlers enqueue every object
+            keys=lambda: (),  # the handlers enqueue every object
             needs=(self._claims, self._volumes, self._storage_classes),
         )
         self._enqueue = self.controller.queue.add
@@ -64,32 +66,43 @@ class Snapshots:
 
     def watch(self, plural: str, *, exists: bool) -> None:
         """Start or stop watching a resource of the snapshot API group."""
-        kind: Any = next((each for each in _KINDS if each.resource.plural == plural), None)
+        kind: Any = next(
+            (candidate for candidate in _KINDS if candidate.resource.plural == plural), None
+        )
         if kind is None:
             return
         if not exists:
-            self._informers.drop(dropped := self._watched.pop(kind))
+            dropped = self._informer_by_kind.pop(kind)
+            self._informers.drop(dropped)
             for obj in dropped.list():
-                self._changed(obj, None)
+                self._snapshot_object_changed(obj, None)
             return
-        informer = self._watched[kind] = self._informers.of(kind)
+        informer = self._informer_by_kind[kind] = self._informers.of(kind)
         informer.add_index("related", _related_keys)
-        informer.add_handler(self._changed)
+        informer.add_handler(self._snapshot_object_changed)
 
     def _get(self, kind: type[T], namespace: str, name: str) -> T | None:
-        return self._watched[kind].get(namespace, name) if kind in self._watched else None
+        return (
+            self._informer_by_kind[kind].get(namespace, name)
+            if kind in self._informer_by_kind
+            else None
+        )
 
-    def _related(self, kind: type[T], key: str) -> list[T]:
-        return self._watched[kind].by_index("related", key) if kind in self._watched else []
+    def _find_related(self, kind: type[T], key: str) -> list[T]:
+        return (
+            self._informer_by_kind[kind].by_index("related", key)
+            if kind in self._informer_by_kind
+            else []
+        )
 
-    def _changed(self, old: object, new: object) -> None:
+    def _snapshot_object_changed(self, old: object, new: object) -> None:
         match new or old:
             case VolumeSnapshot() as snapshot:
                 self._enqueue_snapshot(snapshot)
             case VolumeSnapshotContent() as content:
                 self._enqueue_content(content)
             case VolumeSnapshotClass():
-                for snapshot in self._related(VolumeSnapshot, "unbound"):
+                for snapshot in self._find_related(VolumeSnapshot, "unbound"):
                     self._enqueue_snapshot(snapshot)
 
     def _claim_changed(
@@ -97,7 +110,7 @@ class Snapshots:
     ) -> None:
         pvc = new or old
         assert pvc is not None
-        for snapshot in self._related(VolumeSnapshot, "/".join(("claim", *key_of(pvc)))):
+        for snapshot in self._find_related(VolumeSnapshot, "/".join(("claim", *key_of(pvc)))):
             self._enqueue_snapshot(snapshot)
         ref = pvc.spec.data_source_ref
         if ref and (restored := self._get(VolumeSnapshot, pvc.metadata.namespace, ref.name)):
@@ -108,13 +121,14 @@ class Snapshots:
         assert volume is not None
         if contents.stores_snapshot(volume):
             self._enqueue((VOLUME, *key_of(volume)))
-        for key in sources.snapshots_in(old) if old else ():
-            namespace, _, name = key.partition("/")
-            self._enqueue((SNAPSHOT, namespace, name))
-        for content in self._related(VolumeSnapshotContent, volume.metadata.name):
+        if old is not None:
+            for key in sources.snapshots_in(old):
+                namespace, _, name = key.partition("/")
+                self._enqueue((SNAPSHOT, namespace, name))
+        for content in self._find_related(VolumeSnapshotContent, volume.metadata.name):
             self._enqueue_content(content)
         if (ref := volume.spec.claim_ref) is not None:
-            for snapshot in self._related(VolumeSnapshot, f"claim/{ref.namespace}/{ref.name}"):
+            for snapshot in self._find_related(VolumeSnapshot, f"claim/{ref.namespace}/{ref.name}"):
                 self._enqueue_snapshot(snapshot)
 
     def _enqueue_snapshot(self, snapshot: VolumeSnapshot) -> None:
@@ -125,11 +139,11 @@ class Snapshots:
     def _enqueue_content(self, content: VolumeSnapshotContent) -> None:
         self._enqueue((CONTENT, *key_of(content)))
         self._enqueue((VOLUME, "", content.handle))
-        for snapshot in self._related(VolumeSnapshot, f"content/{content.metadata.name}"):
+        for snapshot in self._find_related(VolumeSnapshot, f"content/{content.metadata.name}"):
             self._enqueue((SNAPSHOT, *key_of(snapshot)))
 
     async def _observe(self, key: Key) -> Observation | None:
-        if not all(each.synced.is_set() for each in self._watched.values()):
+        if not all(informer.synced.is_set() for informer in self._informer_by_kind.values()):
             self.controller.queue.add_after(key, UNSYNCED_RECHECK_S)
             return None
         kind, namespace, name = key
@@ -139,14 +153,21 @@ class Snapshots:
             source = self._volumes.get("", content.spec.source.volume_handle)
             volume = self._volumes.get("", content.handle)
             now = self._clock.now()
-            return contents.Observed(content, now, self._bound_to(content), volume, source)
+            return contents.Observed(content, now, self._bound_snapshot(content), volume, source)
         volume = self._volumes.get("", name)
         if kind == VOLUME and volume is not None and contents.stores_snapshot(volume):
-            stored = self._related(VolumeSnapshotContent, name)
-            bound = filter(None, (self._bound_to(each) for each in stored if each.handle == name))
-            needs = tuple([(each, bool(await self._restores(each))) for each in bound])
-            return contents.ObservedVolume(volume, needs)
+            return await self._observe_volume(volume)
         return None
+
+    async def _observe_volume(self, volume: PersistentVolume) -> contents.ObservedVolume:
+        name = volume.metadata.name
+        stored_snapshots = []
+        for content in self._find_related(VolumeSnapshotContent, name):
+            snapshot = self._bound_snapshot(content) if content.handle == name else None
+            if snapshot is not None:
+                is_needed = bool(await self._pending_restores(snapshot))
+                stored_snapshots.append((snapshot, is_needed))
+        return contents.ObservedVolume(volume, tuple(stored_snapshots))
 
     async def _observe_snapshot(self, snapshot: VolumeSnapshot) -> snapshots.Observed:
         content = self._get(VolumeSnapshotContent, "", snapshot.content_name)
@@ -160,21 +181,21 @@ class Snapshots:
             snapshot,
             self._clock.now(),
             content=content,
-            classes=tuple(self._related(VolumeSnapshotClass, "all")),
+            classes=tuple(self._find_related(VolumeSnapshotClass, "all")),
             source=sources.stored_in(
                 pvc, self._volumes.get("", pvc.spec.volume_name if pvc else "")
             ),
             provisioner=storage_class.provisioner if storage_class else "",
-            restores=await self._restores(snapshot),
+            restores=await self._pending_restores(snapshot),
             is_listed=bool(self._volumes.by_index("listed", snapshot.key)),
         )
 
-    def _bound_to(self, content: VolumeSnapshotContent) -> VolumeSnapshot | None:
+    def _bound_snapshot(self, content: VolumeSnapshotContent) -> VolumeSnapshot | None:
         ref = content.spec.volume_snapshot_ref
         snapshot = self._get(VolumeSnapshot, ref.namespace, ref.name)
         return snapshot if snapshot is not None and content.is_for(snapshot) else None
 
-    async def _restores(self, snapshot: VolumeSnapshot) -> tuple[str, ...]:
+    async def _pending_restores(self, snapshot: VolumeSnapshot) -> tuple[str, ...]:
         """Return the PVCs that delay a snapshot's deletion; the cache may miss a new one."""
         meta = snapshot.metadata
         key = f"VolumeSnapshot/{snapshot.key}"
@@ -183,12 +204,12 @@ class Snapshots:
         pvcs = self._claims.by_index("restore", key)
         if not pvcs:
             live = await self._client.list(PersistentVolumeClaim, meta.namespace)
-            pvcs = [each for each in live.items if key in sources.pending_source(each)]
-        return tuple(sorted(each.metadata.name for each in pvcs))
+            pvcs = [pvc for pvc in live.items if key in sources.pending_source(pvc)]
+        return tuple(sorted(pvc.metadata.name for pvc in pvcs))
 
 
 def _related_keys(obj: object) -> Iterator[str]:
-    """Index snapshots by their content and source, and contents by their PVs' names."""
+    """Index snapshots by content and source PVC, contents by PV name, and classes under "all"."""
     match obj:
         case VolumeSnapshot(metadata=meta, spec=spec, status=status):
             yield f"content/{obj.content_name}"

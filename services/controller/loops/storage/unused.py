@@ -28,6 +28,7 @@ def unused_claims(context: ControllerContext) -> Loop:
     )
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
+        """Enqueue the PVCs that the pod has started or stopped using."""
         for key in _used_by(old) ^ _used_by(new):
             namespace, _, name = key.partition("/")
             controller.queue.add((namespace, name))

@@ -1,4 +1,4 @@
-"""Predicts a node's drain as the scheduler will see it.
+"""For the node autoscaler: predicts where a node's pods would go if it were drained.
 
 The scheduler picks among the nodes that fit, so a prediction holds for one pod only. Pods therefore
 move one at a time, and the rest is predicted anew after each. Meanwhile the tainted node is still a
@@ -17,7 +17,7 @@ from pybernetes.contracts.node_autoscaling import TO_BE_DELETED
 from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import NodeInfo, PodInfo
-from .simulation import Simulation, by_kind, workload
+from .simulation import Simulation, group_by_kind, workload_pods
 
 TAINT: Final = Taint(key=TO_BE_DELETED, effect="NoSchedule")
 
@@ -35,54 +35,56 @@ class Drain:
 
 
 def drain_taint(node: Node) -> Taint | None:
-    return next((each for each in node.spec.taints if each.key == TO_BE_DELETED), None)
+    return next((taint for taint in node.spec.taints if taint.key == TO_BE_DELETED), None)
 
 
 def with_taints(node: Node, *own: Taint) -> Node:
-    """Return the node with these taints of the autoscaler, and those of others."""
-    taints = (*(each for each in node.spec.taints if each.key != TO_BE_DELETED), *own)
+    """Return the node with `own` in place of the autoscaler's taint; other taints stay."""
+    taints = (*(taint for taint in node.spec.taints if taint.key != TO_BE_DELETED), *own)
     return structs.replace(node, spec=structs.replace(node.spec, taints=taints))
 
 
 def predict(simulation: Simulation, node: NodeInfo, targets: Sequence[str]) -> Drain | PodInfo:
     """Drain and remove a node in the simulation; or return a pod that would stay Pending.
 
-    The last of `targets` is tried first. Raises PluginError.
+    `targets` are the nodes that may get pods; the last is tried first. Raises PluginError.
     """
     assert node.node is not None
-    drain = Drain(last=workload(node))
+    drain = Drain(last=workload_pods(node))
     if drain.last:
         simulation.set_node(with_taints(node.node, TAINT))
-    while _move(simulation, drain, targets):  # a moved pod may attract another, or lift a skew
+    # Repeat while any pod moves: it may attract another by affinity, or reduce a skew.
+    while _move_fitting_pods(simulation, drain, targets):
         pass
     simulation.remove_node(node)
-    kinds = by_kind(map(_unbound, drain.last))
-    for kind in kinds:
+    pod_groups = group_by_kind(map(_without_node, drain.last))
+    # Each group of the last pods must fit even if all the others get to a node first.
+    for similar_pods in pod_groups:
         mark = simulation.mark()
         names = list(targets)
-        rivals = [pod for other in kinds if other is not kind for pod in other]
-        for pod in kind:
+        rivals = [pod for other in pod_groups if other is not similar_pods for pod in other]
+        for pod in similar_pods:
             # With pod affinity, the room depends on where the scheduler puts the first of them.
             if pod.terms.affinity or not simulation.place(pod, names, beside=rivals):
                 return pod
         simulation.undo(mark)
-    for kind in kinds:
+    for similar_pods in pod_groups:
         names = list(targets)
-        drain.receivers.update(simulation.place(pod, names) for pod in kind)
+        drain.receivers.update(simulation.place(pod, names) for pod in similar_pods)
     return drain
 
 
-def _move(simulation: Simulation, drain: Drain, targets: Sequence[str]) -> bool:
+def _move_fitting_pods(simulation: Simulation, drain: Drain, targets: Sequence[str]) -> bool:
     """Move the pods of `drain.last` that fit elsewhere now; return whether there were any."""
-    kinds = by_kind(drain.last)
+    pod_groups = group_by_kind(drain.last)
     count = len(drain.last)
     drain.last = []
-    for kind in kinds:
+    for similar_pods in pod_groups:
         names = list(targets)
-        for pod in kind:
+        for pod in similar_pods:
             mark = simulation.mark()
             simulation.remove_pod(pod)
-            if name := simulation.place(_unbound(pod), names):
+            if name := simulation.place(_without_node(pod), names):
                 drain.moving.append(pod)
                 drain.receivers.add(name)
             else:
@@ -91,7 +93,7 @@ def _move(simulation: Simulation, drain: Drain, targets: Sequence[str]) -> bool:
     return len(drain.last) < count
 
 
-def _unbound(info: PodInfo) -> PodInfo:
+def _without_node(info: PodInfo) -> PodInfo:
     """Return a pod as its replacement would be: without a node."""
     return replace(
         info, pod=structs.replace(info.pod, spec=structs.replace(info.pod.spec, node_name=""))

@@ -1,4 +1,4 @@
-"""Decides which nodes are unneeded, and the next step in removing each.
+"""Decides which nodes the autoscaler no longer needs, and the next step in removing each.
 
     needed ──▶ unneeded ──after the delay──▶ draining ──empty──▶ removed
        ▲──────────┘                             │
@@ -38,8 +38,8 @@ from ..cluster import Cluster
 from ..disruption_budgets import PdbIndex
 from ..framework import NodeInfo, PodInfo
 from .drain import TAINT, Drain, drain_taint, predict, with_taints
-from .scale_up import ScaleUp, rival
-from .simulation import DaemonPods, Simulation, controller_of, is_daemon, owner_uid, workload
+from .scale_up import ScaleUp, competing_pod
+from .simulation import DaemonPods, Simulation, controller_of, is_daemon, owner_uid, workload_pods
 
 STALL_MAX: Final = timedelta(seconds=120)
 """A drain that evicts no pod for this time is given up."""
@@ -69,7 +69,7 @@ class ScaleDown:
     taint: list[Node] = field(default_factory=list)
     untaint: list[Node] = field(default_factory=list)
     workloads: str = ""
-    """The annotation SCALE_DOWN_FAILED for the nodes of `untaint`."""
+    """A checksum of the workloads, to store as SCALE_DOWN_FAILED on the nodes of `untaint`."""
     evict: list[Pod] = field(default_factory=list)
     remove: list[Node] = field(default_factory=list)
 
@@ -102,38 +102,38 @@ def plan(
             if info is None or info.node is None:
                 continue
             name = info.name
-            nodes[info.name] = info.node
+            nodes[name] = info.node
             if number <= group.minimum:
                 result.statuses[name] = f"it is part of its group's minimum of {group.minimum}"
             elif name in up.awaited:
                 result.statuses[name] = "it is starting, or pending pods need it"
-            elif reason := _blocker(info, info.node, volumes, pdbs, policy, workloads):
+            elif reason := _reason_to_stay(info, info.node, volumes, pdbs, policy, workloads):
                 result.statuses[name] = reason
-            else:  # in the order in which they go
-                turn = bool(workload(info)) if drain_taint(info.node) else 2
-                candidates.append((turn, since.get(name, now), _utilization(info), name))
+            else:
+                rank = _removal_rank(info, info.node)
+                candidates.append((rank, since.get(name, now), _utilization(info), name))
     order = [name for *_, name in sorted(candidates)]
-    rival_of = partial(rival, simulation, up, groups, daemon_pods) if up.stuck else None
+    rival_of = partial(competing_pod, simulation, up, groups, daemon_pods) if up.stuck else None
     is_draining = False
-    for name, pods, drain in _unneeded(simulation, order, pdbs, rival_of, result.statuses):
+    for name, pods, drain in _find_unneeded(simulation, order, pdbs, rival_of, result.statuses):
         node = nodes[name]
         start = since.get(name, now)
+        is_due = (now - start).total_seconds() >= policy.delay_s
+        must_wait = is_draining and bool(drain.receivers)  # pods move off one node at a time
         if taint := drain_taint(node):
-            if any(_is_ending(each, now) and _is_replaced_later(each) for each in pods):
-                start = now
-            elif now - start > STALL_MAX and (left := _evictable(pods)):
+            if any(_is_ending(pod, now) and _is_replaced_later(pod) for pod in pods):
+                start = now  # waiting for a pod to end is not a stall
+            elif now - start > STALL_MAX and (left := _evictable_pods(pods)):
                 limit = f"{STALL_MAX.total_seconds():.0f} s"
                 result.statuses[name] = f"pod {_title(left[0])} could not be evicted within {limit}"
                 continue
             elif drain.moving or drain.last:
                 result.evict += _next_evictions(drain, taint, up, pdbs)
             else:
-                _finish(node, taint, pods, now, result)
+                _finish_drain(node, taint, pods, now, result)
             result.statuses[name] = DRAINING
             is_draining = True
-        elif (now - start).total_seconds() >= policy.delay_s and not (
-            is_draining and drain.receivers
-        ):
+        elif is_due and not must_wait:
             result.taint.append(node)
             result.statuses[name] = DRAINING
             is_draining = True
@@ -148,7 +148,14 @@ def plan(
     return result
 
 
-def _blocker(
+def _removal_rank(info: NodeInfo, node: Node) -> int:
+    """Return a sort key: drained nodes go first, then draining ones, then the others."""
+    if drain_taint(node) is None:
+        return 2
+    return 1 if workload_pods(info) else 0
+
+
+def _reason_to_stay(
     info: NodeInfo,
     node: Node,
     volumes: Mapping[str, str],
@@ -161,22 +168,24 @@ def _blocker(
         return f"it has the annotation {SCALE_DOWN_DISABLED}"
     if info.name in volumes:
         return f"it holds the local PersistentVolume {volumes[info.name]}"
-    pods = workload(info)
+    pods = workload_pods(info)
     taint = drain_taint(node)
     if pods and _utilization(info) >= policy.threshold:
         return f"its pods request {policy.threshold:.0%} or more of its CPU, memory or devices"
-    for pod in sorted(pods, key=lambda each: _title(each.pod)):
+    for pod in sorted(pods, key=lambda entry: _title(entry.pod)):
         title = _title(pod.pod)
-        is_safe = pod.pod.metadata.annotations.get(SAFE_TO_EVICT)
-        if is_safe == "false":
+        safe_to_evict = pod.pod.metadata.annotations.get(SAFE_TO_EVICT)
+        if safe_to_evict == "false":
             return f"pod {title} has the annotation {SAFE_TO_EVICT}=false"
-        if is_safe != "true" and controller_of(pod.pod) is None:
+        if safe_to_evict != "true" and controller_of(pod.pod) is None:
             return f"pod {title} has no controller that would replace it"
         if tolerates(pod.pod.spec.tolerations, TAINT):
             return f"pod {title} tolerates the taint {TAINT.key}, so it could return"
         if taint and _age_s(taint, pod.pod.metadata.creation_timestamp) >= TAINT_MIN_S:
             return f"pod {title} was put on it during the drain"
-        for key in () if taint else pdbs.of(pod):  # a drain itself uses up the budget
+        if taint:
+            continue  # the drain itself uses up the PDBs
+        for key in pdbs.of(pod):
             if not _allows_eviction(pdbs[key], pod.pod):
                 return f"PodDisruptionBudget {key} allows no eviction of pod {title}"
     failed = node.metadata.annotations.get(SCALE_DOWN_FAILED)
@@ -190,18 +199,21 @@ def _allows_eviction(pdb: PodDisruptionBudget, pod: Pod) -> bool:
     return is_exempt or pdb.status.disruptions_allowed > 0
 
 
-def _unneeded(
+def _find_unneeded(
     simulation: Simulation,
     order: Sequence[str],
     pdbs: PdbIndex,
     rival_of: Callable[[str], Pod | None] | None,
     statuses: dict[str, str],
 ) -> Iterator[tuple[str, list[Pod], Drain]]:
-    """Yield the nodes that can go in this order, with their pods; set the others' `statuses`."""
+    """Yield the nodes that can go in this order, with their pods; set the others' `statuses`.
+
+    `rival_of` returns a Pending pod that would take the room that a node's pods need, if any.
+    """
     cluster = simulation.cluster
     candidates = set(order)
     # `place` starts from the end: with the nodes that stay, then those that would go last.
-    targets = [*order, *(each.name for each in cluster.snapshot() if each.name not in candidates)]
+    targets = [*order, *(node.name for node in cluster.snapshot() if node.name not in candidates)]
     receivers: set[str] = set()
     for name in order:
         info = cluster.node(name)
@@ -211,14 +223,14 @@ def _unneeded(
             statuses[name] = "it is needed for the pods of other underused nodes"
             continue
         mark = simulation.mark()
-        pods = [each.pod for each in info.pods.values()]
+        pods = [pod_info.pod for pod_info in info.pods.values()]
         is_started = drain_taint(info.node) is not None
-        first = None
+        early_rival = None
         if rival_of:
             simulation.set_node(with_taints(info.node, TAINT))
-            for each in workload(info):
-                simulation.remove_pod(each)
-            first = rival_of(name)  # between the evictions and their replacements
+            for pod_info in workload_pods(info):
+                simulation.remove_pod(pod_info)
+            early_rival = rival_of(name)  # between the evictions and their replacements
             simulation.undo(mark)
         drain = predict(simulation, info, targets)
         if isinstance(drain, PodInfo):
@@ -227,7 +239,7 @@ def _unneeded(
             statuses[name] = (
                 "its pods would have to move together, which a PodDisruptionBudget forbids"
             )
-        elif drain.receivers and rival_of and (pod := first or rival_of(name)):
+        elif drain.receivers and rival_of and (pod := early_rival or rival_of(name)):
             statuses[name] = f"the Pending pod {_title(pod)} would compete with its pods for a node"
         else:
             receivers |= drain.receivers
@@ -245,18 +257,18 @@ def _is_replaced_later(pod: Pod) -> bool:
 def _next_evictions(drain: Drain, taint: Taint, up: ScaleUp, pdbs: PdbIndex) -> list[Pod]:
     """Return the next pod, once the previous one's replacement has a node; or the last pods."""
     if not drain.moving:
-        return [] if pdbs.violating(drain.last, Counter()) else [each.pod for each in drain.last]
-    if any(_age_s(taint, each.metadata.creation_timestamp) >= 0 for each in up.placed):
+        return [] if pdbs.violating(drain.last, Counter()) else [info.pod for info in drain.last]
+    if any(_age_s(taint, pod.metadata.creation_timestamp) >= 0 for pod in up.placed):
         return []
     return [drain.moving[0].pod]
 
 
-def _finish(
+def _finish_drain(
     node: Node, taint: Taint, pods: Sequence[Pod], now: datetime, result: ScaleDown
 ) -> None:
     """Once the workload has ended, evict the DaemonSet pods that it may rely on; then remove."""
-    ending = [each for each in pods if _is_ending(each, now)]
-    daemons = _evictable(pods)
+    ending = [pod for pod in pods if _is_ending(pod, now)]
+    daemons = _evictable_pods(pods)
     if all(map(is_daemon, ending)):
         result.evict += daemons
     if not ending and not daemons and _age_s(taint, now) >= TAINT_MIN_S:
@@ -264,18 +276,19 @@ def _finish(
 
 
 def _is_ending(pod: Pod, now: datetime) -> bool:
+    """Whether a pod is terminating, and has not outlasted its grace period by too much."""
     end = pod.metadata.deletion_timestamp
     return end is not None and now < end + TERMINATION_MAX
 
 
-def _evictable(pods: Iterable[Pod]) -> list[Pod]:
+def _evictable_pods(pods: Iterable[Pod]) -> list[Pod]:
     """Return the pods still to evict. A daemon that tolerates the taint would only return."""
     return [
-        each
-        for each in pods
-        if each.metadata.deletion_timestamp is None
-        and well_known.MIRROR_POD not in each.metadata.annotations
-        and not tolerates(each.spec.tolerations, TAINT)
+        pod
+        for pod in pods
+        if pod.metadata.deletion_timestamp is None
+        and well_known.MIRROR_POD not in pod.metadata.annotations
+        and not tolerates(pod.spec.tolerations, TAINT)
     ]
 
 
@@ -284,7 +297,7 @@ def _checksum(cluster: Cluster, up: ScaleUp, pdbs: PdbIndex) -> str:
     pods = [
         pod
         for node in cluster.snapshot()
-        for pod in (each.pod for each in node.pods.values())
+        for pod in (info.pod for info in node.pods.values())
         if _is_replaced_later(pod) or not (is_daemon(pod) or pod.metadata.deletion_timestamp)
     ]
     pods += (pod for pod, _ in up.refused)
@@ -295,9 +308,9 @@ def _checksum(cluster: Cluster, up: ScaleUp, pdbs: PdbIndex) -> str:
 
 def _utilization(node: NodeInfo) -> float:
     """Return the largest share of CPU, memory or a device that the node's workload requests."""
-    pods = workload(node)
+    pods = workload_pods(node)
     shares = (
-        sum(each.requests.get(name, 0) for each in pods) / amount
+        sum(pod.requests.get(name, 0) for pod in pods) / amount
         for name, amount in node.allocatable.items()
         if amount and (name in ("cpu", "memory") or "/" in name)
     )
@@ -311,15 +324,20 @@ def _local_volumes(volumes: Iterable[PersistentVolume]) -> Iterator[tuple[str, s
         affinity = volume.spec.node_affinity
         if node := volume.metadata.labels.get(local_volumes.NODE):
             yield node, name
-        for term in affinity.required.node_selector_terms if affinity and affinity.required else ():
-            for each in (*term.match_expressions, *term.match_fields):
-                if each.key in (well_known.HOSTNAME, "metadata.name") and each.operator == "In":
-                    yield from ((value, name) for value in each.values)
+        if affinity is None or affinity.required is None:
+            continue
+        for term in affinity.required.node_selector_terms:
+            for requirement in (*term.match_expressions, *term.match_fields):
+                names_nodes = requirement.key in (well_known.HOSTNAME, "metadata.name")
+                if names_nodes and requirement.operator == "In":
+                    yield from ((value, name) for value in requirement.values)
 
 
-def _age_s(taint: Taint, at: datetime | None) -> float:
-    """Return the taint's age at a time; negative before it was set."""
-    return (at.timestamp() if at else 0) - (int(taint.value) if taint.value.isdecimal() else 0)
+def _age_s(taint: Taint, time: datetime | None) -> float:
+    """Return the taint's age at a time; negative before it was set. Its value is a Unix time."""
+    tainted_s = int(taint.value) if taint.value.isdecimal() else 0
+    time_s = time.timestamp() if time else 0
+    return time_s - tainted_s
 
 
 def _title(pod: Pod) -> str:

@@ -1,8 +1,11 @@
-"""Decides which nodes to add: first-fit packing of the pending pods, largest first.
+"""Decides which nodes the autoscaler adds: first-fit packing of the pending pods, largest first.
 
 Pods are packed into the cluster as it will soon be, without the nodes and the pods that are about
 to go. A pod that only waits for those gets no node, and a node that is being drained is taken back
 before another is added.
+
+Pods are of one "kind" if the scheduler's filters treat them alike, such as a workload's replicas.
+The nodes of a node group are numbered.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -16,7 +19,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import PodInfo
 from .drain import drain_taint, with_taints
-from .simulation import DaemonPods, Simulation, by_kind, new_node, workload
+from .simulation import DaemonPods, Simulation, group_by_kind, new_node, workload_pods
 
 GROUP_IS_FULL: Final = "max node group size reached"
 ENDS_SOON: Final = timedelta(seconds=30)
@@ -37,7 +40,7 @@ class ScaleUp:
     refused: list[tuple[Pod, str]] = field(default_factory=list)
     """The unschedulable pods that no new node helps, and why."""
     stuck: list[PodInfo] = field(default_factory=list)
-    """The first of these pods of each kind."""
+    """The first pod of each kind that no new node helps."""
     awaited: set[str] = field(default_factory=set)
     """The names of the nodes that pending pods need."""
     placed: list[Pod] = field(default_factory=list)
@@ -47,8 +50,8 @@ class ScaleUp:
 def is_unschedulable(pod: Pod) -> bool:
     """Whether the scheduler found no node for a pod, not even through preemption."""
     return not pod.status.nominated_node_name and any(
-        (each.type, each.reason) == ("PodScheduled", "Unschedulable")
-        for each in pod.status.conditions
+        (condition.type, condition.reason) == ("PodScheduled", "Unschedulable")
+        for condition in pod.status.conditions
     )
 
 
@@ -66,7 +69,7 @@ def plan(
     `terminating` has the end of each terminating pod's grace period, by uid. Raises PluginError.
     """
     cluster = simulation.cluster
-    kinds = by_kind(pending)
+    kinds = group_by_kind(pending)
     if not kinds:
         return ScaleUp()
     ending = [
@@ -77,14 +80,15 @@ def plan(
     for pod in ending:
         simulation.remove_pod(pod)
     draining: _Draining = {}
-    for each in cluster.snapshot():
-        if each.node and drain_taint(each.node):
-            draining[each.name] = each.node, list(each.pods.values())
-            if not workload(each):  # until then, its pods still repel or attract others
-                simulation.remove_node(each)
+    for info in cluster.snapshot():
+        if info.node and drain_taint(info.node):
+            draining[info.name] = info.node, list(info.pods.values())
+            if not workload_pods(info):  # until then, its pods still repel or attract others
+                simulation.remove_node(info)
     packing = _Packing(simulation, groups, daemon_pods, draining)
     for kind in kinds:
         packing.place(kind)
+    # Restore the nodes and pods that were left out: scale-down uses the same simulation.
     for node, pods in draining.values():
         simulation.set_node(node)
         ending += pods
@@ -93,7 +97,7 @@ def plan(
     return packing.result
 
 
-def rival(
+def competing_pod(
     simulation: Simulation,
     up: ScaleUp,
     groups: Sequence[NodeGroup],
@@ -104,18 +108,25 @@ def rival(
 
     It would compete with the replacements of that node's pods, or bring the node back.
     """
-    groups = [replace(each, maximum=each.maximum + each.has(removed)) for each in groups]
+    # The removed node still counts as a member of its group, so make room for one more.
+    groups = [
+        replace(group, maximum=group.maximum + 1) if group.has(removed) else group
+        for group in groups
+    ]
     result = ScaleUp({group: set(numbers) for group, numbers in up.added.items()})
     mark = simulation.mark()
     packing = _Packing(simulation, groups, daemon_pods, {}, result)
-    for each in up.stuck:
-        packing.place([each])
+    for stuck_pod in up.stuck:
+        packing.place([stuck_pod])
     simulation.undo(mark)
-    return next(iter(result.placed or [pod for pod, _ in result.triggers]), None)
+    helped = result.placed or [pod for pod, _ in result.triggers]
+    return helped[0] if helped else None
 
 
 @dataclass(slots=True)
 class _Packing:
+    """Places pending pods in a simulation, and collects the nodes that they need in `result`."""
+
     simulation: Simulation
     groups: Sequence[NodeGroup]
     daemon_pods: DaemonPods
@@ -130,20 +141,22 @@ class _Packing:
         """
         simulation = self.simulation
         result = self.result
-        may_add = any(is_unschedulable(each.pod) for each in kind)
-        names = [each.name for each in simulation.cluster.snapshot()]
-        reason = ""
+        may_add = any(is_unschedulable(info.pod) for info in kind)
+        names = [node.name for node in simulation.cluster.snapshot()]
+        reason = ""  # once set, it holds for the remaining pods of the kind too
         for pod in kind:
             if nominated := pod.pod.status.nominated_node_name:
                 simulation.put(pod, nominated)
                 result.awaited.add(nominated)
                 continue
             if not reason:
-                if name := simulation.place(pod, names) or self._take_back(pod, names):
+                name = simulation.place(pod, names) or self._take_back(pod, names)
+                if name:
                     result.awaited.add(name)
                     result.placed.append(pod.pod)
                 elif may_add:
-                    if reason := self._add_node(pod, names):
+                    reason = self._add_node(pod, names)
+                    if reason:
                         result.stuck.append(pod)
                 else:
                     break
@@ -154,11 +167,11 @@ class _Packing:
         """Put a pod on a draining node, which joins `names`; return its name, or ""."""
         simulation = self.simulation
         for name, (node, pods) in self.draining.items():
-            if name in self.result.awaited or not any(each.has(name) for each in self.groups):
+            if name in self.result.awaited or not any(group.has(name) for group in self.groups):
                 continue
             mark = simulation.mark()
-            for each in pods:
-                simulation.put(each, name)
+            for resident in pods:
+                simulation.put(resident, name)
             simulation.add_node(with_taints(node), self.daemon_pods)
             if simulation.place(pod, [name]):
                 names.append(name)
@@ -187,23 +200,26 @@ class _Packing:
                 simulation.undo(mark)
                 if rejected is None:
                     problems.add(f"{GROUP_IS_FULL} ({group.maximum})")
-                    result.awaited.update(self._empty_like(group, number))
+                    result.awaited.update(self._empty_nodes_in_zone(group, number))
                 else:
                     problems.update(rejected.reasons)
             reasons.append(f'group "{group.name}": {", ".join(sorted(problems))}')
         return "; ".join(reasons) or "there is no node group"
 
-    def _empty_like(self, group: NodeGroup, number: int) -> Iterator[str]:
-        """Yield the empty nodes of a number's zone, which would be added again if they went.
+    def _empty_nodes_in_zone(self, group: NodeGroup, number: int) -> Iterator[str]:
+        """Yield the group's empty nodes in the zone of node `number`, which must not be removed.
 
-        They differ from their template, such as by a taint. One that is cordoned or not Ready is
-        worth replacing.
+        The pod fits their template but not them, for example because of a taint, so removing one
+        would only add it again. A node that is cordoned or not Ready is left out: it is worth
+        replacing.
         """
-        for member in (each for each in group.members if (each - number) % group.zones == 0):
+        for member in group.members:
+            if member % group.zones != number % group.zones:
+                continue
             info = self.simulation.cluster.node(group.node_name(member))
-            if info is None or info.node is None or workload(info):
+            if info is None or info.node is None or workload_pods(info):
                 continue
             if not any(
-                each.key.startswith("node.kubernetes.io/") for each in info.node.spec.taints
+                taint.key.startswith("node.kubernetes.io/") for taint in info.node.spec.taints
             ):
                 yield info.name

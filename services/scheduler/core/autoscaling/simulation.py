@@ -1,4 +1,4 @@
-"""Tries out nodes and pod placements on the scheduler cache, and undoes them afterwards."""
+"""Lets the node autoscaler try out nodes and pod placements on its cache, and undo them."""
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import partial
@@ -24,7 +24,7 @@ _SPREAD: Final = "PodTopologySpread"
 
 
 def controller_of(pod: Pod) -> OwnerReference | None:
-    return next((each for each in pod.metadata.owner_references if each.controller), None)
+    return next((ref for ref in pod.metadata.owner_references if ref.controller), None)
 
 
 def owner_uid(pod: Pod) -> str:
@@ -38,12 +38,12 @@ def is_daemon(pod: Pod) -> bool:
     return owner is not None and owner.kind in ("DaemonSet", "Node")
 
 
-def workload(node: NodeInfo) -> list[PodInfo]:
+def workload_pods(node: NodeInfo) -> list[PodInfo]:
     """Return the pods that would need another node."""
     return [
-        each
-        for each in node.pods.values()
-        if each.pod.metadata.deletion_timestamp is None and not is_daemon(each.pod)
+        info
+        for info in node.pods.values()
+        if info.pod.metadata.deletion_timestamp is None and not is_daemon(info.pod)
     ]
 
 
@@ -71,7 +71,8 @@ class Simulation:
     def undo(self, mark: int = 0) -> None:
         """Undo the changes since a `mark`; by default all."""
         while len(self._undo) > mark:
-            self._undo.pop()()
+            revert = self._undo.pop()
+            revert()
 
     def set_node(self, node: Node) -> NodeInfo:
         """Add or replace a node."""
@@ -90,7 +91,7 @@ class Simulation:
     def add_node(self, node: Node, daemon_pods: DaemonPods) -> NodeInfo:
         """Add or replace a node, with the missing DaemonSet pods that fit on it."""
         info = self.set_node(node)
-        owners = {owner_uid(each.pod) for each in info.pods.values()}
+        owners = {owner_uid(resident.pod) for resident in info.pods.values()}
         for pod in map(PodInfo.of, daemon_pods(node)):
             if owner_uid(pod.pod) not in owners and self.rejection(pod, info) is None:
                 self.put(pod, info.name)
@@ -118,8 +119,8 @@ class Simulation:
     def rejection(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Return why the scheduler would not put a pod on a node. Raises PluginError."""
         profile = self._profile_of(pod)
-        for each in profile.prefilters:
-            if rejected := each.prefilter(pod):
+        for plugin in profile.prefilters:
+            if rejected := plugin.prefilter(pod):
                 return rejected
         try:
             return first_rejection(pod, node, profile)
@@ -149,11 +150,11 @@ class Simulation:
     def _profile_of(self, pod: PodInfo) -> Profile:
         """Return the pod's profile; for a pod of another scheduler, the closest one."""
         profiles = self._profiles
-        found = profiles.get(scheduler_of(pod.pod)) or profiles.get(DEFAULT_NAME)
-        return found or next(iter(profiles.values()))
+        profile = profiles.get(scheduler_of(pod.pod)) or profiles.get(DEFAULT_NAME)
+        return profile or next(iter(profiles.values()))
 
 
-def by_kind(pods: Iterable[PodInfo]) -> Sequence[list[PodInfo]]:
+def group_by_kind(pods: Iterable[PodInfo]) -> Sequence[list[PodInfo]]:
     """Group pods by `kind_of`: the highest priority first, then the largest, which packs best."""
     kinds: dict[Hashable, list[PodInfo]] = {}
     for pod in pods:

@@ -1,4 +1,8 @@
-"""Vectorised inter-pod affinity and anti-affinity."""
+"""The InterPodAffinity plugin for large clusters: it handles all nodes at once, as arrays.
+
+Each array has one entry per row of the node `Table`. A tally counts the pods that match a term, by
+topology domain. `form.py` describes the two methods.
+"""
 
 import numpy as np
 
@@ -9,7 +13,7 @@ from ..plugins.inter_pod_affinity import (
     EXISTING_ANTI_AFFINITY,
     InterPodAffinity,
 )
-from .counts import at_nodes
+from .counts import counts_by_node
 from .results import FilterResults
 from .table import Ints, Scores, Table
 
@@ -26,16 +30,20 @@ class InterPodAffinityForm:
         is_first = state.is_first
         for term, tally in state.affinity:
             if is_first:
-                filtered.reject(table.domains(term.topology_key)[0] == 0, AFFINITY_MISMATCH)
+                # The first pod of its group needs only a node with the topology label.
+                domains, _ = table.domains(term.topology_key)
+                filtered.reject(domains == 0, AFFINITY_MISMATCH)
             else:
-                filtered.reject(at_nodes(tally, term.topology_key, table) == 0, AFFINITY_MISMATCH)
+                filtered.reject(
+                    counts_by_node(tally, term.topology_key, table) == 0, AFFINITY_MISMATCH
+                )
         for terms, rejection in (
             (state.anti_affinity, ANTI_AFFINITY_MISMATCH),
             (state.existing_anti_affinity, EXISTING_ANTI_AFFINITY),
         ):
             for term, tally in terms:
                 if tally:
-                    filtered.reject(at_nodes(tally, term.topology_key, table) > 0, rejection)
+                    filtered.reject(counts_by_node(tally, term.topology_key, table) > 0, rejection)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
@@ -44,7 +52,7 @@ class InterPodAffinityForm:
             return 0
         total = np.zeros(len(rows), np.int64)
         for key, tally, weight in terms:
-            total += weight * at_nodes(tally, key, table)[rows]
+            total += weight * counts_by_node(tally, key, table)[rows]
         minimum = total.min()
         spread = total.max() - minimum
         return (SCORE_MAX * ((total - minimum) / spread)).astype(np.int64) if spread else 0

@@ -1,4 +1,8 @@
-"""Pod counts by topology domain as arrays, synchronised from the incremental counts."""
+"""Converts a `Tally`, the pod counts by topology domain, to arrays for vectorised plugins.
+
+The array is indexed by each domain's integer code (see `Codes`). It is cached on the tally, which
+then records the domains that change, so that only those are copied again.
+"""
 
 import numpy as np
 
@@ -10,17 +14,17 @@ from .table import Codes, Ints, Table
 
 @dataclass(slots=True)
 class _Copy:
+    """A tally as an array, and the codes that index it."""
+
     codes: Codes
     counts: Ints
 
 
 SPARSE_RATIO = 8
-"""Counts with under 1/SPARSE_RATIO non-zero domains are cheap to convert, so they are not
-cached.
-"""
+"""A tally with pods in under one of this many domains is cheap to convert, so is not cached."""
 
 
-def by_domain(tally: Tally, codes: Codes) -> Ints:
+def counts_by_domain(tally: Tally, codes: Codes) -> Ints:
     """Return the pod count by domain code; code 0, for nodes without the label, counts none."""
     copy = tally.copy_of
     touched = tally.touched
@@ -32,7 +36,7 @@ def by_domain(tally: Tally, codes: Codes) -> Ints:
                 counts[code] = count
         return counts
     if not isinstance(copy, _Copy) or copy.codes is not codes or len(copy.counts) < len(codes):
-        counts = np.zeros(2 * len(codes), np.int64)
+        counts = np.zeros(2 * len(codes), np.int64)  # with room for new domains
         copy = tally.copy_of = _Copy(codes, counts)
         touched = tally.touched = set(tally)
     for domain in touched or ():
@@ -43,8 +47,8 @@ def by_domain(tally: Tally, codes: Codes) -> Ints:
     return copy.counts[: len(codes)]
 
 
-def at_nodes(tally: Tally, topology_key: str, table: Table) -> Ints:
+def counts_by_node(tally: Tally, topology_key: str, table: Table) -> Ints:
     """Return the pod count in each node's topology domain."""
     domains, codes = table.domains(topology_key)
-    counts: Ints = by_domain(tally, codes)[domains]
+    counts: Ints = counts_by_domain(tally, codes)[domains]
     return counts

@@ -1,7 +1,14 @@
-"""Vectorised scheduling of one pod in a large cluster.
+"""Schedules one pod in a large cluster, with NumPy arrays that have one row per node.
 
-The result equals that of `schedule`, which works node by node. Source: kube-scheduler
-schedule_one.go.
+Most plugins have a "form": a version that handles all rows at once. The steps are:
+
+1. Run the forms of the filters, and reject the nodes whose room is reserved for nominated pods.
+2. If some plugin must be called node by node, do that only until enough nodes have passed.
+3. Score the remaining rows, and pick one of the best.
+
+Apart from the sampling in step 2, the result equals that of `schedule`, which works node by node.
+
+Source: kube-scheduler schedule_one.go.
 """
 
 import random
@@ -19,12 +26,11 @@ from ..optional_methods import concerns
 from ..plugins.node_affinity import NOT_NAMED, named_nodes
 from ..schedule import Assigned, SameForAll, Unschedulable
 from .form import form_of
-from .nominated import nominated
+from .nominated import reserved_amounts
 from .resources import FitForm
 from .results import FilterResults, Rejections, Totals
 from .table import Ints, Scores, Table
 from .unschedulable_cache import UnschedulableCache
-from .volumes import VolumeBindingForm
 
 FEASIBLE_NODES_MIN = 100
 """The feasible nodes to find when a plugin runs per node. Source: minFeasibleNodesToFind."""
@@ -51,7 +57,10 @@ class Columns:
     def decide(
         self, pod: PodInfo, profile: Profile, nominations: Nominations, rng: random.Random
     ) -> Assigned | Unschedulable:
-        """Return the pod's nominated node if it fits, else the best node; `rng` breaks ties."""
+        """Return the pod's nominated node if it fits, else the best node; `rng` breaks ties.
+
+        Kubernetes: `schedulePod`.
+        """
         table = self.table
         table.refresh()
         self._cache.check(nominations)
@@ -79,6 +88,7 @@ class Columns:
         if not len(rows):
             self._fix_reason_order(pod, per_node, filtered, vectorised_count)
             unschedulable = Unschedulable(Rejections(table.names, filtered))
+            # The cache's key covers only the inputs of plugins that have a form.
             if not per_node and not nominated_node and all(map(self._form, profile.prefilters)):
                 self._cache.put(pod, profile, unschedulable)
             return unschedulable
@@ -104,7 +114,7 @@ class Columns:
             rows = self._filter_per_node(pod, rows, per_node, filtered, len(rows))
             self._fix_reason_order(pod, per_node, filtered, vectorised_count)
         by_plugin = self._scores(pod, profile, rows) if len(rows) else ()
-        scores = [np.broadcast_to(each, len(rows)).tolist() for each in by_plugin]
+        scores = [np.broadcast_to(plugin_scores, len(rows)).tolist() for plugin_scores in by_plugin]
         return filtered.by_name(self.table.names), [self.table.names[row] for row in rows], scores
 
     def _filter_vectorised(
@@ -117,8 +127,8 @@ class Columns:
             before = len(filtered.reasons)
             is_done = form is not None and form.reject(pod, self.table, filtered)
             if not is_done and concerns(plugin, pod):
-                # unbound PVCs add reasons to the nodes that bound ones rejected
-                after = before if isinstance(form, VolumeBindingForm) else len(filtered.reasons)
+                repeats_checks = getattr(form, "is_rechecked_per_node", False)
+                after = before if repeats_checks else len(filtered.reasons)
                 per_node.append(_PerNodeFilter(plugin, after - 1))
         return per_node
 
@@ -133,7 +143,7 @@ class Columns:
         def check(pod: PodInfo, node: NodeInfo) -> Rejection | None:
             return nominations.rejection(pod, node, profile)
 
-        reserved = nominated(pod, self.table, nominations)
+        reserved = reserved_amounts(pod, self.table, nominations)
         for plugin in profile.filters:
             if isinstance(form := self._form(plugin), FitForm):
                 form.reject_with_reserved(reserved, pod, self.table, filtered, check)
@@ -168,7 +178,10 @@ class Columns:
         filtered: FilterResults,
         limit: int,
     ) -> Ints:
-        """Run the per-node filters until `limit` feasible nodes are found."""
+        """Run the per-node filters until `limit` feasible nodes are found.
+
+        Kubernetes: `findNodesThatPassFilters`, `numFeasibleNodesToFind`.
+        """
         feasible: list[int] = []
         for row in rows.tolist():
             if rejection := _first_rejection(pod, self.table.nodes[row], per_node):
@@ -186,28 +199,30 @@ class Columns:
         filtered: FilterResults,
         vectorised_count: int,
     ) -> None:
-        """Run per-node filters on nodes that later filters rejected, so that the first
-        reason wins.
+        """Give each rejected node the reason of the first filter in the profile that rejects it.
+
+        The per-node filters ran last, so they are run here on the nodes that later filters
+        rejected.
         """
-        for each in per_node:
-            later = (filtered.codes > each.after) & (filtered.codes < vectorised_count)
+        for entry in per_node:
+            later = (filtered.codes > entry.after) & (filtered.codes < vectorised_count)
             for row in np.flatnonzero(later).tolist():
-                if rejection := each.plugin.filter(pod, self.table.nodes[row]):
+                if rejection := entry.plugin.filter(pod, self.table.nodes[row]):
                     filtered.reject_one(row, rejection)
 
     def _totals(self, pod: PodInfo, profile: Profile, rows: Ints) -> Ints:
-        """Return the weighted sum of all plugins' scores."""
+        """Return the weighted sum of all plugins' scores. Kubernetes: `prioritizeNodes`."""
         totals = np.zeros(len(rows), np.int64)
         for scores, (_, weight) in zip(
             self._scores(pod, profile, rows), profile.scores, strict=True
         ):
-            if not isinstance(scores, int) or scores:
+            if not isinstance(scores, int) or scores:  # skip a plain 0, which stands for all rows
                 totals += weight * scores
         return totals
 
     def _scores(self, pod: PodInfo, profile: Profile, rows: Ints) -> Iterator[Scores]:
         """Yield the scores of each plugin."""
-        slow = [each for each in profile.prescores if self._form(each) is None]
+        slow = [plugin for plugin in profile.prescores if self._form(plugin) is None]
         is_slow = slow or any(self._form(plugin) is None for plugin, _ in profile.scores)
         nodes = [self.table.nodes[row] for row in rows.tolist()] if is_slow else []
         for prescore in slow:
@@ -224,7 +239,7 @@ class Columns:
         totals = np.zeros(len(rows), np.int64)
         for plugin, weight in profile.scores:
             form = self._form(plugin)
-            if form is not None and not isinstance(form, VolumeBindingForm):  # it scores per node
+            if form is not None and not getattr(form, "scores_per_node", False):
                 totals += weight * form.scores(pod, self.table, rows)
         return totals
 
@@ -233,13 +248,14 @@ class Columns:
         cached = self._forms.get(id(plugin))
         if cached is None:
             cached = self._forms[id(plugin)] = plugin, form_of(plugin)
-        return cached[1]
+        _, form = cached
+        return form
 
 
 def _first_rejection(
     pod: PodInfo, node: NodeInfo, per_node: Sequence[_PerNodeFilter]
 ) -> Rejection | None:
-    for each in per_node:
-        if rejection := each.plugin.filter(pod, node):
+    for entry in per_node:
+        if rejection := entry.plugin.filter(pod, node):
             return rejection
     return None

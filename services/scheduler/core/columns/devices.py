@@ -1,4 +1,8 @@
-"""The DRA filter: nodes with devices are checked one by one, as few pods need devices."""
+"""The DynamicResources (DRA) plugin for large clusters, on arrays with one row per node.
+
+Only the nodes without devices are rejected at once. The others are checked one by one, since few
+pods need devices.
+"""
 
 import numpy as np
 
@@ -15,7 +19,7 @@ class DynamicResourcesForm:
         self._plugin = plugin
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject nodes without devices; the plugin checks the others if the pod needs devices."""
+        """Reject the nodes without devices; return False if the others still need the plugin."""
         if not self._plugin.concerns(pod):
             return True
         if (device_nodes := self._plugin.device_nodes(pod)) is not None:
@@ -23,6 +27,7 @@ class DynamicResourcesForm:
             lacking = table.other_than(nodes)
             for name in resources:
                 lacking &= table.allocatable(name) == 0
+            # All these nodes get the same result, so the plugin is asked about the first, if any.
             for row in np.flatnonzero(lacking)[:1].tolist():
                 if rejection := self._plugin.filter(pod, table.nodes[row]):
                     filtered.reject(lacking, rejection)

@@ -1,4 +1,9 @@
-"""Vectorised pod counts in the topology domains that are eligible for a spread constraint."""
+"""Counts pods per topology domain for PodTopologySpread in large clusters, with NumPy.
+
+A domain is a value of the constraint's topology key, such as one zone. It is eligible if one of its
+nodes passes the constraint's nodeAffinityPolicy and nodeTaintsPolicy. Arrays name domains by
+integer codes, in which 0 means that a node lacks the label.
+"""
 
 import numpy as np
 
@@ -9,8 +14,8 @@ from ..framework import PodInfo
 from ..plugins.node_affinity import restricts_nodes
 from ..plugins.taint_toleration import TaintToleration
 from ..pod_counts import NODE, Tally
-from .counts import at_nodes, by_domain
-from .kinds import Kinds
+from .counts import counts_by_domain, counts_by_node
+from .kinds import GroupedForm
 from .nodes import selected_by
 from .results import FilterResults
 from .table import Codes, Flags, Ints, Table
@@ -32,7 +37,7 @@ class DomainCounter:
     """Applies a constraint's node inclusion policies to all nodes at once."""
 
     def __init__(self, taints: TaintToleration) -> None:
-        self._taints = Kinds(taints)
+        self._taints = GroupedForm(taints)
 
     def pods(
         self,
@@ -52,7 +57,8 @@ class DomainCounter:
         domains, codes = table.domains(spec.topology_key)
         is_counted: Flags = domains > 0
         for key in keys - {spec.topology_key}:
-            is_counted = is_counted & (table.domains(key)[0] > 0)
+            other_domains, _ = table.domains(key)
+            is_counted = is_counted & (other_domains > 0)
         if spec.node_affinity_policy != "Ignore" and restricts_nodes(pod):
             is_counted = is_counted & selected_by(pod.pod, table)
         if spec.node_taints_policy == "Honor":
@@ -61,8 +67,8 @@ class DomainCounter:
             is_counted = is_counted & (filtered.codes == 0)
         is_eligible = np.bincount(domains[is_counted], minlength=len(codes)) > 0
         if not is_by_node:
-            return by_domain(tally, codes), is_eligible
-        per_node = at_nodes(tally, NODE, table)
+            return counts_by_domain(tally, codes), is_eligible
+        per_node = counts_by_node(tally, NODE, table)
         pods = np.bincount(domains[is_counted], weights=per_node[is_counted], minlength=len(codes))
         return pods.astype(np.int64), is_eligible
 
@@ -79,5 +85,5 @@ class DomainCounter:
         pods, is_eligible = self.pods(pod, spec, keys, table, on_nodes, is_by_node=True)
         counts = pods[is_eligible]
         fewest = np.partition(counts, 1)[:2] if len(counts) > 1 else counts
-        codes = table.domains(spec.topology_key)[1]
+        _, codes = table.domains(spec.topology_key)
         return _DomainCounts(codes, pods), len(counts), (*fewest.tolist(),)

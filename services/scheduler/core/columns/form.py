@@ -1,4 +1,8 @@
-"""The vectorised forms of filter and score plugins, which handle all nodes at once."""
+"""Finds a plugin's "form": its version for large clusters, which handles all nodes at once.
+
+A form works on NumPy arrays with one entry per row of the node `Table`, and gives the same results
+as its plugin.
+"""
 
 from collections.abc import Callable
 from typing import Any, Final, Protocol, TypeAlias
@@ -16,7 +20,7 @@ from ..plugins.volume_binding import VolumeBinding
 from .affinity import InterPodAffinityForm
 from .devices import DynamicResourcesForm
 from .images import ImageLocalityForm
-from .kinds import Kinds
+from .kinds import GroupedForm
 from .nodes import NodeAffinityForm, NodeNameForm
 from .resources import BalancedForm, FitForm
 from .results import FilterResults
@@ -26,7 +30,11 @@ from .volumes import VolumeBindingForm
 
 
 class ArrayFilter(Protocol):
-    """A filter that handles all nodes at once."""
+    """A filter that handles all nodes at once.
+
+    A form sets `is_rechecked_per_node = True` if its plugin may add reasons for nodes that the form
+    has already rejected.
+    """
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes; return False if the plugin must still be called for each remaining node."""
@@ -34,7 +42,11 @@ class ArrayFilter(Protocol):
 
 
 class ArrayScore(Protocol):
-    """A score plugin that handles all feasible nodes at once."""
+    """A score plugin that handles all feasible nodes at once.
+
+    A form sets `scores_per_node = True` if it is too slow to rank all nodes before they are
+    sampled.
+    """
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the normalised scores of the given rows."""
@@ -61,4 +73,4 @@ def form_of(plugin: Any) -> ArrayForm | None:
     """Return the vectorised form of a plugin; None if it must be called node by node."""
     if make := _FORMS.get(type(plugin)):
         return make(plugin)
-    return Kinds(plugin) if hasattr(plugin, "pod_key") else None
+    return GroupedForm(plugin) if hasattr(plugin, "pod_key") else None

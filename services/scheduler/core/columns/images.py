@@ -1,11 +1,11 @@
-"""Vectorised ImageLocality."""
+"""The ImageLocality plugin for large clusters: it scores many rows of the node table at once."""
 
 from functools import partial
 
 import numpy as np
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
-from ..plugins.image_locality import SIZE_MIN, ImageLocality, shares
+from ..plugins.image_locality import SIZE_MIN, ImageLocality, image_shares
 from .table import Ints, Scores, Table
 
 
@@ -18,7 +18,7 @@ class ImageLocalityForm:
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes by the size of the pod's images that they already have."""
-        if not (by_image := shares(pod, self._images)):
+        if not (by_image := image_shares(pod, self._images)):
             return 0
         size = np.zeros(len(rows), np.int64)
         for name, share in by_image.items():

@@ -1,4 +1,8 @@
-"""Vectorised NodeName and NodeAffinity."""
+"""The NodeName and NodeAffinity plugins for large clusters: they handle all nodes at once.
+
+Each array has one entry per row of the node `Table`. `table.domains(key)` gives every node's value
+of a label as an integer code, which is 0 if the node lacks the label.
+"""
 
 import numpy as np
 
@@ -48,13 +52,13 @@ class NodeAffinityForm:
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the normalised weights of the preferred terms that each node matches."""
-        affinities = [each for each in (self._added, affinity_of(pod.pod)) if each is not None]
+        affinities = [rules for rules in (self._added, affinity_of(pod.pod)) if rules is not None]
         if not affinities:
             return 0
         total = np.zeros(len(rows), np.int64)
         for affinity in affinities:
-            for each in affinity.preferred_during_scheduling_ignored_during_execution:
-                total += each.weight * match_term(each.preference, table)[rows]
+            for preferred in affinity.preferred_during_scheduling_ignored_during_execution:
+                total += preferred.weight * match_term(preferred.preference, table)[rows]
         max_score = total.max()
         return SCORE_MAX * total // max_score if max_score else total
 
@@ -90,10 +94,12 @@ def match_term(term: NodeSelectorTerm, table: Table) -> Flags:
     if not (term.match_expressions or term.match_fields):
         return np.zeros(len(table), np.bool_)
     mask = np.ones(len(table), np.bool_)
-    for each in term.match_expressions:
-        mask &= _match_requirement(each, each.key, table)
-    for each in term.match_fields:
-        mask &= _match_requirement(each, NODE if each.key == "metadata.name" else _NO_FIELD, table)
+    for requirement in term.match_expressions:
+        mask &= _match_requirement(requirement, requirement.key, table)
+    for requirement in term.match_fields:
+        mask &= _match_requirement(
+            requirement, NODE if requirement.key == "metadata.name" else _NO_FIELD, table
+        )
     return mask
 
 
@@ -109,6 +115,7 @@ def _match_requirement(requirement: NodeSelectorRequirement, key: str, table: Ta
         case "Exists" | "DoesNotExist":
             has_label: Flags = value_codes > 0
             return has_label if requirement.operator == "Exists" else ~has_label
+    # Gt and Lt are left.
     term = NodeSelectorTerm(match_expressions=(requirement,))
     is_match = np.zeros(len(codes), np.bool_)
     for label_value, code in codes.items():

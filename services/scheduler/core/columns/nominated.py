@@ -1,4 +1,8 @@
-"""The resources reserved for nominated pods, as arrays."""
+"""The resources reserved for nominated pods, as arrays with one entry per node.
+
+A nominated pod waits for its preemption victims to leave a node. It is "ahead" of pods of equal or
+lower priority, which must leave room for it.
+"""
 
 from collections.abc import Callable
 
@@ -11,24 +15,24 @@ from ..nominations import Nominations
 from .table import Ints, Table
 
 
-def nominated(pod: PodInfo, table: Table, nominations: Nominations) -> Callable[[str], Ints]:
+def reserved_amounts(pod: PodInfo, table: Table, nominations: Nominations) -> Callable[[str], Ints]:
     """Return a function from a resource to each node's amount nominated ahead of the pod."""
     nominees = [
-        (row, each)
+        (row, nominee)
         for name in nominations.ahead_of(pod)
         if (row := table.row(name)) >= 0
-        for each in nominations.ahead(pod, table.nodes[row])
+        for nominee in nominations.pods_ahead(pod, table.nodes[row])
     ]
 
     def amounts(resource: str) -> Ints:
         totals = np.zeros(len(table), np.int64)
-        for row, each in nominees:
-            totals[row] += 1 if resource == PODS else each.requests.get(resource, 0)
+        for row, nominee in nominees:
+            totals[row] += 1 if resource == PODS else nominee.requests.get(resource, 0)
         return totals
 
     return amounts
 
 
-def none_nominated(resource: str) -> int:
+def nothing_reserved(resource: str) -> int:
     """Return 0: nothing is reserved on any node."""
     return 0

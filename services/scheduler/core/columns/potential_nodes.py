@@ -1,4 +1,9 @@
-"""Orders the candidate nodes for preemption, those with the least important victims first."""
+"""Orders the nodes of a large cluster for preemption, those with the least important victims first.
+
+It works on arrays with one entry per node. A node's shortfall is how much of each resource it lacks
+for the pod. Going up through the priorities, the pods of each are counted as freed, and a node is
+yielded as soon as that covers its shortfall.
+"""
 
 import random
 from collections.abc import Iterator, Mapping
@@ -13,7 +18,7 @@ from ..framework import NodeInfo, PodInfo, Profile
 from ..nominations import Nominations
 from ..plugins.node_resources import NodeResourcesFit
 from ..schedule import Unschedulable
-from .nominated import nominated
+from .nominated import reserved_amounts
 from .results import Rejections
 from .table import Ints, Table
 
@@ -44,7 +49,7 @@ def potential_nodes(
     shortfall = {name: amounts[rows] for name, amounts in missing.items()}
     freed = {name: np.zeros(len(rows), np.int64) for name in (PODS, *shortfall)}
     remaining = np.ones(len(rows), np.bool_)
-    for priority in sorted(each for each in cluster.priorities if each < pod.priority):
+    for priority in sorted(level for level in cluster.priorities if level < pod.priority):
         requested = {name: _requested_at(table, priority, name)[rows] for name in freed}
         for name, amounts in requested.items():
             freed[name] += amounts
@@ -53,13 +58,14 @@ def potential_nodes(
             fit &= amounts <= freed[name]
         remaining &= ~fit
         indexes = np.flatnonzero(fit)
-        order = np.argsort(_victims(shortfall, freed, requested)[indexes], kind="stable")
+        order = np.argsort(_estimate_victims(shortfall, freed, requested)[indexes], kind="stable")
         for index in indexes[order].tolist():
             yield table.nodes[rows[index]], 1
-    kinds = (freed[PODS] > 0).astype(np.int64)
+    # Group the rest by a bit mask: whether a node has victims, and which resources stay short.
+    groups = (freed[PODS] > 0).astype(np.int64)
     for name, amounts in shortfall.items():
-        kinds = 2 * kinds + (amounts > freed[name])
-    _, first, counts = np.unique(kinds[remaining], return_index=True, return_counts=True)
+        groups = 2 * groups + (amounts > freed[name])
+    _, first, counts = np.unique(groups[remaining], return_index=True, return_counts=True)
     for index, count in zip(first.tolist(), counts.tolist(), strict=True):
         yield table.nodes[rows[remaining][index]], count
 
@@ -89,7 +95,7 @@ def _shortfall(
     requests: Mapping[str, int], pod: PodInfo, table: Table, nominations: Nominations
 ) -> dict[str, Ints]:
     """Return each node's shortfall per resource, including nominated pods."""
-    reserved = nominated(pod, table, nominations)
+    reserved = reserved_amounts(pod, table, nominations)
     return {
         name: amount + reserved(name) + table.requested(name) - table.allocatable(name)
         for name, amount in requests.items()
@@ -108,12 +114,11 @@ def _requested_on(priority: int, resource: str, node: NodeInfo) -> int:
     return node.priorities.get(priority, {}).get(resource, 0)
 
 
-def _victims(shortfall: Amounts, freed: Amounts, requested: Amounts) -> Ints:
-    """Estimate the number of highest-priority victims, assuming equally sized pods."""
+def _estimate_victims(shortfall: Amounts, freed: Amounts, requested: Amounts) -> Ints:
+    """Estimate how many pods of the priority in `requested` must go, if they are equally large."""
     estimate = np.zeros(len(freed[PODS]), np.int64)
     for name, amounts in shortfall.items():
         short = np.maximum(amounts - freed[name] + requested[name], 0)
-        estimate = np.maximum(
-            estimate, -(-short * requested[PODS] // np.maximum(requested[name], 1))
-        )
+        needed = -(-short * requested[PODS] // np.maximum(requested[name], 1))  # rounds up
+        estimate = np.maximum(estimate, needed)
     return estimate

@@ -1,4 +1,9 @@
-"""Vectorised NodeResourcesFit and NodeResourcesBalancedAllocation."""
+"""NodeResourcesFit and NodeResourcesBalancedAllocation for large clusters, on NumPy arrays.
+
+Each array has one entry per row of the node `Table`. The arithmetic is that of the two plugins in
+`plugins/`, which are easier to read. The table caches scores by the pod's requests, so the next
+such pod recomputes only the nodes that have changed.
+"""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -11,7 +16,7 @@ from ..framework import SCORE_MAX, NodeInfo, PodInfo, Rejection
 from ..plugins.balanced_allocation import HALF, BalancedAllocation
 from ..plugins.node_resources import NodeResourcesFit, interpolate, scored_requests
 from ..settings.arguments import ScoringStrategy
-from .nominated import none_nominated
+from .nominated import nothing_reserved
 from .results import FilterResults
 from .table import Flags, Floats, Ints, Scores, Table
 
@@ -28,7 +33,7 @@ class FitForm:
     def __init__(self, plugin: NodeResourcesFit, strategy: ScoringStrategy) -> None:
         self._plugin = plugin
         self._strategy = strategy
-        self._extended = [each.name for each in strategy.resources if "/" in each.name]
+        self._extended = [resource.name for resource in strategy.resources if "/" in resource.name]
         self._rates: Ints | None = None
         """The score for each utilization percentage, with RequestedToCapacityRatio."""
         if (ratio := strategy.requested_to_capacity_ratio) is not None:
@@ -37,7 +42,7 @@ class FitForm:
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
         """Reject nodes with insufficient resources."""
-        self.reject_with_reserved(none_nominated, pod, table, filtered, self._plugin.filter)
+        self.reject_with_reserved(nothing_reserved, pod, table, filtered, self._plugin.filter)
         return True
 
     def reject_with_reserved(
@@ -53,7 +58,8 @@ class FitForm:
         Nodes that lack the same resources share one rejection, which `check` computes for one of
         them.
         """
-        # a bit per resource; bit 0 if the request exceeds allocatable
+        # Each node gets a mask with a bit for each resource that it lacks. Bit 0 is set if a
+        # request exceeds even its allocatable amount.
         insufficient = np.zeros(len(table), np.int64)
         is_any_short = False
         for bit, (name, amount) in enumerate({PODS: 1, **pod.requests}.items(), 1):
@@ -70,37 +76,40 @@ class FitForm:
             return
         insufficient[filtered.codes > 0] = 0
         if insufficient.any():
-            kinds, first, codes = np.unique(insufficient, return_index=True, return_inverse=True)
-            reasons = [check(pod, table.nodes[row]) for row in first[kinds > 0].tolist()]
-            filtered.reject_each(codes + (kinds[0] > 0), [None, *reasons])
+            masks, first_rows, codes = np.unique(
+                insufficient, return_index=True, return_inverse=True
+            )
+            reasons = [check(pod, table.nodes[row]) for row in first_rows[masks > 0].tolist()]
+            offset = 1 if masks[0] > 0 else 0  # code 0 is only for nodes that lack nothing
+            filtered.reject_each(codes + offset, [None, *reasons])
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the weighted average of the resources' scores."""
         scored = scored_requests(pod)
-        requested = tuple(scored.get(each.name, 0) for each in self._strategy.resources)
+        requested = tuple(scored.get(resource.name, 0) for resource in self._strategy.resources)
         vectorised = partial(self._scores, requested, table)
-        one = partial(self._plugin.score, pod)
+        score_node = partial(self._plugin.score, pod)
         if any(scored.get(name) and table.is_backed_by_dra(name) for name in self._extended):
-            return table.each(one, rows)
-        return table.computed((self, requested), vectorised, one)[rows]
+            return table.compute_per_node(score_node, rows)
+        return table.vectorised_column((self, requested), vectorised, score_node)[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
         total = np.zeros(len(rows), np.int64)
         weights = np.zeros(len(rows), np.int64)
-        for each, requested in zip(self._strategy.resources, amounts, strict=True):
-            if not requested and each.name not in ALWAYS_SCORED:
+        for resource, requested in zip(self._strategy.resources, amounts, strict=True):
+            if not requested and resource.name not in ALWAYS_SCORED:
                 continue
-            allocatable = table.allocatable(each.name)[rows]
-            weight = np.where(allocatable > 0, each.weight, 0)
+            allocatable = table.allocatable(resource.name)[rows]
+            weight = np.where(allocatable > 0, resource.weight, 0)
             allocatable = np.maximum(allocatable, 1)
             score = self._rate(
-                np.minimum(table.counted(each.name)[rows] + requested, allocatable), allocatable
+                np.minimum(table.counted(resource.name)[rows] + requested, allocatable), allocatable
             )
             if self._rates is not None:
                 weight[score == 0] = 0
             total += score * weight
             weights += weight
-        if self._rates is not None:
+        if self._rates is not None:  # makes the division below round to the nearest integer
             total = 2 * total + weights
             weights = 2 * weights
         scores: Ints = total // np.maximum(weights, 1)
@@ -129,10 +138,10 @@ class BalancedForm:
         if not any(requested):
             return 0
         vectorised = partial(self._scores, requested, table)
-        one = partial(self._plugin.score, pod)
+        score_node = partial(self._plugin.score, pod)
         if any(pod.requests.get(name) and table.is_backed_by_dra(name) for name in self._extended):
-            return table.each(one, rows)
-        return table.computed((self, requested), vectorised, one)[rows]
+            return table.compute_per_node(score_node, rows)
+        return table.vectorised_column((self, requested), vectorised, score_node)[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
         before = []
@@ -161,7 +170,8 @@ def _deviation(shares: Sequence[tuple[Flags, Floats]]) -> Floats:
         has_first, first = shares[0]
         has_last, last = shares[-1]
         return np.where(has_first & has_last, np.abs(first - last) / 2, 0.0)
-    size = len(shares[0][0])
+    _, first = shares[0]
+    size = len(first)
     count = np.zeros(size, np.int64)
     total = np.zeros(size)
     squares = np.zeros(size)
@@ -170,9 +180,8 @@ def _deviation(shares: Sequence[tuple[Flags, Floats]]) -> Floats:
     for has_resource, share in shares:
         count += has_resource
         total += np.where(has_resource, share, 0.0)
-        lowest, highest = np.where(
-            has_resource, (np.minimum(lowest, share), np.maximum(highest, share)), (lowest, highest)
-        )
+        lowest = np.where(has_resource, np.minimum(lowest, share), lowest)
+        highest = np.where(has_resource, np.maximum(highest, share), highest)
     mean = total / np.maximum(count, 1)
     for has_resource, share in shares:
         squares += np.where(has_resource, (share - mean) * (share - mean), 0.0)

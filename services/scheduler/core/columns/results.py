@@ -1,4 +1,7 @@
-"""The results of one decision for all nodes: mappings by name, built lazily from arrays."""
+"""The filter results and scores of one pod in a large cluster, as arrays with a row per node.
+
+`Rejections` and `Totals` present them as mappings by node name, without building a dictionary.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -95,14 +98,14 @@ class Totals(ByNode[int]):
         super().__init__(names)
         self._rows = rows
         self._totals = totals
-        self._chosen: list[str] | None = None
+        self._feasible_names: list[str] | None = None
 
     @property
     def names(self) -> Sequence[str]:
         """The names of the feasible nodes."""
-        if self._chosen is None:
-            self._chosen = [self._names[row] for row in self._rows.tolist()]
-        return self._chosen
+        if self._feasible_names is None:
+            self._feasible_names = [self._names[row] for row in self._rows.tolist()]
+        return self._feasible_names
 
     def at(self, index: int) -> int:
         return int(self._totals[index])

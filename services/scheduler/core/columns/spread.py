@@ -1,4 +1,9 @@
-"""Vectorised PodTopologySpread."""
+"""The PodTopologySpread plugin for large clusters: it handles all nodes at once, as arrays.
+
+`table.domains(key)` gives each node's topology domain as an integer code, which is 0 if the node
+lacks the label. Pod counts are indexed by that code, so `pods[domains]` has a count for each node.
+The formulas are those of `plugins/pod_topology_spread.py`.
+"""
 
 import math
 
@@ -14,7 +19,7 @@ from ..plugins.pod_topology_spread import (
     PodTopologySpread,
 )
 from ..pod_counts import NODE
-from .counts import at_nodes
+from .counts import counts_by_node
 from .results import FilterResults
 from .table import Flags, Ints, Scores, Table
 
@@ -30,17 +35,17 @@ class PodTopologySpreadForm:
         if not self._plugin.needs_labels(pod):
             return True
         constraints = self._plugin.constraints(pod, "DoNotSchedule")
-        keys = {each.key for each in constraints}
-        for each in constraints:
-            domains, _ = table.domains(each.key)
-            pods, is_eligible = self._pods(pod, each, keys, table)
+        keys = {constraint.key for constraint in constraints}
+        for constraint in constraints:
+            domains, _ = table.domains(constraint.key)
+            pods, is_eligible = self._count_pods(pod, constraint, keys, table)
             counts = pods[is_eligible]
-            has_min_domains = len(counts) >= (each.spec.min_domains or 1)
+            has_min_domains = len(counts) >= (constraint.spec.min_domains or 1)
             minimum = int(counts.min()) if has_min_domains else 0
-            self_match = each.selector.matches(pod.pod.metadata.labels)
+            self_match = constraint.selector.matches(pod.pod.metadata.labels)
             filtered.reject(domains == 0, MISSING_LABEL)
             filtered.reject(
-                pods[domains] > each.spec.max_skew + minimum - self_match, SKEW_EXCEEDED
+                pods[domains] > constraint.spec.max_skew + minimum - self_match, SKEW_EXCEEDED
             )
         return True
 
@@ -50,23 +55,33 @@ class PodTopologySpreadForm:
         if not constraints:
             return 0
         scores = np.zeros(len(rows), np.int64)
-        keys = {each.key for each in constraints} if self._plugin.needs_labels(pod) else set()
-        domains = {each.key: table.domains(each.key)[0][rows] for each in constraints}
+        keys = (
+            {constraint.key for constraint in constraints}
+            if self._plugin.needs_labels(pod)
+            else set()
+        )
+        domains = {}
+        for constraint in constraints:
+            all_domains, _ = table.domains(constraint.key)
+            domains[constraint.key] = all_domains[rows]
         scored = np.ones(len(rows), np.bool_)
         for key in keys:
             scored &= domains[key] > 0
         if not scored.any():
             return scores
         total = np.zeros(len(rows), np.float64)
-        for each in constraints:
-            node_domains = domains[each.key]
-            if each.key == HOSTNAME:
+        for constraint in constraints:
+            node_domains = domains[constraint.key]
+            if constraint.key == HOSTNAME:
                 size = int(scored.sum())
-                pods = at_nodes(self._plugin.count(pod, each.selector, NODE), NODE, table)[rows]
+                pods = counts_by_node(
+                    self._plugin.count(pod, constraint.selector, NODE), NODE, table
+                )[rows]
             else:
                 size = int(np.count_nonzero(np.bincount(node_domains[scored])))
-                pods = self._pods(pod, each, keys, table)[0][node_domains]
-            contribution = pods * math.log(size + 2) + each.spec.max_skew - 1
+                pods_by_domain, _ = self._count_pods(pod, constraint, keys, table)
+                pods = pods_by_domain[node_domains]
+            contribution = pods * math.log(size + 2) + constraint.spec.max_skew - 1
             total += np.where(node_domains > 0, contribution, 0.0)
         raw_scores = np.floor(total + 0.5).astype(np.int64)
         minimum = int(raw_scores[scored].min())
@@ -77,7 +92,7 @@ class PodTopologySpreadForm:
             scores[scored] = SCORE_MAX
         return scores
 
-    def _pods(
+    def _count_pods(
         self, pod: PodInfo, constraint: Constraint, keys: set[str], table: Table
     ) -> tuple[Ints, Flags]:
         """Return the matching pods per domain, and which domains are eligible for the pod."""

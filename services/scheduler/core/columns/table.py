@@ -1,4 +1,11 @@
-"""Nodes as rows of numbers. A row is refreshed when the cluster marks its node as changed."""
+"""The node table: the scheduler's cache as NumPy arrays, for the plugins of large clusters.
+
+Each node has a row number, and a column is an array with one value per row. Resource amounts are
+always kept. Any other column is computed when a plugin first asks for it, and then cached.
+
+`refresh` rereads the nodes that the cluster has marked as changed, and logs their rows. A cached
+column remembers its position in that log, so it recomputes only the rows logged since.
+"""
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, ItemsView, Iterable
@@ -13,7 +20,7 @@ from pybernetes.rules.pod_resources import PODS
 
 from ..cluster import Cluster
 from ..framework import NodeInfo
-from ..pod_counts import value_of
+from ..pod_counts import domain_of
 from ..pod_needs import AMOUNT_MAX
 
 Ints: TypeAlias = npt.NDArray[np.int64]
@@ -30,6 +37,11 @@ CHANGES_MIN = 1000
 
 FEW_ROWS = 8
 """Up to this many rows are computed faster one by one than with array operations."""
+
+# The first index of `Table._amounts`.
+_ALLOCATABLE = 0
+_REQUESTED = 1
+_COUNTED = 2
 
 
 class Codes:
@@ -66,6 +78,7 @@ class _Changes:
 
     rows: list[int]
     start: int = 0
+    """The log position of `rows[0]`; earlier entries have been dropped."""
 
     @property
     def end(self) -> int:
@@ -83,7 +96,7 @@ class Table:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._touched = cluster.track_changed_nodes()
+        self._changed_nodes = cluster.track_changed_nodes()
         self.names: list[str] = []
         """Node names by row index.
 
@@ -94,7 +107,8 @@ class Table:
         self._rows: dict[str, int] = {}
         self._sources: list[object] = []  # the Node object from which each row was read
         self._resources: dict[str, int] = {}
-        self._amounts: Ints = np.zeros((3, 8, 128), np.int64)  # kind, resource, row
+        # Indexed by kind of amount, resource and row. The last two axes double when they are full.
+        self._amounts: Ints = np.zeros((3, 8, 128), np.int64)
         self._node_changes = _Changes([])
         self._pod_changes = _Changes([])
         self._columns: OrderedDict[Hashable, _Column] = OrderedDict()
@@ -115,15 +129,15 @@ class Table:
 
     def allocatable(self, resource: str) -> Ints:
         """Return each node's allocatable amount."""
-        return self._amount(0, resource)
+        return self._amount(_ALLOCATABLE, resource)
 
     def requested(self, resource: str) -> Ints:
         """Return each node's requested amount; for `pods`, the pod count."""
-        return self._amount(1, resource)
+        return self._amount(_REQUESTED, resource)
 
     def counted(self, resource: str) -> Ints:
         """Return each node's requested amount for scoring, with default requests applied."""
-        return self._amount(2, resource)
+        return self._amount(_COUNTED, resource)
 
     def is_backed_by_dra(self, resource: str) -> bool:
         """Whether devices provide a resource too; the table does not count those."""
@@ -136,14 +150,16 @@ class Table:
 
         `with_pods` means that the number also depends on the node's pods.
         """
-        return self.computed(key, partial(self.each, compute), compute, with_pods=with_pods)
+        return self.vectorised_column(
+            key, partial(self.compute_per_node, compute), compute, with_pods=with_pods
+        )
 
-    def each(self, compute: Callable[[NodeInfo], int], rows: Ints) -> Ints:
+    def compute_per_node(self, compute: Callable[[NodeInfo], int], rows: Ints) -> Ints:
         """Return a number for each of the rows, computed node by node."""
         nodes = (self.nodes[row] for row in rows.tolist())
         return np.fromiter(map(compute, nodes), np.int64, len(rows))
 
-    def computed(
+    def vectorised_column(
         self,
         key: Hashable,
         compute: Callable[[Ints], Ints],
@@ -160,7 +176,8 @@ class Table:
         if column is None or column.position < changes.start:
             column = self._columns[key] = _Column(compute(np.arange(len(self))), changes.end)
             if len(self._columns) > COLUMNS_MAX:
-                self._codes.pop(self._columns.popitem(last=False)[0], None)
+                evicted_key, _ = self._columns.popitem(last=False)
+                self._codes.pop(evicted_key, None)
         elif column.position < changes.end:
             if len(column.rows) < len(self):
                 column.rows = _grow(column.rows, len(self))
@@ -189,23 +206,24 @@ class Table:
 
     def domains(self, topology_key: str) -> tuple[Ints, Codes]:
         """Return each node's topology domain, as codes."""
-        return self.coded(("place", topology_key), lambda node: value_of(node, topology_key))
+        return self.coded(("place", topology_key), lambda node: domain_of(node, topology_key))
 
     def refresh(self) -> None:
         """Apply the node and pod changes since the last refresh."""
         is_copied = False
-        for name in self._touched:
+        for name in self._changed_nodes:
             node = self._cluster.node(name)
             row = self._rows.get(name)
             exists = node is not None and node.node is not None
-            if exists != (row is not None) and not is_copied:
-                self.names = self.names.copy()
+            is_added_or_removed = exists != (row is not None)
+            if is_added_or_removed and not is_copied:
+                self.names = self.names.copy()  # earlier results still refer to the old list
                 is_copied = True
             if node is not None and exists:
-                self._read(node)
+                self._update_row(node)
             elif row is not None:
                 self._remove(name, row)
-        self._touched.clear()
+        self._changed_nodes.clear()
 
     def _remove(self, name: str, row: int) -> None:
         """Remove a row by moving the last row into its position."""
@@ -218,16 +236,19 @@ class Table:
             self._rows[last.name] = row
             self.names[row] = last.name
             self.nodes[row] = last
-            self._read(last)
+            self._update_row(last)
 
-    def _read(self, node: NodeInfo) -> None:
+    def _update_row(self, node: NodeInfo) -> None:
+        """Copy a node's amounts into its row, which is added if needed, and log the change."""
         row = self._rows.setdefault(node.name, len(self.nodes))
         if row == len(self.nodes):
             self.names.append(node.name)
             self.nodes.append(node)
             self._sources.append(None)
             if row == self._amounts.shape[2]:
-                self._amounts = np.concatenate((self._amounts, 0 * self._amounts), axis=2)
+                self._amounts = np.concatenate(
+                    (self._amounts, np.zeros_like(self._amounts)), axis=2
+                )
         keep = max(len(self), CHANGES_MIN)
         if self._sources[row] is not node.node or self.nodes[row] is not node:
             self._sources[row] = node.node
@@ -238,13 +259,13 @@ class Table:
         requested = {**node.requested, PODS: len(node.pods)}
         for kind, amounts in enumerate((node.allocatable, requested, node.counted)):
             for name, amount in amounts.items():
-                index = self._resource(name)
+                index = self._resource_index(name)
                 self._amounts[kind, index, row] = min(amount, AMOUNT_MAX)
 
-    def _resource(self, name: str) -> int:
+    def _resource_index(self, name: str) -> int:
         index = self._resources.setdefault(name, len(self._resources))
         if index == self._amounts.shape[1]:
-            self._amounts = np.concatenate((self._amounts, 0 * self._amounts), axis=1)
+            self._amounts = np.concatenate((self._amounts, np.zeros_like(self._amounts)), axis=1)
         return index
 
     def _amount(self, kind: int, resource: str) -> Ints:

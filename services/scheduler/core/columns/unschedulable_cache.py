@@ -50,7 +50,7 @@ class UnschedulableCache:
 def _cache_key(pod: PodInfo, profile: Profile) -> Hashable:
     """Return the cache key: every input of the filters except PVCs and ResourceClaims."""
     spec = pod.pod.spec
-    owners = [(each.kind, each.name) for each in pod.pod.metadata.owner_references]
+    owners = [(ref.kind, ref.name) for ref in pod.pod.metadata.owner_references]
     placement = spec.node_name, spec.node_selector, spec.affinity, spec.tolerations
     others = (
         spec.topology_spread_constraints,

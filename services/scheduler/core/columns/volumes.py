@@ -1,4 +1,7 @@
-"""Vectorised VolumeBinding."""
+"""The VolumeBinding plugin for large clusters, on arrays with one row per node.
+
+Only bound PVCs are checked for all nodes at once. Unbound ones need the plugin, node by node.
+"""
 
 import numpy as np
 
@@ -16,12 +19,16 @@ _AFFINITY_CONFLICT = Rejection(NAME, (NODE_CONFLICT,), is_final=True)
 class VolumeBindingForm:
     """The vectorised form of VolumeBinding."""
 
+    is_rechecked_per_node = True
+    """Unbound PVCs can add a reason for a node that a bound PVC has rejected."""
+    scores_per_node = True
+
     def __init__(self, plugin: VolumeBinding) -> None:
         self._plugin = plugin
         self._volumes = plugin.volumes
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject nodes outside a bound PV's node affinity; unbound PVCs are checked per node."""
+        """Reject nodes outside a bound PV's node affinity; return False if PVCs are unbound."""
         if not pod.claims:
             return True
         for volume in self._volumes.bound(pod.pod):
@@ -35,7 +42,9 @@ class VolumeBindingForm:
         return not self._volumes.has_unbound(pod.pod)
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
-        """Score each node if the pod has unbound PVCs, for which the filter has found only few."""
+        """Score node by node. Only unbound PVCs score, and with those the nodes are sampled."""
         if not (pod.claims and self._volumes.has_unbound(pod.pod)):
             return 0
-        return np.array([self._plugin.score(pod, table.nodes[x]) for x in rows.tolist()], np.int64)
+        return np.array(
+            [self._plugin.score(pod, table.nodes[row]) for row in rows.tolist()], np.int64
+        )

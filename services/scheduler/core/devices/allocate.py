@@ -1,6 +1,9 @@
 """The DRA allocator: finds the first compatible devices on one node for all of a pod's claims.
 
-Of equivalent devices only one is tried: if it leads to no solution, neither do the others.
+It is a backtracking search. `_allocate_from` goes through the claims' requests in order, and tries
+each request's alternatives. `_choose_devices` picks that request's devices one by one, and undoes a
+pick if the rest cannot be satisfied. Of equivalent devices only one is tried: if it leads to no
+solution, neither do the others. A budget of backtracking steps bounds the search.
 
 Source: structured/internal/incubating/allocator_incubating.go.
 """
@@ -17,7 +20,7 @@ from . import capacity
 from .chosen import AllocatedDevice, Chosen
 from .pools import Pools
 from .requests import ClassRequest, PendingClaim
-from .slices import Candidate, Part, SelectorError
+from .slices import Candidate, SelectorError, SliceGroup
 from .usage import Usage
 
 RESULTS_MAX = 32
@@ -61,6 +64,8 @@ def allocate(
     """Return the devices for each ResourceClaim, or why the node has none.
 
     Raises AllocationError.
+
+    Kubernetes: `Allocator.Allocate`.
     """
     search = _Search(claims, node, pools, usage, release)
     search.backtracks_left = BACKTRACKS_PER_NODE + budget.backtracks_left
@@ -89,7 +94,7 @@ class _Search:
         self._usage = usage
         self._pools = pools.at(node)
         self.backtracks_left = 0
-        self._found: dict[tuple[int, str], Sequence[Candidate | SelectorError]] = {}
+        self._candidates: dict[tuple[int, str], Sequence[Candidate | SelectorError]] = {}
         self._selected_ids: Sequence[frozenset[DeviceId]] | None = None
         self._equivalence_keys: dict[DeviceId, tuple[object, ...]] = {}
         self.chosen = Chosen(claims, [pool for pool, _ in self._pools], usage)
@@ -103,66 +108,72 @@ class _Search:
 
     def run(self) -> bool:
         """Return whether an allocation exists; if so, `chosen` holds it."""
-        for claim, pending in enumerate(self._claims):
+        for claim_index, pending in enumerate(self._claims):
             minimum = 0
             for request in pending.requests:
-                numbers = [
-                    number
-                    for class_request in request
-                    if (number := self._number(claim, class_request))
-                    <= len(self._devices(claim, class_request))
-                ]
+                numbers = []  # how many devices each satisfiable alternative needs
+                for class_request in request:
+                    number = self._device_count(claim_index, class_request)
+                    if number <= len(self._devices(claim_index, class_request)):
+                        numbers.append(number)
                 if not numbers:
                     return False
                 minimum += min(numbers)
             if minimum > RESULTS_MAX:
                 text = f"claim {pending.key}: number of requested devices {minimum}"
                 raise AllocationError(f"{text} exceeds the claim limit of {RESULTS_MAX}")
-        return self._request(0, 0)
+        return self._allocate_from(0, 0)
 
-    def _request(self, claim: int, request: int) -> bool:
-        """Allocate a request and all following ones."""
-        if claim == len(self._claims):
+    def _allocate_from(self, claim_index: int, request_index: int) -> bool:
+        """Allocate a request and all following ones. Kubernetes: `allocateOne`."""
+        if claim_index == len(self._claims):
             return True
-        requests = self._claims[claim].requests
-        if request == len(requests):
-            return self._request(claim + 1, 0)
+        requests = self._claims[claim_index].requests
+        if request_index == len(requests):
+            return self._allocate_from(claim_index + 1, 0)
+
+        def allocate_rest() -> bool:
+            return self._allocate_from(claim_index, request_index + 1)
+
+        allocated = self.chosen.allocated[claim_index]
         return any(
-            self._choose(
-                claim,
+            self._choose_devices(
+                claim_index,
                 class_request,
-                self._number(claim, class_request),
-                0,
-                lambda: self._request(claim, request + 1),
+                self._device_count(claim_index, class_request),
+                start=0,
+                allocate_rest=allocate_rest,
             )
-            for class_request in requests[request]
-            if len(self.chosen.allocated[claim]) + self._number(claim, class_request) <= RESULTS_MAX
+            for class_request in requests[request_index]
+            if len(allocated) + self._device_count(claim_index, class_request) <= RESULTS_MAX
         )
 
-    def _choose(
+    def _choose_devices(
         self,
-        claim: int,
+        claim_index: int,
         class_request: ClassRequest,
         number: int,
         start: int,
-        after: Callable[[], bool],
+        allocate_rest: Callable[[], bool],
     ) -> bool:
-        """Choose `number` devices from index `start` on, such that `after` also succeeds."""
+        """Choose `number` devices from index `start` on, such that `allocate_rest` succeeds."""
         if not number:
-            return after()
-        candidates = self._devices(claim, class_request)
+            return allocate_rest()
+        candidates = self._devices(claim_index, class_request)
         failed: set[tuple[object, ...]] = set()
         for index in range(start, len(candidates) - number + 1):
-            candidate = self._checked(claim, class_request, candidates[index])
+            candidate = self._require_device(claim_index, class_request, candidates[index])
             if failed and self._equivalence_key(candidate) in failed:
                 continue
-            allocated = self.chosen.evaluate(claim, class_request, candidate)
+            allocated = self.chosen.evaluate(claim_index, class_request, candidate)
             if allocated is None:
                 continue
-            self.chosen.add(claim, allocated)
-            if self._choose(claim, class_request, number - 1, index + 1, after):
+            self.chosen.add(claim_index, allocated)
+            if self._choose_devices(
+                claim_index, class_request, number - 1, index + 1, allocate_rest
+            ):
                 return True
-            self.chosen.undo(claim)
+            self.chosen.undo(claim_index)
             self.backtracks_left -= 1
             if self.backtracks_left <= 0:
                 raise _OutOfBudget
@@ -170,78 +181,82 @@ class _Search:
                 failed.add(self._equivalence_key(candidate))
         return False
 
-    def _number(self, claim: int, class_request: ClassRequest) -> int:
+    def _device_count(self, claim_index: int, class_request: ClassRequest) -> int:
         """Return how many devices a request needs; mode All needs at least one."""
-        return (
-            len(self._devices(claim, class_request)) or 1
-            if class_request.count is None
-            else class_request.count
-        )
+        if class_request.count is not None:
+            return class_request.count
+        return len(self._devices(claim_index, class_request)) or 1
 
     def _devices(
-        self, claim: int, class_request: ClassRequest
+        self, claim_index: int, class_request: ClassRequest
     ) -> Sequence[Candidate | SelectorError]:
         """Return the candidate devices that match a request, in order."""
-        key = claim, class_request.name
-        if key not in self._found:
+        key = claim_index, class_request.name
+        if key not in self._candidates:
             if class_request.count is None:
-                self._found[key] = [*self._all(claim, class_request)]
+                self._candidates[key] = [*self._all_matching(claim_index, class_request)]
             else:
                 lists = [
                     candidates
                     for part in self._parts()
                     if (candidates := self._candidates_in(part, class_request))
                 ]
-                self._found[key] = lists[0] if len(lists) == 1 else [*chain(*lists)]
-        return self._found[key]
+                self._candidates[key] = lists[0] if len(lists) == 1 else [*chain(*lists)]
+        return self._candidates[key]
 
     def _candidates_in(
-        self, part: Part, class_request: ClassRequest
+        self, part: SliceGroup, class_request: ClassRequest
     ) -> Sequence[Candidate | SelectorError]:
         if class_request.is_admin:
             return part.selected(class_request.selectors, self._node)
         return part.free(class_request.selectors, self._node, self._usage)
 
-    def _parts(self) -> Iterable[Part]:
+    def _parts(self) -> Iterable[SliceGroup]:
+        """Yield the node's groups of ResourceSlices, from complete and valid pools."""
         for pool, parts in self._pools:
             if not (pool.content.is_incomplete or pool.content.is_invalid):
                 yield from parts
 
-    def _all(self, claim: int, class_request: ClassRequest) -> Iterable[Candidate]:
+    def _all_matching(self, claim_index: int, class_request: ClassRequest) -> Iterable[Candidate]:
         """Yield all devices that match a request with allocationMode All."""
         for pool, parts in self._pools:
             if pool.content.is_incomplete or pool.content.is_invalid:
                 state = "invalid" if pool.content.is_invalid else "being updated"
-                key = self._claims[claim].key
+                key = self._claims[claim_index].key
                 text = f"claim {key}, request {class_request.name}: asks for all devices"
                 name = "/".join(pool.id)
                 raise AllocationError(f"{text}, but resource pool {name} is currently {state}")
             for part in parts:
-                for each in part.selected(class_request.selectors, self._node):
-                    candidate = self._checked(claim, class_request, each)
+                for match in part.selected(class_request.selectors, self._node):
+                    candidate = self._require_device(claim_index, class_request, match)
                     # A device that is full belongs to "all" too, and so fails the request.
                     needs = capacity.consumption(candidate.device, class_request.capacity, {})
                     if needs is not None:
                         yield candidate
 
-    def _checked(
-        self, claim: int, class_request: ClassRequest, candidate: Candidate | SelectorError
+    def _require_device(
+        self, claim_index: int, class_request: ClassRequest, candidate: Candidate | SelectorError
     ) -> Candidate:
         """Return the candidate, or raise AllocationError if its selector failed to evaluate."""
         if isinstance(candidate, Candidate):
             return candidate
         name = class_request.device_class.metadata.name
-        source = f"class {name}" if candidate.is_of_class else f"claim {self._claims[claim].key}"
+        source = (
+            f"class {name}" if candidate.is_of_class else f"claim {self._claims[claim_index].key}"
+        )
         raise AllocationError(f"{source}: {candidate.text(self._release)}")
 
     def _equivalence_key(self, candidate: Candidate) -> tuple[object, ...]:
         """Return a key that is equal for free devices that are interchangeable in this search."""
         if candidate.id not in self._equivalence_keys:
-            is_selected = (candidate.id in each for each in self._selected())
-            self._equivalence_keys[candidate.id] = (*self.chosen.kind(candidate), *is_selected)
+            is_selected = (candidate.id in ids for ids in self._ids_by_selector())
+            self._equivalence_keys[candidate.id] = (
+                *self.chosen.equivalence_key(candidate),
+                *is_selected,
+            )
         return self._equivalence_keys[candidate.id]
 
-    def _selected(self) -> Sequence[frozenset[DeviceId]]:
+    def _ids_by_selector(self) -> Sequence[frozenset[DeviceId]]:
         """Return the matching devices of each distinct selector set, if there are several."""
         if self._selected_ids is None:
             requests = chain(*(pending.requests for pending in self._claims))
@@ -250,10 +265,10 @@ class _Search:
             }
             self._selected_ids = [
                 frozenset(
-                    each.id
+                    match.id
                     for part in self._parts()
-                    for each in part.selected(selectors, self._node)
-                    if isinstance(each, Candidate)
+                    for match in part.selected(selectors, self._node)
+                    if isinstance(match, Candidate)
                 )
                 for selectors in (selector_sets if len(selector_sets) > 1 else ())
             ]

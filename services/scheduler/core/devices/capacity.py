@@ -15,17 +15,20 @@ Amounts = Mapping[str, Decimal]
 def consumption(
     device: Device, requests: Mapping[str, str] | None, used: Amounts
 ) -> dict[str, str] | None:
-    """Return a request's consumption of each capacity; None if it cannot be satisfied."""
+    """Return a request's consumption of each capacity; None if it cannot be satisfied.
+
+    Kubernetes: `CmpRequestOverCapacity`.
+    """
     requested = requests or {}
     if not requested.keys() <= device.capacity.keys():
         return None
     amounts = {}
     for name, capacity in device.capacity.items():
-        amount = _rounded(requested.get(name), capacity)
+        amount = _round_up(requested.get(name), capacity)
         total = quantity.parse(amount) + used.get(name, Decimal())
-        if not _is_allowed(amount, capacity.request_policy) or total > quantity.parse(
-            capacity.value
-        ):
+        if not _is_allowed(amount, capacity.request_policy):
+            return None
+        if total > quantity.parse(capacity.value):
             return None
         if quantity.parse(amount) < 0:  # it would let other claims overbook the device
             return None
@@ -33,8 +36,11 @@ def consumption(
     return amounts
 
 
-def _rounded(requested: str | None, capacity: DeviceCapacity) -> str:
-    """Round a request up to an allowed amount; without one, use the default or full capacity."""
+def _round_up(requested: str | None, capacity: DeviceCapacity) -> str:
+    """Round a request up to an allowed amount; without one, use the default or full capacity.
+
+    Kubernetes: `calculateConsumedCapacity`.
+    """
     policy = capacity.request_policy
     if requested is None:
         return (policy.default if policy is not None else None) or capacity.value
@@ -47,13 +53,17 @@ def _rounded(requested: str | None, capacity: DeviceCapacity) -> str:
             return policy.valid_range.min
         if (step := quantity.value(policy.valid_range.step or "0")) <= 0:
             return requested
-        steps = -((int(minimum) - quantity.value(requested)) // step)
+        steps = -((int(minimum) - quantity.value(requested)) // step)  # rounds up
         return quantity.format_like(minimum + steps * step, policy.valid_range.min)
-    sufficient = (each for each in policy.valid_values if amount <= quantity.parse(each))
+    sufficient = (valid for valid in policy.valid_values if amount <= quantity.parse(valid))
     return next(sufficient, requested)
 
 
 def _is_allowed(amount: str, policy: CapacityRequestPolicy | None) -> bool:
+    """Whether an amount is the policy's default, in its range, or one of its values.
+
+    Kubernetes: `violatesPolicy`.
+    """
     if policy is None or amount == policy.default:
         return True
     value = quantity.parse(amount)
@@ -64,4 +74,4 @@ def _is_allowed(amount: str, policy: CapacityRequestPolicy | None) -> bool:
         step = quantity.value(allowed.step or "0")  # a stored slice may have a step of 0
         return step <= 0 or not (int(value) - minimum) % step
     values = policy.valid_values
-    return not values or any(value == quantity.parse(each) for each in values)
+    return not values or any(value == quantity.parse(valid) for valid in values)

@@ -1,4 +1,9 @@
-"""The allocator's tentative choices, which count at once and are undone on backtracking."""
+"""The devices that the DRA allocator's backtracking search has chosen so far.
+
+A choice counts at once against constraints, capacities and a pool's shared counters, and can be
+undone. A `claim` here is the index of a ResourceClaim among the pod's. `Usage` has what other pods
+were allocated.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import field
@@ -13,7 +18,7 @@ from pybernetes.rules.device_taints import DeviceId
 
 from . import capacity
 from .constraints import Constraint
-from .pools import Counters, Pool, consumed
+from .pools import Counters, Pool, consumed_counters
 from .requests import ClassRequest, PendingClaim
 from .slices import Candidate
 from .usage import PoolId, Usage
@@ -42,6 +47,7 @@ class Chosen:
         self._usage = usage
         self._constraints = [[*map(Constraint, pending.constraints)] for pending in claims]
         self._holders: dict[DeviceId, list[int]] = {}
+        """The claims that have each unshared device; several only with adminAccess."""
         self._shares: dict[DeviceId, list[Mapping[str, str]]] = {}
         self._counters: dict[PoolId, Counters] = {}
         self.allocated: list[list[AllocatedDevice]] = [[] for _ in claims]
@@ -49,7 +55,10 @@ class Chosen:
     def evaluate(
         self, claim: int, request: ClassRequest, candidate: Candidate
     ) -> AllocatedDevice | None:
-        """Return the allocation of a device to a request; None if it is not possible."""
+        """Return the allocation of a device to a request; None if it is not possible.
+
+        Kubernetes: `allocateDevice`.
+        """
         device = candidate.device
         holders = self._holders.get(candidate.id, ())
         if request.is_admin:
@@ -62,14 +71,15 @@ class Chosen:
         for constraint in self._constraints[claim]:
             if constraint.concerns(request) and not constraint.allows(candidate):
                 return None
-        used = self._used(candidate.id)
+        used = self._used_capacity(candidate.id)
         share = capacity.consumption(device, request.capacity, used or {})
         if share is None:
             return None
         is_shared = bool(device.allow_multiple_allocations)
         is_first = used is None or not is_shared
-        counters = consumed(device) if is_first else {}
-        if counters and not self._has_counters(candidate.id[:2], counters):
+        counters = consumed_counters(device) if is_first else {}
+        driver, pool, _ = candidate.id
+        if counters and not self._has_counters((driver, pool), counters):
             return None
         return AllocatedDevice(request, candidate, share if is_shared else None, counters)
 
@@ -83,7 +93,8 @@ class Chosen:
             self._holders.setdefault(device, []).append(claim)
         else:
             self._shares.setdefault(device, []).append(allocated.share)
-        self._count(device[:2], allocated.counters, 1)
+        driver, pool, _ = device
+        self._count((driver, pool), allocated.counters, 1)
 
     def undo(self, claim: int) -> None:
         """Undo the last choice for a ResourceClaim."""
@@ -96,27 +107,27 @@ class Chosen:
             self._holders[device].pop()
         else:
             self._shares[device].pop()
-        self._count(device[:2], allocated.counters, -1)
+        driver, pool, _ = device
+        self._count((driver, pool), allocated.counters, -1)
 
-    def kind(self, candidate: Candidate) -> tuple[object, ...]:
-        """Return the properties, apart from selectors, that distinguish a free device in this
-        search.
-        """
+    def equivalence_key(self, candidate: Candidate) -> tuple[object, ...]:
+        """Return what distinguishes a free device in this search, apart from selectors."""
         device = candidate.device
         if device.allow_multiple_allocations:
             return (candidate.id,)
-        return (
-            device.taints,
-            tuple(
-                each.value(candidate) for constraints in self._constraints for each in constraints
-            ),
-            msgspec.json.encode(device.capacity) if device.capacity else b"",
-            (candidate.id[:2], msgspec.json.encode(device.consumes_counters))
-            if device.consumes_counters
-            else None,
+        attributes = tuple(
+            constraint.value(candidate)
+            for constraints in self._constraints
+            for constraint in constraints
         )
+        capacities = msgspec.json.encode(device.capacity) if device.capacity else b""
+        counters = None
+        if device.consumes_counters:
+            driver, pool, _ = candidate.id
+            counters = driver, pool, msgspec.json.encode(device.consumes_counters)
+        return device.taints, attributes, capacities, counters
 
-    def _used(self, device: DeviceId) -> dict[str, Decimal] | None:
+    def _used_capacity(self, device: DeviceId) -> dict[str, Decimal] | None:
         """Return the consumed capacity of a shared device; None if it is unallocated."""
         shares = self._shares.get(device)
         before = self._usage.consumed(device)
@@ -129,7 +140,10 @@ class Chosen:
         return used
 
     def _has_counters(self, pool_id: PoolId, counters: Counters) -> bool:
-        """Whether a pool has enough of the shared counters left for a device."""
+        """Whether a pool has enough of the shared counters left for a device.
+
+        Kubernetes: `checkAvailableCounters`.
+        """
         available = next(
             pool.remaining_counters(self._usage) for pool in self._pools if pool.id == pool_id
         )
@@ -147,7 +161,7 @@ class Chosen:
 
 def _is_tolerated(candidate: Candidate, request: ClassRequest) -> bool:
     return all(
-        any(device_claims.tolerates(each, taint) for each in request.tolerations)
+        any(device_claims.tolerates(toleration, taint) for toleration in request.tolerations)
         for taint in candidate.device.taints
         if taint.effect in BLOCKING_EFFECTS
     )

@@ -13,7 +13,10 @@ from .slices import Candidate
 
 
 class Constraint:
-    """One constraint, and the attribute values of the devices chosen under it."""
+    """One constraint, and the attribute values of the devices chosen under it.
+
+    Kubernetes: `matchAttributeConstraint`, `distinctAttributeConstraint`.
+    """
 
     def __init__(self, constraint: DeviceConstraint) -> None:
         self._requests = constraint.requests
@@ -28,8 +31,10 @@ class Constraint:
     def allows(self, candidate: Candidate) -> bool:
         """Whether another device can be added."""
         value = self.value(candidate)
-        if value is None or not self._values:
-            return value is not None
+        if value is None:
+            return False
+        if not self._values:
+            return True
         return value not in self._values if self._is_distinct else value == self._values[-1]
 
     def add(self, candidate: Candidate) -> None:
@@ -41,11 +46,15 @@ class Constraint:
         self._values.pop()
 
     def value(self, candidate: Candidate) -> tuple[str, object] | None:
-        """Return a device's attribute, with its type; None if it has none."""
+        """Return a device's attribute, with its type; None if it has none.
+
+        Kubernetes: `lookupAttribute`.
+        """
         attributes = candidate.device.attributes
         attribute = attributes.get(self._attribute)
         domain, _, name = self._attribute.partition("/")
-        if attribute is None and domain == candidate.id[0]:
+        driver, _, _ = candidate.id
+        if attribute is None and domain == driver:  # a driver may omit its own domain
             attribute = attributes.get(name)
         if attribute is not None:
             for kind in ("string", "int_", "bool_", "version"):

@@ -38,12 +38,12 @@ class ExtendedResources:
     def set(self, old: DeviceClass | None, new: DeviceClass | None) -> None:
         """Apply a watch event for a DeviceClass."""
         if old is not None:
-            for name in _names(old):
+            for name in _resource_names(old):
                 del self._classes[name][old.metadata.name]
                 if not self._classes[name]:
                     del self._classes[name]
         if new is not None:
-            for name in _names(new):
+            for name in _resource_names(new):
                 self._classes.setdefault(name, {})[new.metadata.name] = new
 
     def __contains__(self, resource: object) -> bool:
@@ -54,11 +54,11 @@ class ExtendedResources:
         if not self._classes:
             return {}
         names = sorted(name for name in requests if requests[name] and name in self)
-        return {
-            name: max((device_class[each] for each in sorted(device_class)), key=_created_s)
-            for name in names
-            if (device_class := self._classes[name])
-        }
+        newest = {}
+        for resource in names:
+            by_name = self._classes[resource]
+            newest[resource] = max((by_name[name] for name in sorted(by_name)), key=_created_s)
+        return newest
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,14 +75,17 @@ def claim_name(pod: Pod) -> str:
 
 
 def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> ExtendedClaim:
-    """Build the ResourceClaim for a pod's extended resources from their DeviceClasses."""
+    """Build the ResourceClaim for a pod's extended resources from their DeviceClasses.
+
+    Kubernetes: `createRequestsAndMappings`.
+    """
     requests: list[DeviceRequest] = []
     mappings: list[RequestMapping] = []
     for resource, device_class in classes.items():
         more, mapped = _requests(pod, resource, device_class.metadata.name)
         requests += more
         mappings += mapped
-    requests.sort(key=lambda each: each.name)
+    requests.sort(key=lambda request: request.name)
     meta = pod.metadata
     owner = OwnerReference(
         api_version="v1", kind="Pod", name=meta.name, uid=meta.uid, controller=True
@@ -103,33 +106,39 @@ def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> ExtendedClaim:
 def _requests(
     pod: Pod, resource: str, class_name: str
 ) -> tuple[list[DeviceRequest], list[RequestMapping]]:
-    """Return the requests for one resource; init containers reuse those of later containers."""
-    first = len(pod.spec.init_containers)
-    spec = pod.spec
-    containers = [*spec.init_containers, *spec.containers]
+    """Return the device requests for one resource, and which containers use each.
+
+    Every regular container and sidecar gets its own request. A plain init container has ended when
+    later containers start, so it borrows their devices. One extra request, for the largest
+    shortfall, serves all init containers that need more.
+
+    Kubernetes: `createResourceRequestAndMappings`.
+    """
+    init_containers = pod.spec.init_containers
     long_running: dict[int, DeviceRequest] = {}
     mappings: list[RequestMapping] = []
-    for index, each in enumerate(containers):
-        amount = _amount(each, resource)
-        if amount and (index >= first or each.restart_policy == "Always"):
-            long_running[index] = _request(index, each, resource, class_name, amount)
-            mappings.append(_mapped(each, resource, long_running[index].name))
-    largest: DeviceRequest | None = None
-    reusing: list[tuple[Container, str]] = []
-    for index, each in enumerate(containers[:first]):
-        remaining = 0 if index in long_running else _amount(each, resource)
+    for index, container in enumerate([*init_containers, *pod.spec.containers]):
+        amount = _amount(container, resource)
+        is_long_running = index >= len(init_containers) or container.restart_policy == "Always"
+        if amount and is_long_running:
+            long_running[index] = _request(index, container, resource, class_name, amount)
+            mappings.append(_mapping(container, resource, long_running[index].name))
+    extra: DeviceRequest | None = None
+    needing_extra: list[Container] = []
+    for index, container in enumerate(init_containers):
+        remaining = 0 if index in long_running else _amount(container, resource)
         for later_index, request in long_running.items():
             if remaining > 0 and later_index > index and request.exactly is not None:
                 remaining -= request.exactly.count
-                mappings.append(_mapped(each, resource, request.name))
+                mappings.append(_mapping(container, resource, request.name))
         if remaining > 0:
-            extra = _request(index, each, resource, class_name, remaining)
-            reusing.append((each, extra.name))
-            if largest is None or remaining > _count(largest):
-                largest = extra
-    if largest is not None:
-        mappings += [_mapped(each, resource, largest.name) for each, _ in reusing]
-    return [*([largest] if largest is not None else []), *long_running.values()], mappings
+            needing_extra.append(container)
+            if extra is None or remaining > _count(extra):
+                extra = _request(index, container, resource, class_name, remaining)
+    if extra is None:
+        return [*long_running.values()], mappings
+    mappings += [_mapping(container, resource, extra.name) for container in needing_extra]
+    return [extra, *long_running.values()], mappings
 
 
 def _request(
@@ -146,7 +155,7 @@ def _count(request: DeviceRequest) -> int:
     return request.exactly.count if request.exactly is not None else 0
 
 
-def _mapped(container: Container, resource: str, request: str) -> RequestMapping:
+def _mapping(container: Container, resource: str, request: str) -> RequestMapping:
     return RequestMapping(
         container_name=container.name, resource_name=resource, request_name=request
     )
@@ -157,7 +166,7 @@ def _amount(container: Container, resource: str) -> int:
     return quantity.value(requests[resource]) if resource in requests else 0
 
 
-def _names(device_class: DeviceClass) -> Iterator[str]:
+def _resource_names(device_class: DeviceClass) -> Iterator[str]:
     yield f"{IMPLICIT}{device_class.metadata.name}"
     if device_class.spec.extended_resource_name:
         yield device_class.spec.extended_resource_name

@@ -57,9 +57,7 @@ class Devices:
         if (old := self.claims.get(key)) is not None:
             if old.metadata.uid != uid:
                 self._count(old.metadata.uid, None)
-            elif int(old.metadata.resource_version or 0) > int(
-                claim.metadata.resource_version or 0
-            ):
+            elif _version(old) > _version(claim):
                 return
         self.claims[key] = claim
         if claim.status.allocation is not None:
@@ -68,7 +66,7 @@ class Devices:
         elif self.assumed_allocation(uid) is None:
             self._count(uid, None)
 
-    def written(self, claim: ResourceClaim) -> None:
+    def apply_write(self, claim: ResourceClaim) -> None:
         """Update a ResourceClaim from a write response, unless it has been deleted since."""
         cached = self.claims.get(_key(claim))
         if cached is not None and cached.metadata.uid == claim.metadata.uid:
@@ -95,7 +93,10 @@ class Devices:
         self._pools.remove(resource_slice.metadata.name)
 
     def claims_error(self, pod: Pod) -> str:
-        """Return why a pod's ResourceClaims are not usable; empty if they are."""
+        """Return why a pod's ResourceClaims are not usable; empty if they are.
+
+        Kubernetes: `foreachPodResourceClaim`.
+        """
         meta = pod.metadata
         for entry in pod.spec.resource_claims:
             name = device_claims.claim_name(pod, entry)
@@ -118,7 +119,10 @@ class Devices:
         return bool(info.device_claims or self.extended.classes_for(info.requests))
 
     def needs(self, info: PodInfo) -> Needs | str:
-        """Return a pod's device needs, or the reason why it is unschedulable on every node."""
+        """Return a pod's device needs, or the reason why it is unschedulable on every node.
+
+        Kubernetes: `preFilterExtendedResources`.
+        """
         pod = info.pod
         if error := self.claims_error(pod):
             return error
@@ -148,20 +152,25 @@ class Devices:
         return self._pools.nodes
 
     def count(self, resource: str, node: NodeInfo) -> tuple[int, int]:
-        """Return how many of a node's devices back an extended resource, and how many are used."""
+        """Return how many of a node's devices back an extended resource, and how many are used.
+
+        Kubernetes: `calculateDRAResourceTotals`.
+        """
         device_class = self.extended.classes_for({resource: 1}).get(resource)
         if device_class is None:
             return 0, 0
         selectors = (expressions(device_class.spec.selectors), ())
         usage = self._usage
         ids = [
-            each.id
+            match.id
             for _, parts in self._pools.at(node)
             for part in parts
-            for each in part.selected(selectors, node)
-            if isinstance(each, Candidate)
+            for match in part.selected(selectors, node)
+            if isinstance(match, Candidate)
         ]
-        used = sum(usage.is_exclusive(each) or usage.consumed(each) is not None for each in ids)
+        used = sum(
+            usage.is_exclusive(device) or usage.consumed(device) is not None for device in ids
+        )
         return len(ids), used
 
     def find(self, needs: Needs, node: NodeInfo) -> list[list[AllocatedDevice]] | str:
@@ -171,25 +180,28 @@ class Devices:
             allocations = allocate(
                 pending, node, self._pools, self._usage, needs.budget, self._release
             )
-        if not isinstance(allocations, str) and not all(
-            is_available_on(each, node) for each in needs.allocated
-        ):
+        if isinstance(allocations, str):
+            return allocations
+        if not all(is_available_on(claim, node) for claim in needs.allocated):
             return NOT_AVAILABLE
         return allocations
 
     def assume(self, info: PodInfo, node: NodeInfo) -> None:
-        """Assume the allocation of a pod's devices on a node."""
+        """Assume the allocation of a pod's devices on a node.
+
+        Kubernetes: `DynamicResources.Reserve`.
+        """
         needs = self.needs(info)
         allocations = self.find(needs, node) if isinstance(needs, Needs) else needs
         if isinstance(needs, str) or isinstance(allocations, str):
             raise ValueError(f"{node.name} cannot run {info.uid}: {allocations}")
-        for each, allocated in zip(needs.at(node), allocations, strict=True):
-            uid = each.claim.metadata.uid
-            result = allocation(each.claim, allocated, node.name, self._release)
+        for pending, allocated in zip(needs.at(node), allocations, strict=True):
+            uid = pending.claim.metadata.uid
+            result = allocation(pending.claim, allocated, node.name, self._release)
             self._assumed[uid] = info.uid, result
             self._count(uid, result)
-            if each.mappings:
-                self._to_create[info.uid] = each
+            if pending.mappings:
+                self._to_create[info.uid] = pending
 
     def forget(self, pod_uid: str) -> bool:
         """Drop a pod's assumed allocations; return whether it had any."""
@@ -215,16 +227,15 @@ class Devices:
         if (assumed := self._assumed.pop(uid, None)) is not None:
             self._count(uid, None)
             self._assumed[claim.metadata.uid] = assumed
-            self._count(claim.metadata.uid, assumed[1])
+            _, result = assumed
+            self._count(claim.metadata.uid, result)
 
     def claim_recorded(self, pod_uid: str) -> None:
         """Record that the pod's status now names its extended resource claim."""
         self._to_create.pop(pod_uid, None)
 
     def extended_claim(self, pod: Pod) -> ResourceClaim | None:
-        """Return a pod's extended resource claim; before binding, it is left from a failed
-        attempt.
-        """
+        """Return a pod's extended resource claim; before binding, a failed attempt's leftover."""
         return self.claims.get(f"{pod.metadata.namespace}/{claim_name(pod)}")
 
     def has_binding_conditions(self, info: PodInfo) -> bool:
@@ -233,23 +244,23 @@ class Devices:
         allocated = (claim.status.allocation for claim in self.claims_of(info.pod))
         return any(
             result.binding_conditions
-            for each in (*assumed, *allocated)
-            if each is not None
-            for result in each.devices.results
+            for claim_allocation in (*assumed, *allocated)
+            if claim_allocation is not None
+            for result in claim_allocation.devices.results
         )
 
     def claims_of(self, pod: Pod) -> list[ResourceClaim]:
         """Return a pod's ResourceClaims, including the one for extended resources."""
-        extended = self.extended_claim(pod)
-        return [*self._regular_claims(pod), *([extended] if extended is not None else [])]
+        claims = list(self._regular_claims(pod))
+        if (extended := self.extended_claim(pod)) is not None:
+            claims.append(extended)
+        return claims
 
     def blocking_claim(self, pod: Pod, nodes: Iterable[NodeInfo]) -> ResourceClaim | None:
         """Return an unshared ResourceClaim whose allocation excludes one of the nodes."""
         for claim in self._regular_claims(pod):
-            users = {each.uid for each in claim.status.reserved_for}
-            if users <= {pod.metadata.uid} and not all(
-                is_available_on(claim, node) for node in nodes
-            ):
+            is_unshared = all(ref.uid == pod.metadata.uid for ref in claim.status.reserved_for)
+            if is_unshared and not all(is_available_on(claim, node) for node in nodes):
                 return claim
         return None
 
@@ -267,7 +278,9 @@ class Devices:
         if allocated is not None:
             self._counted[uid] = allocated
             self._usage.add(allocated)
-        results = [result for each in (old, allocated) if each for result in each.devices.results]
+        results = [
+            result for changed in (old, allocated) if changed for result in changed.devices.results
+        ]
         for pool_id in dict.fromkeys((result.driver, result.pool) for result in results):
             if (pool := self._pools.get(pool_id)) is not None:
                 pool.invalidate_usage()
@@ -282,3 +295,7 @@ def is_available_on(claim: ResourceClaim, node: NodeInfo) -> bool:
 
 def _key(claim: ResourceClaim) -> str:
     return f"{claim.metadata.namespace}/{claim.metadata.name}"
+
+
+def _version(claim: ResourceClaim) -> int:
+    return int(claim.metadata.resource_version or 0)

@@ -27,13 +27,18 @@ class Needs:
     """The claims for those resources, by the set of resources that a node lacks."""
 
     def at(self, node: NodeInfo) -> tuple[PendingClaim, ...]:
-        """Return the ResourceClaims that must be allocated on a node."""
+        """Return the ResourceClaims that must be allocated on a node.
+
+        The extended resources that the node does not advertise become one more claim.
+        """
         lacking = tuple(name for name in self.extended if not node.allocatable.get(name))
         if not lacking:
             return self.pending
         if lacking not in self._claims:
             extended = claim_for(self.pod, {name: self.extended[name] for name in lacking})
-            classes = {each.metadata.name: each for each in self.extended.values()}
+            classes = {
+                device_class.metadata.name: device_class for device_class in self.extended.values()
+            }
             resolved = resolve_claim(extended.claim, classes)
             assert isinstance(resolved, PendingClaim)
             self._claims[lacking] = PendingClaim(

@@ -15,7 +15,7 @@ from pybernetes.machinery import quantity
 from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import NodeInfo
-from .slices import Part, Slice
+from .slices import Slice, SliceGroup
 from .usage import PoolId, Usage
 
 Counters = dict[tuple[str, str], Decimal]
@@ -23,15 +23,17 @@ Counters = dict[tuple[str, str], Decimal]
 
 
 @dataclass(frozen=True, slots=True)
-class Content:
+class PoolContent:
     """The devices and counters of a pool's newest generation."""
 
-    parts: tuple[Part, ...] = ()
+    parts: tuple[SliceGroup, ...] = ()
+    """The slices, grouped by the nodes that can access them."""
     devices: Mapping[str, Device] = field(default_factory=dict)
     counters: Counters = field(default_factory=dict)
     is_incomplete: bool = False
     """Whether some of the generation's ResourceSlices are missing."""
     is_invalid: bool = False
+    """Whether names are duplicated, or a device consumes a counter that does not exist."""
     is_last: bool = False
     """Whether the pool is tried last, because its devices have binding conditions."""
 
@@ -42,14 +44,14 @@ class Pool:
     def __init__(self, pool: PoolId) -> None:
         self.id = pool
         self.slices: dict[str, Slice] = {}
-        self._content: Content | None = None
+        self._content: PoolContent | None = None
         self._remaining: Counters | None = None
 
     @property
-    def content(self) -> Content:
+    def content(self) -> PoolContent:
         """The content of the newest generation; cached."""
         if self._content is None:
-            newest = max(each.spec.pool.generation for each in self.slices.values())
+            newest = max(slice_.spec.pool.generation for slice_ in self.slices.values())
             self._content = _content(
                 [
                     self.slices[name]
@@ -59,7 +61,7 @@ class Pool:
             )
         return self._content
 
-    def change(self) -> None:
+    def invalidate_content(self) -> None:
         """Invalidate the cached content after a ResourceSlice changed."""
         self._content = self._remaining = None
 
@@ -77,7 +79,7 @@ class Pool:
             self._remaining = dict(content.counters)
             for name in usage.in_pool(self.id):
                 if (device := content.devices.get(name)) is not None:
-                    for key, amount in consumed(device).items():
+                    for key, amount in consumed_counters(device).items():
                         self._remaining[key] -= amount
         return self._remaining
 
@@ -97,7 +99,7 @@ class Pools:
         pool_id = (resource_slice.spec.driver, resource_slice.spec.pool.name)
         pool = self._pools.setdefault(pool_id, Pool(pool_id))
         pool.slices[parsed.name] = parsed
-        pool.change()
+        pool.invalidate_content()
         self._slices[parsed.name] = pool
         self._by_node.setdefault(parsed.spec.node_name or "", Counter())[pool_id] += 1
 
@@ -107,7 +109,7 @@ class Pools:
         if pool is None:
             return
         node_name = pool.slices.pop(name).spec.node_name or ""
-        pool.change()
+        pool.invalidate_content()
         if not pool.slices:
             del self._pools[pool.id]
         self._by_node[node_name][pool.id] -= 1
@@ -124,52 +126,56 @@ class Pools:
     def get(self, pool: PoolId) -> Pool | None:
         return self._pools.get(pool)
 
-    def at(self, node: NodeInfo) -> list[tuple[Pool, Sequence[Part]]]:
-        """Return the pools that a node can access, in allocation order."""
-        pool_parts: list[tuple[Pool, Sequence[Part]]] = []
+    def at(self, node: NodeInfo) -> list[tuple[Pool, Sequence[SliceGroup]]]:
+        """Return the pools that a node can access, in allocation order.
+
+        Kubernetes: `GatherPools`.
+        """
+        pool_parts: list[tuple[Pool, Sequence[SliceGroup]]] = []
         for pool_id in {**self._by_node.get("", {}), **self._by_node.get(node.name, {})}:
             pool = self._pools[pool_id]
             if parts := [part for part in pool.content.parts if part.reaches(node)]:
                 pool_parts.append((pool, parts))
         if len(pool_parts) > 1:
-            pool_parts.sort(key=lambda each: (each[0].content.is_last, each[0].id))
+            pool_parts.sort(key=_allocation_order)
         return pool_parts
 
 
-def consumed(device: Device) -> Counters:
+def _allocation_order(entry: tuple[Pool, Sequence[SliceGroup]]) -> tuple[bool, PoolId]:
+    pool, _ = entry
+    return pool.content.is_last, pool.id
+
+
+def consumed_counters(device: Device) -> Counters:
     """Return the shared counters that a device consumes once it is allocated."""
     return {
-        (each.counter_set, name): quantity.parse(counter.value)
-        for each in device.consumes_counters
-        for name, counter in each.counters.items()
+        (consumption.counter_set, name): quantity.parse(counter.value)
+        for consumption in device.consumes_counters
+        for name, counter in consumption.counters.items()
     }
 
 
-def _content(slices: Sequence[Slice]) -> Content:
-    parts = tuple(
-        Part(node_selection, [*found])
-        for node_selection, found in groupby(
-            (each for each in slices if not each.spec.shared_counters),
-            lambda each: each.node_selection,
-        )
-    )
+def _content(slices: Sequence[Slice]) -> PoolContent:
+    with_devices = (slice_ for slice_ in slices if not slice_.spec.shared_counters)
+    groups = groupby(with_devices, lambda slice_: slice_.node_selection)
+    parts = tuple(SliceGroup(node_selection, [*group]) for node_selection, group in groups)
     if len(slices) != slices[0].spec.pool.resource_slice_count:
-        return Content(parts, is_incomplete=True)
-    all_devices = [device for each in slices for device in each.spec.devices]
+        return PoolContent(parts, is_incomplete=True)
+    all_devices = [device for slice_ in slices for device in slice_.spec.devices]
     devices = {device.name: device for device in all_devices}
-    sets = [each.name for found in slices for each in found.spec.shared_counters]
+    sets = [counter_set.name for slice_ in slices for counter_set in slice_.spec.shared_counters]
     counters = dict(_counters(slices))
     is_invalid = (
         len(devices) < len(all_devices)
         or len({*sets}) < len(sets)
-        or any(not consumed(device).keys() <= counters.keys() for device in all_devices)
+        or any(not consumed_counters(device).keys() <= counters.keys() for device in all_devices)
     )
     is_last = any(device.binding_conditions for device in all_devices)
-    return Content(parts, devices, counters, is_invalid=is_invalid, is_last=is_last)
+    return PoolContent(parts, devices, counters, is_invalid=is_invalid, is_last=is_last)
 
 
 def _counters(slices: Sequence[Slice]) -> Iterator[tuple[tuple[str, str], Decimal]]:
     for resource_slice in slices:
-        for each in resource_slice.spec.shared_counters:
-            for name, counter in each.counters.items():
-                yield (each.name, name), quantity.parse(counter.value)
+        for counter_set in resource_slice.spec.shared_counters:
+            for name, counter in counter_set.counters.items():
+                yield (counter_set.name, name), quantity.parse(counter.value)

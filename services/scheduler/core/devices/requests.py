@@ -65,11 +65,15 @@ def resolve_claim(claim: ResourceClaim, classes: Mapping[str, DeviceClass]) -> P
     requests = []
     for request in claim.spec.devices.requests:
         alternatives = []
-        for name, each in _alternatives(request.name, request.exactly, request.first_available):
-            device_class = classes.get(each.device_class_name)
+        for name, alternative in _alternatives(
+            request.name, request.exactly, request.first_available
+        ):
+            device_class = classes.get(alternative.device_class_name)
             if device_class is None:
-                return f"request {name}: device class {each.device_class_name} does not exist"
-            alternatives.append(_class_request(name, each, device_class))
+                return (
+                    f"request {name}: device class {alternative.device_class_name} does not exist"
+                )
+            alternatives.append(_class_request(name, alternative, device_class))
         requests.append(tuple(alternatives))
     return PendingClaim(claim, tuple(requests))
 
@@ -79,8 +83,8 @@ def _alternatives(
 ) -> Iterator[tuple[str, ExactDeviceRequest | DeviceSubRequest]]:
     if exactly is not None:
         yield name, exactly
-    for each in subrequests:
-        yield f"{name}/{each.name}", each
+    for subrequest in subrequests:
+        yield f"{name}/{subrequest.name}", subrequest
 
 
 def _class_request(
@@ -99,4 +103,4 @@ def _class_request(
 
 def expressions(selectors: tuple[DeviceSelector, ...]) -> tuple[str, ...]:
     """Return the selectors' CEL expressions."""
-    return tuple(each.cel.expression for each in selectors if each.cel is not None)
+    return tuple(selector.cel.expression for selector in selectors if selector.cel is not None)

@@ -27,18 +27,26 @@ def allocation(
 ) -> AllocationResult:
     """Build the AllocationResult for devices allocated on a node."""
     configs = (*_class_configs(allocated), *_claim_configs(claim, allocated))
-    if not release.disables("1.37"):  # no requests mean all
-        configs = tuple(
-            replace(x, requests=()) if all(y.request.is_among(x.requests) for y in allocated) else x
-            for x in configs
-        )
+    if not release.disables("1.37"):
+        configs = tuple(_omit_requests_if_all(config, allocated) for config in configs)
     return AllocationResult(
         devices=DeviceAllocationResult(
-            results=tuple(_result(claim, number, each) for number, each in enumerate(allocated)),
+            results=tuple(
+                _result(claim, number, device) for number, device in enumerate(allocated)
+            ),
             config=configs,
         ),
         node_selector=_selector(allocated, node),
     )
+
+
+def _omit_requests_if_all(
+    config: DeviceAllocationConfiguration, allocated: Sequence[AllocatedDevice]
+) -> DeviceAllocationConfiguration:
+    """Empty the `requests` of a configuration that applies to all, which means the same."""
+    if all(device.request.is_among(config.requests) for device in allocated):
+        return replace(config, requests=())
+    return config
 
 
 def _result(
@@ -65,8 +73,8 @@ def _result(
 
 def _class_configs(allocated: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield each DeviceClass's configuration, once for all requests that use the class."""
-    classes = {each.request.name: each.request.device_class for each in allocated}
-    for used_class in {each.metadata.name: each for each in classes.values()}.values():
+    classes = {device.request.name: device.request.device_class for device in allocated}
+    for used_class in {entry.metadata.name: entry for entry in classes.values()}.values():
         names = tuple(name for name, device_class in classes.items() if device_class is used_class)
         for config in used_class.spec.config:
             yield DeviceAllocationConfiguration(
@@ -79,22 +87,27 @@ def _claim_configs(
 ) -> Iterator[DeviceAllocationConfiguration]:
     """Yield the ResourceClaim's configuration, except that of unselected subrequests."""
     for config in claim.spec.devices.config:
-        if any(each.request.is_among(config.requests) for each in allocated):
+        if any(device.request.is_among(config.requests) for device in allocated):
             yield DeviceAllocationConfiguration(
                 source="FromClaim", requests=config.requests, opaque=config.opaque
             )
 
 
 def _selector(allocated: Sequence[AllocatedDevice], node: str) -> NodeSelector | None:
-    """Return the selector of the nodes that can access all devices; None for all nodes."""
+    """Return the selector of the nodes that can access all devices; None for all nodes.
+
+    Kubernetes: `createNodeSelector`.
+    """
     fields: list[NodeSelectorRequirement] = []
     expressions: list[NodeSelectorRequirement] = []
-    for each in allocated:
-        name, _, selector = each.candidate.node_selection
-        if name or each.candidate.device.binds_to_node:
+    for device in allocated:
+        name, _, selector = device.candidate.node_selection
+        if name or device.candidate.device.binds_to_node:
             on_node = NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,))
             return NodeSelector(node_selector_terms=(NodeSelectorTerm(match_fields=(on_node,)),))
-        for term in selector.node_selector_terms if selector is not None else ():
+        if selector is None:
+            continue
+        for term in selector.node_selector_terms:
             fields += [
                 requirement for requirement in term.match_fields if requirement not in fields
             ]
@@ -110,15 +123,26 @@ def _selector(allocated: Sequence[AllocatedDevice], node: str) -> NodeSelector |
 
 
 def readiness(claim: ResourceClaim) -> str | None:
-    """Return "" if a ResourceClaim's devices are ready, the failure, or None while pending."""
+    """Return "" if a ResourceClaim's devices are ready, the failure, or None while pending.
+
+    Kubernetes: `isClaimReadyForBinding`.
+    """
     allocation = claim.status.allocation
-    statuses = {(each.driver, each.pool, each.device): each for each in claim.status.devices}
+    if allocation is None:
+        return ""
+    statuses = {
+        (device.driver, device.pool, device.device): device for device in claim.status.devices
+    }
     is_ready = True
-    for result in allocation.devices.results if allocation is not None else ():
+    for result in allocation.devices.results:
         if not result.binding_conditions:
             continue
         status = statuses.get((result.driver, result.pool, result.device), AllocatedDeviceStatus())
-        true_conditions = {each.type: each for each in status.conditions if each.status == "True"}
+        true_conditions = {
+            condition.type: condition
+            for condition in status.conditions
+            if condition.status == "True"
+        }
         for name in result.binding_failure_conditions:
             if (failure := true_conditions.get(name)) is not None:
                 detail = f'reason={failure.reason}, message="{failure.message}"'

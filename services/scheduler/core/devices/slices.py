@@ -50,10 +50,11 @@ class SelectorError:
     """Whether the selector is the DeviceClass's rather than the ResourceClaim's."""
     index: int
     error: str
+    is_runtime_error: bool = False
 
     def text(self, release: Release) -> str:
         """Return the message, which names the device from 1.37 on."""
-        if release.disables("1.37") or not self.error.startswith("CEL runtime error"):
+        if release.disables("1.37") or not self.is_runtime_error:
             return f"selector #{self.index}: {self.error}"
         hint = _OPTIONAL_HINT if "no such key:" in self.error else ""
         return f"selector #{self.index} on device {'/'.join(self.candidate.id)}: {self.error}{hint}"
@@ -66,7 +67,7 @@ class Slice:
         self.name = resource_slice.metadata.name
         self.spec = spec = resource_slice.spec
         pool = (spec.driver, spec.pool.name)
-        self.candidates = [Candidate((*pool, each.name), each, spec) for each in spec.devices]
+        self.candidates = [Candidate((*pool, device.name), device, spec) for device in spec.devices]
         self._selected: dict[Selectors, Sequence[Candidate | SelectorError]] = {}
 
     @property
@@ -84,11 +85,11 @@ class Slice:
         if selectors not in self._selected:
             if len(self._selected) >= SELECTORS_MAX:
                 self._selected.clear()
-            self._selected[selectors] = [*_selected(self.candidates, selectors)]
+            self._selected[selectors] = [*_select(self.candidates, selectors)]
         return self._selected[selectors]
 
 
-class Part:
+class SliceGroup:
     """Consecutive slices of one pool that have the same node selection."""
 
     def __init__(self, node_selection: NodeSelection | None, slices: Sequence[Slice]) -> None:
@@ -105,19 +106,19 @@ class Part:
         if self._node_selection is not None:
             return reaches(self._node_selection, node)
         return any(
-            reaches(each.node_selection, node)
+            reaches(candidate.node_selection, node)
             for resource_slice in self._slices
-            for each in resource_slice.candidates
+            for candidate in resource_slice.candidates
         )
 
     def selected(self, selectors: Selectors, node: NodeInfo) -> Sequence[Candidate | SelectorError]:
         """Return the matching devices on a node, whether or not they are allocated."""
-        return self._at(
+        return self._accessible_from(
             node,
             [
-                each
+                candidate
                 for resource_slice in self._slices
-                for each in resource_slice.selected(selectors)
+                for candidate in resource_slice.selected(selectors)
             ],
         )
 
@@ -127,31 +128,39 @@ class Part:
         """Return the matching devices on a node that are not allocated exclusively."""
         if selectors not in self._free:
             self._free[selectors] = [
-                each
+                candidate
                 for resource_slice in self._slices
-                for each in resource_slice.selected(selectors)
-                if not usage.is_exclusive(_candidate(each).id)
+                for candidate in resource_slice.selected(selectors)
+                if not usage.is_exclusive(_candidate(candidate).id)
             ]
-        return self._at(node, self._free[selectors])
+        return self._accessible_from(node, self._free[selectors])
 
-    def _at(
+    def _accessible_from(
         self, node: NodeInfo, candidates: Sequence[Candidate | SelectorError]
     ) -> Sequence[Candidate | SelectorError]:
+        """Keep the devices that a node can access, if each has its own node selection."""
         if self._node_selection is not None:
             return candidates
-        return [each for each in candidates if reaches(_candidate(each).node_selection, node)]
+        return [
+            candidate
+            for candidate in candidates
+            if reaches(_candidate(candidate).node_selection, node)
+        ]
 
 
-def tainted(resource_slice: ResourceSlice, rules: Sequence[DeviceTaintRule]) -> ResourceSlice:
+def with_rule_taints(
+    resource_slice: ResourceSlice, rules: Sequence[DeviceTaintRule]
+) -> ResourceSlice:
     """Return a slice whose devices also have the taints of the rules that select them."""
     if not rules:
         return resource_slice
     spec = resource_slice.spec
     devices = tuple(
         replace(
-            each, taints=taints_of((spec.driver, spec.pool.name, each.name), each.taints, rules)
+            device,
+            taints=taints_of((spec.driver, spec.pool.name, device.name), device.taints, rules),
         )
-        for each in spec.devices
+        for device in spec.devices
     )
     return replace(resource_slice, spec=replace(spec, devices=devices))
 
@@ -170,30 +179,36 @@ def _candidate(result: Candidate | SelectorError) -> Candidate:
     return result if isinstance(result, Candidate) else result.candidate
 
 
-def _selected(
+def _select(
     candidates: Sequence[Candidate], selectors: Selectors
 ) -> Iterator[Candidate | SelectorError]:
-    for each in candidates:
-        result = _evaluate(each, selectors)
+    for candidate in candidates:
+        result = _evaluate(candidate, selectors)
         if isinstance(result, SelectorError):
             yield result
         elif result:
-            yield each
+            yield candidate
 
 
 def _evaluate(candidate: Candidate, selectors: Selectors) -> bool | SelectorError:
+    """Return whether a device matches the class's selectors and then the request's.
+
+    Kubernetes: `selectorsMatch`.
+    """
     from pybernetes.cel import device_selectors as cel  # imported lazily
     from pybernetes.cel.errors import CompileError, CostExceeded, EvaluationError
 
+    driver, _, _ = candidate.id
     device = None
     for is_of_class, expressions in zip((True, False), selectors, strict=True):
         for index, expression in enumerate(expressions):
             try:
-                device = device or cel.device_variable(candidate.id[0], candidate.device)
+                device = device or cel.device_variable(driver, candidate.device)
                 if not cel.selects(expression, device):
                     return False
             except CompileError as error:
                 return SelectorError(candidate, is_of_class, index, f"CEL compile error: {error}")
             except (EvaluationError, CostExceeded) as error:
-                return SelectorError(candidate, is_of_class, index, f"CEL runtime error: {error}")
+                text = f"CEL runtime error: {error}"
+                return SelectorError(candidate, is_of_class, index, text, is_runtime_error=True)
     return True

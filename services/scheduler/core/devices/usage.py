@@ -9,6 +9,7 @@ from pybernetes.machinery import quantity
 from pybernetes.rules.device_taints import DeviceId
 
 PoolId = tuple[str, str]
+"""A pool's driver and name."""
 
 
 class Usage:
@@ -44,10 +45,11 @@ class Usage:
 
     def _count(self, result: DeviceRequestAllocationResult, delta: int) -> None:
         device = (result.driver, result.pool, result.device)
-        pool = self._by_pool.setdefault(device[:2], Counter())
+        pool_id = (result.driver, result.pool)
+        pool = self._by_pool.setdefault(pool_id, Counter())
         _change(pool, result.device, delta)
         if not pool:
-            del self._by_pool[device[:2]]
+            del self._by_pool[pool_id]
         if result.share_id is None:
             _change(self._exclusive, device, delta)
             return

@@ -14,7 +14,10 @@ from ..settings.arguments import NodeResourcesBalancedAllocationArgs
 from .node_resources import DeviceCounter, no_devices
 
 GAIN_SINCE = 36
-"""The first minor release that scores the gain in balance: 75 if there is none, from 50 to 100."""
+"""The first minor release of Kubernetes that scores by how much a pod improves the balance.
+
+That score runs from 50 to 100, and is 75 if the balance stays the same.
+"""
 
 HALF = SCORE_MAX // 2
 
@@ -31,7 +34,7 @@ class BalancedAllocation:
         count_devices: DeviceCounter = no_devices,
     ) -> None:
         args = args or NodeResourcesBalancedAllocationArgs()
-        self.resources = tuple(each.name for each in args.resources)
+        self.resources = tuple(resource.name for resource in args.resources)
         self._count_devices = count_devices
         self.scores_gain = release.minor >= GAIN_SINCE
 
@@ -39,6 +42,8 @@ class BalancedAllocation:
         """Score the node's balance with the pod, or by how much the pod improves it.
 
         A pod without requests changes no balance and is indifferent.
+
+        Kubernetes: `BalancedAllocation.Score`, `balancedResourceScorer`.
         """
         before = []
         after = []
@@ -59,16 +64,15 @@ class BalancedAllocation:
         balance = int((1 - _deviation(after)) * SCORE_MAX)
         if not self.scores_gain:
             return balance
-        return HALF + (HALF + balance - int((1 - _deviation(before)) * SCORE_MAX)) // 2
+        balance_before = int((1 - _deviation(before)) * SCORE_MAX)
+        return HALF + (HALF + balance - balance_before) // 2
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores
 
 
 def _deviation(shares: Sequence[float]) -> float:
-    """Return the standard deviation, in Kubernetes' order of operations so that it rounds
-    the same.
-    """
+    """Return the standard deviation, computed in Kubernetes' order so that it rounds the same."""
     if len(shares) <= 2:
         return abs(shares[0] - shares[-1]) / 2 if shares else 0.0
     total = squares = 0.0

@@ -36,22 +36,32 @@ class DynamicResources:
     def __init__(self, devices: Devices) -> None:
         self._devices = devices
         # the needs of the pod in the current scheduling cycle
-        self._needs: tuple[str, Needs | str] = "", ""
+        self._pod_uid = ""
+        self._needs: Needs | str = ""  # a string says why the pod is unschedulable
         self._ranks: dict[str, int] = {}  # the subrequest score, by node
 
     def preenqueue(self, pod: Pod) -> str:
-        """Hold a pod back until its ResourceClaims exist and are usable."""
+        """Hold a pod back until its ResourceClaims exist and are usable.
+
+        Kubernetes: `DynamicResources.PreEnqueue`.
+        """
         return self._devices.claims_error(pod)
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
+        """Resolve the pod's claims once for all nodes. Kubernetes: `DynamicResources.PreFilter`."""
         if not pod.pod.spec.resource_claims and not self.concerns(pod):
             return None
         needs = self._devices.needs(pod)
-        self._needs = pod.uid, needs
+        self._pod_uid = pod.uid
+        self._needs = needs
         self._ranks = {}
         return Rejection(self.name, (needs,)) if isinstance(needs, str) else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        """Try to allocate the pod's claims on a node, and note the score.
+
+        Kubernetes: `DynamicResources.Filter`.
+        """
         if not self.concerns(pod):
             return None
         needs = self._needs_of(pod)
@@ -62,7 +72,7 @@ class DynamicResources:
             return Rejection(self.name, (allocations,), is_final=True)
         if any(map(_has_alternatives, needs.pending)):
             self._ranks[node.name] = sum(
-                _rank(pending, {each.request.name for each in allocated})
+                _rank(pending, {device.request.name for device in allocated})
                 for pending, allocated in zip(needs.at(node), allocations, strict=True)
             )
         return None
@@ -72,12 +82,15 @@ class DynamicResources:
         return self._devices.concerns(pod)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Score a node by how early in firstAvailable its allocated subrequests are."""
+        """Score a node by how early in firstAvailable its allocated subrequests are.
+
+        Kubernetes: `DynamicResources.Score`.
+        """
         return self.ranks(pod).get(node.name, 0)
 
     def ranks(self, pod: PodInfo) -> Mapping[str, int]:
         """Return the subrequest scores of the nodes that have passed the filter so far."""
-        return self._ranks if self._needs[0] == pod.uid else {}
+        return self._ranks if self._pod_uid == pod.uid else {}
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scaled(scores)
@@ -94,8 +107,7 @@ class DynamicResources:
         return nodes, () if needs.pending else needs.extended.keys()
 
     def _needs_of(self, pod: PodInfo) -> Needs | str:
-        uid, needs = self._needs
-        return needs if uid == pod.uid else self._devices.needs(pod)
+        return self._needs if self._pod_uid == pod.uid else self._devices.needs(pod)
 
 
 def _has_alternatives(pending: PendingClaim) -> bool:
@@ -103,6 +115,10 @@ def _has_alternatives(pending: PendingClaim) -> bool:
 
 
 def _rank(pending: PendingClaim, names: Iterable[str]) -> int:
+    """Score a claim by its allocated subrequests, whose names are `request/subrequest`.
+
+    Kubernetes: `computeScore`.
+    """
     return sum(
         ALTERNATIVES_MAX - position
         for request in pending.requests

@@ -27,9 +27,13 @@ class ImageLocality:
         self.images = images
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
+        """Map the weighted size of the pod's images on a node to 0-100.
+
+        Kubernetes: `ImageLocality.Score`, `sumImageScores`, `calculatePriority`.
+        """
         size = sum(
             int(self.images.size_on(node.name, name) * share)
-            for name, share in shares(pod, self.images).items()
+            for name, share in image_shares(pod, self.images).items()
         )
         max_size = self.max_size_of(pod)
         return SCORE_MAX * (min(max(size, SIZE_MIN), max_size) - SIZE_MIN) // (max_size - SIZE_MIN)
@@ -40,25 +44,30 @@ class ImageLocality:
     def max_size_of(self, pod: PodInfo) -> int:
         """Return the total image size at which a pod's score reaches its maximum."""
         spec = pod.pod.spec
-        volumes = sum(x.image is not None for x in spec.volumes) if self._counts_volumes else 0
+        volumes = (
+            sum(volume.image is not None for volume in spec.volumes) if self._counts_volumes else 0
+        )
         return SIZE_MAX * (len(spec.init_containers) + len(spec.containers) + volumes)
 
 
-def shares(pod: PodInfo, images: Images) -> dict[str, float]:
+def image_shares(pod: PodInfo, images: Images) -> dict[str, float]:
     """Return the fraction of nodes that have each of a pod's images, omitting zeros.
 
     This weighting keeps a single node with an image from attracting all pods.
+
+    Kubernetes: `scaledImageScore`.
     """
     spec = pod.pod.spec
-    names = [each.image for each in (*spec.init_containers, *spec.containers)]
-    names += [each.image.reference for each in spec.volumes if each.image is not None]
+    names = [container.image for container in (*spec.init_containers, *spec.containers)]
+    names += [volume.image.reference for volume in spec.volumes if volume.image is not None]
     by_image: dict[str, float] = {}
-    for name in map(_tagged, names):
+    for name in map(_with_tag, names):
         if share := images.share_with(name):
             by_image[name] = by_image.get(name, 0) + share
     return by_image
 
 
-def _tagged(image: str) -> str:
-    """Return an image's name as nodes report it."""
-    return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
+def _with_tag(image: str) -> str:
+    """Return an image's name as nodes report it. Kubernetes: `normalizedImageName`."""
+    _, _, last_part = image.rpartition("/")
+    return image if ":" in last_part else f"{image}:latest"

@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.primitives.dataclass import dataclass
 
 from ..framework import SCORE_MAX, Change, NodeInfo, PodInfo, Rejection
-from ..optional_methods import Excess, nothing
+from ..optional_methods import Excess, holds_nothing
 from ..pod_counts import CountQuery, PodCounts, PodMatcher, Tally
 from ..pod_terms import Term
 from ..settings.arguments import InterPodAffinityArgs
@@ -32,6 +32,7 @@ class AffinityCounts:
 
     pod: PodInfo
     revision: int
+    """The revision of the `PodCounts` for which this state is valid."""
     affinity: tuple[TermCounts, ...]
     matches_itself: bool
     """Whether the pod matches its own affinity terms, and so may be the first of its group."""
@@ -39,7 +40,7 @@ class AffinityCounts:
     existing_anti_affinity: tuple[TermCounts, ...]
     """The anti-affinity terms of existing pods that match the incoming pod."""
     scoring_terms: tuple[tuple[str, Tally, int], ...]
-
+    """The topology key, pod counts and weight of each term that affects the score."""
     matchers: Mapping[Term | None, PodMatcher]
     """A matcher for each anti-affinity term; the key None is for all affinity terms together."""
 
@@ -70,6 +71,11 @@ class InterPodAffinity:
         self._last: AffinityCounts | None = None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        """Check the pod's required terms, then those of existing pods against it.
+
+        Kubernetes: `InterPodAffinity.Filter`, `satisfyPodAffinity`, `satisfyPodAntiAffinity`,
+        `satisfyExistingPodsAntiAffinity`.
+        """
         state = self.counts_for(pod)
         labels = node.labels
         for term, tally in state.affinity:
@@ -89,7 +95,7 @@ class InterPodAffinity:
         state = self.counts_for(pod)
         labels = node.labels
         if state.affinity and not self._has_affinity_without(state, node, lower):
-            yield Excess(AFFINITY_MISMATCH, 1, nothing)
+            yield Excess(AFFINITY_MISMATCH, 1, holds_nothing)
         for term, tally in state.anti_affinity:
             if term.topology_key in labels and (count := tally[labels[term.topology_key]]):
                 yield Excess(ANTI_AFFINITY_MISMATCH, count, state.matchers[term])
@@ -117,7 +123,10 @@ class InterPodAffinity:
         return all(term.matches(other, namespace) for term in terms)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return the summed weights of the preferred terms that the node meets."""
+        """Return the summed weights of the preferred terms that the node meets.
+
+        Kubernetes: `InterPodAffinity.Score`.
+        """
         labels = node.labels
         return sum(
             weight * counts.get(labels.get(key, ""), 0)
@@ -126,7 +135,10 @@ class InterPodAffinity:
         )
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Scale scores linearly so that the lowest is 0 and the highest 100, in floating point."""
+        """Scale scores linearly so that the lowest is 0 and the highest 100, in floating point.
+
+        Kubernetes: `InterPodAffinity.NormalizeScore`.
+        """
         minimum = min(scores.values())
         spread = max(scores.values()) - minimum
         if not spread:
@@ -136,7 +148,11 @@ class InterPodAffinity:
         }
 
     def counts_for(self, pod: PodInfo) -> AffinityCounts:
-        """Return the pod's counts, which are the same for all nodes; cached."""
+        """Return the pod's counts, which are the same for all nodes; cached.
+
+        Kubernetes: `InterPodAffinity.PreFilter`, `getIncomingAffinityAntiAffinityCounts`,
+        `getExistingAntiAffinityCounts`.
+        """
         last = self._last
         if last is None or last.pod is not pod or last.revision != self._counts.revision:
             last = self._last = self._count(pod)
@@ -147,44 +163,41 @@ class InterPodAffinity:
         counts = self._counts
         namespace = counts.labels_of(pod.pod.metadata.namespace)
         affinity = counts.count_matching(CountQuery(terms.affinity)) if terms.affinity else {}
+        matchers: dict[Term | None, PodMatcher] = {
+            None: PodMatcher(partial(self._matches_all, terms.affinity))
+        }
+        anti_affinity = []
+        for term in terms.anti_affinity:
+            tallies = counts.count_matching(CountQuery((term,)))
+            anti_affinity.append((term, tallies[term.topology_key]))
+            matchers[term] = PodMatcher(partial(self._matches_all, (term,)))
         return AffinityCounts(
-            pod,
-            counts.revision,
-            tuple((term, affinity[term.topology_key]) for term in terms.affinity),
-            all(term.matches(pod.pod, namespace) for term in terms.affinity),
-            tuple(
-                (term, counts.count_matching(CountQuery((term,)))[term.topology_key])
-                for term in terms.anti_affinity
-            ),
-            tuple(counts.existing_anti_affinity(pod)),
-            self._preferred_terms(pod),
-            {
-                None: PodMatcher(partial(self._matches_all, terms.affinity)),
-                **{
-                    term: PodMatcher(partial(self._matches_all, (term,)))
-                    for term in terms.anti_affinity
-                },
-            },
+            pod=pod,
+            revision=counts.revision,
+            affinity=tuple((term, affinity[term.topology_key]) for term in terms.affinity),
+            matches_itself=all(term.matches(pod.pod, namespace) for term in terms.affinity),
+            anti_affinity=tuple(anti_affinity),
+            existing_anti_affinity=tuple(counts.existing_anti_affinity(pod)),
+            scoring_terms=self._preferred_terms(pod),
+            matchers=matchers,
         )
 
     def _preferred_terms(self, pod: PodInfo) -> tuple[tuple[str, Tally, int], ...]:
-        """Return the weighted preferred terms of the pod and of existing pods."""
+        """Return the weighted preferred terms of the pod and of existing pods.
+
+        Kubernetes: `InterPodAffinity.PreScore`, `processExistingPod`.
+        """
         args = self._args
         counts = self._counts
         if args.ignore_preferred_terms_of_existing_pods and not pod.terms.preferences:
             return ()
-        return (
-            *(
-                (
-                    key := preference.term.topology_key,
-                    counts.count_matching(CountQuery((preference.term,)))[key],
-                    w,
-                )
-                for preference in pod.terms.preferences
-                if (w := preference.weight)
-            ),
-            *counts.existing_scoring_terms(pod, args.hard_pod_affinity_weight),
-        )
+        own_terms = []
+        for preference in pod.terms.preferences:
+            if preference.weight:
+                key = preference.term.topology_key
+                tally = counts.count_matching(CountQuery((preference.term,)))[key]
+                own_terms.append((key, tally, preference.weight))
+        return (*own_terms, *counts.existing_scoring_terms(pod, args.hard_pod_affinity_weight))
 
 
 def _anti_affinity_count(term: Term, other: PodInfo) -> int:

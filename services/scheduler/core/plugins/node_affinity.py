@@ -34,10 +34,18 @@ class NodeAffinity:
         self.added = args.added_affinity if args is not None else None
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
-        names = _pinned_to(pod.pod)
+        """Reject a pod whose terms name nodes, but contradict each other.
+
+        Kubernetes: `NodeAffinity.PreFilter`.
+        """
+        names = _pinned_node_names(pod.pod)
         return None if names is None or names else _CONFLICT
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        """Check the profile's addedAffinity, then the pod's own rules.
+
+        Kubernetes: `NodeAffinity.Filter`.
+        """
         if self.added is not None and not affinity_selects(self.added, node.name, node.labels):
             return ENFORCED_AFFINITY_MISMATCH
         if pod_selects(pod.pod.spec, node.name, node.labels):
@@ -45,7 +53,10 @@ class NodeAffinity:
         return AFFINITY_MISMATCH
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return the summed weights of the preferred terms that the node matches."""
+        """Return the summed weights of the preferred terms that the node matches.
+
+        Kubernetes: `NodeAffinity.Score`.
+        """
         return sum(
             preferred.weight
             for affinity in (self.added, affinity_of(pod.pod))
@@ -69,7 +80,7 @@ def restricts_nodes(pod: PodInfo) -> bool:
     return bool(pod.pod.spec.node_selector) or required is not None
 
 
-def _pinned_to(pod: Pod) -> set[str] | None:
+def _pinned_node_names(pod: Pod) -> set[str] | None:
     """Return the node names that the required terms allow; None unless each term names nodes."""
     affinity = affinity_of(pod)
     required = affinity and affinity.required_during_scheduling_ignored_during_execution
@@ -77,7 +88,11 @@ def _pinned_to(pod: Pod) -> set[str] | None:
         return None
     names: set[str] = set()
     for term in required.node_selector_terms:
-        allowed = [{*each.values} for each in term.match_fields if each.operator == "In"]
+        allowed = [
+            {*requirement.values}
+            for requirement in term.match_fields
+            if requirement.operator == "In"
+        ]
         if not allowed:
             return None
         names |= set.intersection(*allowed)
@@ -86,5 +101,5 @@ def _pinned_to(pod: Pod) -> set[str] | None:
 
 def named_nodes(pod: PodInfo, profile: Profile) -> set[str] | None:
     """Return the PreFilter result: the only nodes to filter, as for a DaemonSet's pod, or None."""
-    names = _pinned_to(pod.pod)
-    return names if names and any(each.name == NAME for each in profile.prefilters) else None
+    names = _pinned_node_names(pod.pod)
+    return names if names and any(plugin.name == NAME for plugin in profile.prefilters) else None

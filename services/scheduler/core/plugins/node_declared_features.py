@@ -11,13 +11,16 @@ from ..framework import Change, NodeInfo, PodInfo, Rejection
 
 
 class NodeDeclaredFeatures:
-    """Compares a pod's requirements with `status.declaredFeatures`."""
+    """Compares a pod's requirements with `status.declaredFeatures`.
+
+    Kubernetes: `NodeDeclaredFeatures.Filter`.
+    """
 
     name = "NodeDeclaredFeatures"
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_FEATURES})
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        if all(each in self.node_key(node) for each in required_by(pod.pod.spec)):
+        if all(feature in self.node_key(node) for feature in required_by(pod.pod.spec)):
             return None
         reason = "node(s) didn't match Pod's required features"
         return Rejection(self.name, (reason,), is_final=True)

@@ -10,7 +10,10 @@ OTHER_NODE = Rejection(NAME, ("node(s) didn't match the requested node name",), 
 
 
 class NodeName:
-    """Rejects every node but the one named in `spec.nodeName`."""
+    """Rejects every node but the one named in `spec.nodeName`.
+
+    Kubernetes: `NodeName.Filter`, `Fits`.
+    """
 
     name = NAME
     wakes_on = frozenset({Change.NODE_ADDED})

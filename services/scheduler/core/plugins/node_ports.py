@@ -15,7 +15,10 @@ PORT_CONFLICT = Rejection(NAME, ("node(s) didn't have free ports for the request
 
 
 class NodePorts:
-    """Rejects nodes on which another pod uses one of the pod's hostPorts."""
+    """Rejects nodes on which another pod uses one of the pod's hostPorts.
+
+    Kubernetes: `NodePorts.Filter`, `fitsPorts`.
+    """
 
     name = NAME
     wakes_on = frozenset({Change.NODE_ADDED, Change.POD_REMOVED})
@@ -28,7 +31,7 @@ class NodePorts:
         return None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
-        """Yield the number of pods with a conflicting hostPort."""
+        """For preemption, yield how many pods with a conflicting hostPort must leave."""
 
         def conflicts(other: PodInfo) -> int:
             return collide(pod.host_ports, other.host_ports)
@@ -37,7 +40,7 @@ class NodePorts:
             yield Excess(PORT_CONFLICT, count, conflicts)
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return the pod's hostPorts."""
+        """Return the pod's hostPorts. Large clusters cache results by this and `node_key`."""
         return pod.host_ports or None
 
     def node_key(self, node: NodeInfo) -> Hashable:

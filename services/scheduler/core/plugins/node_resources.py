@@ -17,7 +17,7 @@ from ..settings.arguments import NodeResourcesFitArgs, Point
 
 NAME = "NodeResourcesFit"
 SCALE = SCORE_MAX // 10
-"""Scores in a shape are 0 to 10."""
+"""The factor from a RequestedToCapacityRatio shape's scores, 0 to 10, to node scores."""
 
 DeviceCounter = Callable[[str, NodeInfo], tuple[int, int]]
 """Returns the numbers of all and of allocated DRA devices that back a resource on a node."""
@@ -56,7 +56,10 @@ class NodeResourcesFit:
         self._shape = None if ratio is None else ratio.shape
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return a rejection that lists every insufficient resource; None if the pod fits."""
+        """Return a rejection that lists every insufficient resource; None if the pod fits.
+
+        Kubernetes: `Fit.Filter`.
+        """
         reasons = tuple(self._shortages(pod, node))
         if not reasons:
             return None
@@ -68,36 +71,46 @@ class NodeResourcesFit:
         return Rejection(self.name, reasons, is_final)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return the weighted average of the resources' scores, 0 to 100."""
+        """Return the weighted average of the resources' scores, 0 to 100.
+
+        Kubernetes: `Fit.Score`, `leastResourceScorer`, `mostResourceScorer`,
+        `requestedToCapacityRatioScorer`.
+        """
         total = weights = 0
         scored = scored_requests(pod)
-        for each in self.strategy.resources:
-            requested = scored.get(each.name, 0)
-            if not (requested or each.name in ALWAYS_SCORED):
+        for resource in self.strategy.resources:
+            requested = scored.get(resource.name, 0)
+            if not (requested or resource.name in ALWAYS_SCORED):
                 continue
-            allocatable = node.allocatable.get(each.name)
-            used = node.counted.get(each.name, 0)
+            allocatable = node.allocatable.get(resource.name)
+            used = node.counted.get(resource.name, 0)
             if not allocatable:
-                allocatable, used = self._count_devices(each.name, node)
+                allocatable, used = self._count_devices(resource.name, node)
             if not allocatable:
                 continue
             used = min(used + requested, allocatable)
             score = self._rate(used, allocatable)
-            if score or self._shape is None:
-                total += score * each.weight
-                weights += each.weight
+            if score or self._shape is None:  # RequestedToCapacityRatio leaves out zero scores
+                total += score * resource.weight
+                weights += resource.weight
         if not weights:
             return 0
-        return total // weights if self._shape is None else (2 * total + weights) // (2 * weights)
+        if self._shape is None:
+            return total // weights
+        return (2 * total + weights) // (2 * weights)  # rounds to the nearest integer
 
     def _rate(self, used: int, allocatable: int) -> int:
-        """Return the score for one resource's usage with the pod added."""
+        """Return the score for one resource's usage with the pod added.
+
+        Kubernetes: `leastRequestedScore`, `mostRequestedScore`.
+        """
         if self._shape is not None:
             return interpolate(self._shape, used * SCORE_MAX // allocatable)
         is_packing = self.strategy.type == "MostAllocated"
         return (used if is_packing else allocatable - used) * SCORE_MAX // allocatable
 
     def _shortages(self, pod: PodInfo, node: NodeInfo) -> Iterator[str]:
+        """Yield a reason for each resource that the node lacks. Kubernetes: `fitsRequest`."""
         if len(node.pods) + 1 > node.allocatable.get(PODS, 0):
             yield _reason(PODS)
         for name, amount in pod.requests.items():
@@ -159,7 +172,10 @@ def _request_getter(resource: str) -> Callable[[PodInfo], int]:
 
 
 def interpolate(shape: Sequence[Point], used: int) -> int:
-    """Return the score for a utilization percentage, interpolated linearly on the shape."""
+    """Return the score for a utilization percentage, interpolated linearly on the shape.
+
+    Kubernetes: `BuildBrokenLinearFunction`.
+    """
     before = shape[0]
     for point in shape:
         if used <= point.utilization:

@@ -15,7 +15,10 @@ TAINT = Taint(key=well_known.UNSCHEDULABLE, effect="NoSchedule")
 
 
 class NodeUnschedulable:
-    """Rejects cordoned nodes, unless the pod tolerates the unschedulable taint."""
+    """Rejects cordoned nodes, unless the pod tolerates the unschedulable taint.
+
+    Kubernetes: `NodeUnschedulable.Filter`.
+    """
 
     name = "NodeUnschedulable"
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_TAINTS})
@@ -28,7 +31,7 @@ class NodeUnschedulable:
         return Rejection(self.name, ("node(s) were unschedulable",), is_final=True)
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return the pod's tolerations."""
+        """Return the pod's tolerations. Large clusters cache results by this and `node_key`."""
         return pod.pod.spec.tolerations
 
     def node_key(self, node: NodeInfo) -> Hashable:

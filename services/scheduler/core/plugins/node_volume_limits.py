@@ -30,6 +30,10 @@ class NodeVolumeLimits:
         self._attachments = attachments
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        """Check that the node has the pod's CSI drivers, and room for its new volumes.
+
+        Kubernetes: `CSILimits.Filter`, `checkCSIDriverOnNode`.
+        """
         if not pod.claims:
             return None
         limits = self._attachments.limits_of(node.name)
@@ -47,7 +51,9 @@ class NodeVolumeLimits:
                 attached |= self._volumes.drivers_of(other.pod)
         additional = {name: driver for name, driver in requested.items() if name not in attached}
         total = Counter([*attached.values(), *additional.values()])
-        if any(total[driver] > limits.get(driver, total[driver]) for driver in additional.values()):
+        if any(
+            driver in limits and total[driver] > limits[driver] for driver in additional.values()
+        ):
             return Rejection(self.name, ("node(s) exceed max volume count",))
         return None
 

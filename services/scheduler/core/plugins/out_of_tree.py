@@ -23,15 +23,9 @@ class OutOfTreePlugin:
     def __init__(self, name: str, plugin: Any) -> None:
         """Raises ValueError if the plugin has none of the supported methods."""
         self.name = name
-        self.wakes_on = frozenset(getattr(plugin, "wakes_on", Change))
+        self.wakes_on = frozenset(getattr(plugin, "wakes_on", Change))  # by default, every change
         self._normalise: Callable[..., Mapping[str, int]] | None
         self._normalise = getattr(plugin, "normalise", None)
-        wrappers: Mapping[str, Callable[[Callable[..., Any]], Callable[..., Any]]]
-        wrappers = {
-            "prefilter": _checked_filter(name),
-            "filter": _checked_filter(name),
-            "score": _checked_score,
-        }
         implemented = [
             method for method in ERROR_FORMATS if callable(getattr(plugin, method, None))
         ]
@@ -39,13 +33,16 @@ class OutOfTreePlugin:
             raise ValueError(f"has none of the methods {', '.join(ERROR_FORMATS)}")
         for method in implemented:
             call = getattr(plugin, method)
-            call = wrappers[method](call) if method in wrappers else call
-            setattr(self, method, self._guarded(ERROR_FORMATS[method], call))
+            if method in ("prefilter", "filter"):
+                call = _checked_filter(name, call)
+            elif method == "score":
+                call = _checked_score(call)
+            setattr(self, method, self._guard(ERROR_FORMATS[method], call))
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         """Normalise the scores. Raises PluginError if any is then outside 0 to 100."""
         if self._normalise is not None:
-            scores = self._guarded(ERROR_FORMATS["score"], self._normalise)(scores)
+            scores = self._guard(ERROR_FORMATS["score"], self._normalise)(scores)
         for node, score in scores.items():
             if not 0 <= score <= SCORE_MAX:
                 detail = f"score {score} of {node} is not in the range of [0, {SCORE_MAX}]"
@@ -54,7 +51,9 @@ class OutOfTreePlugin:
                 )
         return scores
 
-    def _guarded(self, error_format: str, call: Callable[..., Any]) -> Callable[..., Any]:
+    def _guard(self, error_format: str, call: Callable[..., Any]) -> Callable[..., Any]:
+        """Wrap a method so that any exception becomes a PluginError."""
+
         def guarded(*args: Any) -> Any:
             try:
                 return call(*args)
@@ -65,21 +64,18 @@ class OutOfTreePlugin:
         return guarded
 
 
-def _checked_filter(name: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def _checked_filter(name: str, call: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap a filter so that its rejections are validated and carry the registered plugin name."""
 
-    def wrap(call: Callable[..., Any]) -> Callable[..., Any]:
-        def checked(pod: PodInfo, *node: NodeInfo) -> Rejection | None:
-            rejection = call(pod, *node)
-            if rejection is None:
-                return None
-            if not isinstance(rejection, Rejection) or isinstance(rejection.reasons, str):
-                raise TypeError(f"returned {rejection!r}, not a Rejection with a tuple of reasons")
-            return Rejection(name, tuple(rejection.reasons), rejection.is_final)
+    def checked(pod: PodInfo, *node: NodeInfo) -> Rejection | None:  # a PreFilter gets no node
+        rejection = call(pod, *node)
+        if rejection is None:
+            return None
+        if not isinstance(rejection, Rejection) or isinstance(rejection.reasons, str):
+            raise TypeError(f"returned {rejection!r}, not a Rejection with a tuple of reasons")
+        return Rejection(name, tuple(rejection.reasons), rejection.is_final)
 
-        return checked
-
-    return wrap
+    return checked
 
 
 def _checked_score(call: Callable[..., Any]) -> Callable[..., Any]:

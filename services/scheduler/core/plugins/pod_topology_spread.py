@@ -1,5 +1,9 @@
 """PodTopologySpread: spreads matching pods over zones, nodes or any other topology key.
 
+A domain is one value of a constraint's topology key. Its skew is its number of matching pods, minus
+that of the emptiest eligible domain. Hard constraints (DoNotSchedule) filter by skew, and soft ones
+(ScheduleAnyway) score.
+
 Source: kube-scheduler plugin of the same name.
 """
 
@@ -18,7 +22,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from ..cluster import Cluster
 from ..framework import SCORE_MAX, Change, NodeInfo, PodInfo, Rejection
-from ..optional_methods import Excess, nothing
+from ..optional_methods import Excess, holds_nothing
 from ..pod_counts import NODE, CountQuery, PodMatcher, Tally
 from ..pod_terms import Term
 from ..settings.arguments import PodTopologySpreadArgs
@@ -84,6 +88,7 @@ class _HardConstraint:
     fewest: tuple[int, ...]
     """As in `EligibleDomains`; zeros if there are fewer domains than minDomains."""
     counts_itself: bool
+    """Whether the incoming pod matches the constraint's selector."""
     matcher: PodMatcher
     """Whether a pod counts towards the constraint."""
 
@@ -93,13 +98,15 @@ class _HardConstraint:
         return self.constraint.spec.max_skew + self.fewest[0] - self.counts_itself
 
     def max_pods_in(self, domain: str) -> int | None:
-        """Return a domain's limit, which holds however many of its pods are evicted; None
-        if none.
+        """Like `max_pods`, but valid however many of the domain's pods are evicted.
+
+        It compares with the emptiest other domain, and is None if there is no other.
         """
         if len(self.fewest) < 2:
             return None
-        others = self.fewest[self.pods.get(domain, 0) == self.fewest[0]]
-        return self.constraint.spec.max_skew + others - self.counts_itself
+        lowest, second_lowest = self.fewest
+        fewest_elsewhere = second_lowest if self.pods.get(domain, 0) == lowest else lowest
+        return self.constraint.spec.max_skew + fewest_elsewhere - self.counts_itself
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,17 +140,23 @@ class PodTopologySpread:
         is_list = args is not None and args.defaulting_type == "List"
         self._defaults = args.default_constraints if args is not None and is_list else DEFAULTS
         self._needs_labels = is_list
-        if any(each.when_unsatisfiable == "DoNotSchedule" for each in self._defaults):
+        if any(spec.when_unsatisfiable == "DoNotSchedule" for spec in self._defaults):
             self.wakes_on = self.wakes_on | {Change.OWNERS}
         self._affinity = NodeAffinity()
         self._taints = TaintToleration()
-        self._last: tuple[PodInfo, int, tuple[_HardConstraint, ...]] | None = None
+        self._cached_pod: PodInfo | None = None
+        self._cached_revision = 0
+        self._cached_constraints: tuple[_HardConstraint, ...] = ()
         self._soft_constraints: tuple[_SoftConstraint, ...] = ()
         self._unscored: frozenset[str] = frozenset()
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        """Reject a node that lacks a topology label, or would exceed maxSkew.
+
+        Kubernetes: `PodTopologySpread.Filter`.
+        """
         if not self.needs_labels(pod):
-            return None
+            return None  # the system defaults have no hard constraint
         for hard in self._hard_constraints(pod):
             value = node.labels.get(hard.constraint.key)
             if value is None:
@@ -154,36 +167,44 @@ class PodTopologySpread:
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield how many matching pods must be evicted from the node's domains to meet maxSkew."""
-        for hard in self._hard_constraints(pod) if self.needs_labels(pod) else ():
+        if not self.needs_labels(pod):
+            return
+        for hard in self._hard_constraints(pod):
             domain = node.labels.get(hard.constraint.key)
             if domain is None:
-                yield Excess(MISSING_LABEL, 1, nothing)
+                yield Excess(MISSING_LABEL, 1, holds_nothing)
                 continue
             maximum = hard.max_pods_in(domain)
             if maximum is not None and (excess := hard.pods.get(domain, 0) - maximum) > 0:
-                keys = {each.constraint.key for each in self._hard_constraints(pod)}
+                keys = {other.constraint.key for other in self._hard_constraints(pod)}
                 is_eligible = self._is_eligible(pod, hard.constraint, keys, node)
-                yield Excess(SKEW_EXCEEDED, excess, hard.matcher if is_eligible else nothing)
+                yield Excess(SKEW_EXCEEDED, excess, hard.matcher if is_eligible else holds_nothing)
 
     def prescore(self, pod: PodInfo, nodes: Sequence[NodeInfo]) -> None:
-        """Count the matching pods per domain, and the domains among the feasible nodes."""
+        """Count the matching pods per domain, and the domains among the feasible nodes.
+
+        Kubernetes: `PodTopologySpread.PreScore`, `initPreScoreState`.
+        """
         constraints = self.constraints(pod, "ScheduleAnyway")
-        keys = {each.key for each in constraints} if self.needs_labels(pod) else set()
+        keys = {constraint.key for constraint in constraints} if self.needs_labels(pod) else set()
         scored = [node for node in nodes if keys <= node.labels.keys()]
         self._unscored = frozenset({node.name for node in nodes} - {node.name for node in scored})
         soft_constraints = []
-        for each in constraints:
-            if each.key == HOSTNAME:
+        for constraint in constraints:
+            if constraint.key == HOSTNAME:
                 size = len(scored)
-                pods: DomainCounts = self.count(pod, each.selector, NODE)
+                pods: DomainCounts = self.count(pod, constraint.selector, NODE)
             else:
-                size = len({node.labels.get(each.key) for node in scored})
-                pods = self._eligible_domains(pod, each, keys).pods
-            soft_constraints.append(_SoftConstraint(each, pods, math.log(size + 2)))
+                size = len({node.labels.get(constraint.key) for node in scored})
+                pods = self._eligible_domains(pod, constraint, keys).pods
+            soft_constraints.append(_SoftConstraint(constraint, pods, math.log(size + 2)))
         self._soft_constraints = tuple(soft_constraints)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return the weighted number of matching pods in the node's domains."""
+        """Return the weighted number of matching pods in the node's domains.
+
+        Kubernetes: `PodTopologySpread.Score`, `scoreForCount`.
+        """
         if node.name in self._unscored:
             return 0
         score = 0.0
@@ -195,20 +216,24 @@ class PodTopologySpread:
         return math.floor(score + 0.5)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
-        """Scale scores so that fewer pods score higher; nodes without the labels get 0."""
+        """Scale scores so that fewer pods score higher; nodes without the labels get 0.
+
+        Kubernetes: `PodTopologySpread.NormalizeScore`.
+        """
         raw_scores = [score for name, score in scores.items() if name not in self._unscored]
         if not self._soft_constraints or not raw_scores:
             return dict.fromkeys(scores, 0)
         minimum = min(raw_scores)
         maximum = max(raw_scores)
-        return {
-            name: 0
-            if name in self._unscored
-            else SCORE_MAX * (maximum + minimum - score) // maximum
-            if maximum
-            else SCORE_MAX
-            for name, score in scores.items()
-        }
+        normalised = {}
+        for name, score in scores.items():
+            if name in self._unscored:
+                normalised[name] = 0
+            elif maximum == 0:
+                normalised[name] = SCORE_MAX
+            else:
+                normalised[name] = SCORE_MAX * (maximum + minimum - score) // maximum
+        return normalised
 
     @cached_property
     def domain_counter(self) -> "DomainCounter":
@@ -218,22 +243,24 @@ class PodTopologySpread:
         return DomainCounter(self._taints)
 
     def needs_labels(self, pod: PodInfo) -> bool:
-        """Whether nodes must have the constraints' topology keys; not so for the system
-        defaults.
-        """
+        """Whether nodes must have the topology labels; they need not for the system defaults."""
         return self._needs_labels or bool(pod.pod.spec.topology_spread_constraints)
 
     def _hard_constraints(self, pod: PodInfo) -> tuple[_HardConstraint, ...]:
-        """Return the state of the DoNotSchedule constraints, which is the same for all nodes;
-        cached.
+        """Return the state of the DoNotSchedule constraints; cached, since all nodes share it.
+
+        Kubernetes: `calPreFilterState`.
         """
         revision = self._cluster.counts.revision + self._cluster.owners.revision
-        if self._last is None or self._last[0] is not pod or self._last[1] != revision:
+        if self._cached_pod is not pod or self._cached_revision != revision:
             constraints = self.constraints(pod, "DoNotSchedule")
-            keys = {each.key for each in constraints}
-            hard = tuple(self._hard_constraint(pod, each, keys) for each in constraints)
-            self._last = pod, revision, hard
-        return self._last[2]
+            keys = {constraint.key for constraint in constraints}
+            self._cached_constraints = tuple(
+                self._hard_constraint(pod, constraint, keys) for constraint in constraints
+            )
+            self._cached_pod = pod
+            self._cached_revision = revision
+        return self._cached_constraints
 
     def _hard_constraint(
         self, pod: PodInfo, constraint: Constraint, keys: set[str]
@@ -278,23 +305,33 @@ class PodTopologySpread:
     def _is_eligible(
         self, pod: PodInfo, constraint: Constraint, keys: set[str], node: NodeInfo
     ) -> bool:
-        """Whether a node is eligible for a constraint, so that its pods are counted."""
-        if not keys | {constraint.key} <= node.labels.keys():
+        """Whether a node is eligible for a constraint, so that its pods are counted.
+
+        Kubernetes: `matchNodeInclusionPolicies`.
+        """
+        required_labels = keys | {constraint.key}
+        if not required_labels <= node.labels.keys():
             return False
         if constraint.spec.node_affinity_policy != "Ignore" and self._affinity.filter(pod, node):
             return False
         return constraint.spec.node_taints_policy != "Honor" or not self._taints.filter(pod, node)
 
     def count(self, pod: PodInfo, selector: Selector, key: str) -> Tally:
-        """Count the matching non-terminating pods per domain; an empty selector matches none."""
+        """Count the matching non-terminating pods per domain; an empty selector matches none.
+
+        Kubernetes: `countPodsMatchSelector`.
+        """
         if selector.is_everything:
             return Tally()
         term = Term(key, selector, frozenset({pod.pod.metadata.namespace}))
         return self._cluster.counts.count_matching(CountQuery((term,), with_terminating=False))[key]
 
     def constraints(self, pod: PodInfo, action: str) -> tuple[Constraint, ...]:
-        """Return the pod's constraints for an action, or else the defaults with its owners'
-        selector.
+        """Return the pod's constraints whose whenUnsatisfiable is `action`.
+
+        A pod without any gets the defaults, with the selector of its Services and its controller.
+
+        Kubernetes: `filterTopologySpreadConstraints`, `buildDefaultConstraints`.
         """
         declared = pod.pod.spec.topology_spread_constraints
         owner_selector = (
@@ -303,9 +340,9 @@ class PodTopologySpread:
         if not declared and owner_selector.is_everything:
             return ()
         return tuple(
-            Constraint(each, _selector_of(each, pod.pod) if declared else owner_selector)
-            for each in declared or self._defaults
-            if each.when_unsatisfiable == action
+            Constraint(spec, _selector_of(spec, pod.pod) if declared else owner_selector)
+            for spec in declared or self._defaults
+            if spec.when_unsatisfiable == action
         )
 
 

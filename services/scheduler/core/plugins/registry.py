@@ -6,8 +6,6 @@ Source: Kubernetes pkg/scheduler/apis/config/v1/default_plugins.go.
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from pybernetes.machinery.releases import DEFAULT, Release
-
 from ..cluster import Cluster
 from ..framework import DEFAULT_NAME, Profile
 from ..settings import arguments as args
@@ -57,6 +55,7 @@ DEFAULTS: Final = tuple(
         ("NodeDeclaredFeatures", 0),
     )
 )
+"""The default plugins in order, with their score weights. Kubernetes: `getDefaultPlugins`."""
 
 NOMINATES_WAITING_SINCE: Final = 35
 """The first minor release in which NominatedNodeNameForExpectation is on."""
@@ -110,13 +109,15 @@ def profile_of(
     settings: ProfileSettings,
     out_of_tree: Mapping[str, OutOfTreePlugin] = {},
     ignored: frozenset[str] = frozenset(),
-    release: Release = DEFAULT,
 ) -> Profile:
     """Build a profile from its settings. Raises ValueError naming the invalid field.
 
     `out_of_tree` are the user's plugins by name; `ignored` are resources managed by extenders.
+
+    Kubernetes: `NewFramework`.
     """
-    plugins = {**_built_in(cluster, settings, ignored, release), **out_of_tree}
+    release = cluster.release
+    plugins = {**_built_in(cluster, settings, ignored), **out_of_tree}
 
     def implements(name: str, point: str) -> bool:
         if name in POINTS:
@@ -126,20 +127,25 @@ def profile_of(
     _check(settings, out_of_tree, implements)
     multi_point = multi_point_plugins(DEFAULTS, settings.plugins)
 
-    def at(point: str) -> dict[str, int]:
+    def weights_at(point: str) -> dict[str, int]:
+        """Return the names of the plugins that are enabled at a point, with their weights."""
         return enabled_at(point, settings.plugins, multi_point, implements)
 
     def plugins_at(point: str) -> tuple[Any, ...]:
-        enabled = (plugins.get(name) for name in at(point))
-        return tuple(each for each in enabled if hasattr(each, METHODS[point]))
+        enabled = (plugins.get(name) for name in weights_at(point))
+        return tuple(plugin for plugin in enabled if hasattr(plugin, METHODS[point]))
 
     for point, name in _REQUIRED.items():
-        if name not in at(point):
+        if name not in weights_at(point):
             raise ValueError(
                 f'plugins.{json_name(point)}: Required value: "{name}" cannot be disabled'
             )
-    binding = [at(each) for each in ("filter", "reserve", "pre_bind")]
-    binds_volumes = all("VolumeBinding" in each for each in binding)
+    binding_points = [weights_at(point) for point in ("filter", "reserve", "pre_bind")]
+    binds_volumes = all("VolumeBinding" in enabled for enabled in binding_points)
+    binds_devices = all("DynamicResources" in enabled for enabled in binding_points)
+    post_filters = weights_at("post_filter")
+    preempts = "DefaultPreemption" in post_filters
+    has_dra = not release.disables("DynamicResourceAllocation")
     return Profile(
         preenqueues=plugins_at("pre_enqueue"),
         prefilters=plugins_at("pre_filter"),
@@ -147,32 +153,31 @@ def profile_of(
         prescores=plugins_at("pre_score"),
         scores=tuple(
             (plugins[name], weight)
-            for name, weight in at("score").items()
+            for name, weight in weights_at("score").items()
             if hasattr(plugins.get(name), METHODS["score"])
             and not (name == VolumeBinding.name and release.disables("StorageCapacityScoring"))
         ),
         name=settings.scheduler_name or DEFAULT_NAME,
-        preemption=settings.args_of(args.DefaultPreemptionArgs)
-        if "DefaultPreemption" in at("post_filter")
-        else None,
+        preemption=settings.args_of(args.DefaultPreemptionArgs) if preempts else None,
         volumes=settings.args_of(args.VolumeBindingArgs) if binds_volumes else None,
-        devices=settings.args_of(args.DynamicResourcesArgs)
-        if all("DynamicResources" in each for each in binding)
-        else None,
-        deallocates="DynamicResources" in at("post_filter")
-        and not release.disables("DynamicResourceAllocation"),
+        devices=settings.args_of(args.DynamicResourcesArgs) if binds_devices else None,
+        deallocates=has_dra and "DynamicResources" in post_filters,
         nominates_waiting=release.minor >= NOMINATES_WAITING_SINCE,
         release=release,
     )
 
 
 def _built_in(
-    cluster: Cluster, settings: ProfileSettings, ignored: frozenset[str], release: Release
+    cluster: Cluster, settings: ProfileSettings, ignored: frozenset[str]
 ) -> dict[str, Any]:
-    """Return the in-tree plugins that are implemented as classes, by name."""
+    """Return the in-tree plugins that are implemented as classes, by name.
+
+    Kubernetes: `NewInTreeRegistry`.
+    """
     args_of = settings.args_of
     devices = cluster.devices
-    plugins = (
+    release = cluster.release
+    plugins: list[Any] = [
         SchedulingGates(),
         NodeUnschedulable(),
         NodeName(),
@@ -193,9 +198,10 @@ def _built_in(
             args_of(args.NodeResourcesBalancedAllocationArgs), release, devices.count
         ),
         ImageLocality(cluster.images, release),
-        *(() if release.disables(NodeDeclaredFeatures.name) else (NodeDeclaredFeatures(),)),
-    )
-    return {each.name: each for each in plugins}
+    ]
+    if not release.disables(NodeDeclaredFeatures.name):
+        plugins.append(NodeDeclaredFeatures())
+    return {plugin.name: plugin for plugin in plugins}
 
 
 def _check(

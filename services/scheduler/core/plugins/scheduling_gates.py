@@ -7,10 +7,13 @@ from pybernetes.api.core_v1 import Pod
 
 
 class SchedulingGates:
-    """Keeps pods with `schedulingGates` out of the queue."""
+    """Keeps pods with `schedulingGates` out of the queue.
+
+    Kubernetes: `SchedulingGates.PreEnqueue`.
+    """
 
     name = "SchedulingGates"
 
     def preenqueue(self, pod: Pod) -> str:
-        gates = " ".join(each.name for each in pod.spec.scheduling_gates)
+        gates = " ".join(gate.name for gate in pod.spec.scheduling_gates)
         return f"waiting for scheduling gates: [{gates}]" if gates else ""

@@ -18,6 +18,7 @@ class TaintToleration:
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_TAINTS})
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        """Reject a node with a taint that forbids the pod. Kubernetes: `TaintToleration.Filter`."""
         for taint in _taints(node):
             forbids = taint.effect in ("NoSchedule", "NoExecute")
             if forbids and not tolerates(pod.pod.spec.tolerations, taint):
@@ -26,8 +27,15 @@ class TaintToleration:
         return None
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return the number of untolerated PreferNoSchedule taints."""
-        tolerations = [t for t in pod.pod.spec.tolerations if t.effect in ("", "PreferNoSchedule")]
+        """Return the number of untolerated PreferNoSchedule taints.
+
+        Kubernetes: `TaintToleration.Score`, `countIntolerableTaintsPreferNoSchedule`.
+        """
+        tolerations = [
+            toleration
+            for toleration in pod.pod.spec.tolerations
+            if toleration.effect in ("", "PreferNoSchedule")
+        ]
         return sum(
             taint.effect == "PreferNoSchedule" and not tolerates(tolerations, taint)
             for taint in _taints(node)
@@ -38,7 +46,7 @@ class TaintToleration:
         return scaled(scores, fewer_is_better=True)
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return the pod's tolerations."""
+        """Return the pod's tolerations. Large clusters cache results by this and `node_key`."""
         return pod.pod.spec.tolerations
 
     def node_key(self, node: NodeInfo) -> Hashable:

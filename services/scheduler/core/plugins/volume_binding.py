@@ -12,7 +12,7 @@ from .node_resources import interpolate
 
 NAME = "VolumeBinding"
 MOST_FREE = (Point(0, 10), Point(100, 0))
-"""The default shape."""
+"""The default scoring shape: 10 for unused storage, falling to 0 at 100 % utilization."""
 
 
 class VolumeBinding:
@@ -32,15 +32,23 @@ class VolumeBinding:
 
     def __init__(self, volumes: Volumes, args: VolumeBindingArgs | None = None) -> None:
         self.volumes = volumes
-        self._shape = (args and args.shape) or MOST_FREE
+        self._shape = args.shape if args is not None and args.shape else MOST_FREE
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
+        """Reject a pod whose PVCs are unusable on every node.
+
+        Kubernetes: `VolumeBinding.PreFilter`.
+        """
         if not pod.claims:
             return None
         error = self.volumes.claims_error(pod.pod)
         return Rejection(self.name, (error,)) if error else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        """Reject a node for which there is a reason (a string) instead of a binding plan.
+
+        Kubernetes: `VolumeBinding.Filter`.
+        """
         if not pod.claims:
             return None
         plan = self.volumes.plan(pod.pod, node)
@@ -48,12 +56,17 @@ class VolumeBinding:
             return None
         reasons = [plan]
         if plan in (NODE_CONFLICT, NO_VOLUME):
+            # A bound PVC has failed; report the unbound ones' reason too.
             unbound = self.volumes.plan_unbound(pod.pod, node)
-            reasons += [unbound] if isinstance(unbound, str) else []
+            if isinstance(unbound, str):
+                reasons.append(unbound)
         return Rejection(self.name, tuple(reasons), is_final=True)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return the average over StorageClasses of the score for the share that the pod uses."""
+        """Return the average over StorageClasses of the score for the share that the pod uses.
+
+        Kubernetes: `VolumeBinding.Score`.
+        """
         plan = self.volumes.plan_unbound(pod.pod, node) if pod.claims else ""
         if isinstance(plan, str):
             return 0
@@ -61,7 +74,9 @@ class VolumeBinding:
             interpolate(self._shape, min(100, int(100 * used // size)) if size else 100)
             for used, size in self.volumes.usage(plan, node)
         ]
-        return (2 * sum(scores) + len(scores)) // (2 * len(scores)) if scores else 0
+        if not scores:
+            return 0
+        return (2 * sum(scores) + len(scores)) // (2 * len(scores))  # rounds to the nearest
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores

@@ -32,9 +32,16 @@ class VolumeRestrictions:
         self._cluster = cluster
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        if (disks := disks_of(pod)) and any(_conflicts(disks, each) for each in node.pods.values()):
+        """Check the inline disks, then the ReadWriteOncePod PVCs.
+
+        Kubernetes: `VolumeRestrictions.Filter`, `satisfyVolumeConflicts`,
+        `satisfyReadWriteOncePod`.
+        """
+        if (disks := disks_of(pod)) and any(
+            _conflicts(disks, other) for other in node.pods.values()
+        ):
             return DISK_CONFLICT
-        return IN_USE if pod.claims and self._users(pod) else None
+        return IN_USE if pod.claims and self._count_exclusive_users(pod) else None
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterator[Excess]:
         """Yield the numbers of other users of the pod's disks and ReadWriteOncePod PVCs."""
@@ -42,20 +49,21 @@ class VolumeRestrictions:
             conflicts = partial(_conflicts, disks)
             if count := sum(map(conflicts, node.pods.values())):
                 yield Excess(DISK_CONFLICT, count, conflicts)
-        if pod.claims and (users := self._users(pod)):
+        if pod.claims and (users := self._count_exclusive_users(pod)):
             exclusive = self._exclusive_claims(pod)
             yield Excess(IN_USE, users, lambda other: len(exclusive.intersection(other.claims)))
 
     def pod_key(self, pod: PodInfo) -> Hashable:
         """Return the pod's disks, and whether one of its ReadWriteOncePod PVCs is in use."""
-        key = (*disks_of(pod),), bool(pod.claims and self._users(pod))
-        return key if any(key) else None
+        disks = tuple(disks_of(pod))
+        is_claim_in_use = bool(pod.claims and self._count_exclusive_users(pod))
+        return (disks, is_claim_in_use) if disks or is_claim_in_use else None
 
     def node_key(self, node: NodeInfo) -> Hashable:
         """Return the disks in use on the node."""
-        return frozenset(disk for each in node.pods.values() for disk in disks_of(each))
+        return frozenset(disk for other in node.pods.values() for disk in disks_of(other))
 
-    def _users(self, pod: PodInfo) -> int:
+    def _count_exclusive_users(self, pod: PodInfo) -> int:
         return sum(map(self._cluster.users, self._exclusive_claims(pod)))
 
     def _exclusive_claims(self, pod: PodInfo) -> set[str]:
@@ -69,7 +77,9 @@ def disks_of(pod: PodInfo) -> list[_Disk]:
         if (iscsi := volume.iscsi) is not None:
             disks.append((("iscsi", iscsi.iqn), iscsi.read_only))
         elif (rbd := volume.rbd) is not None:
-            disks += [(("rbd", each, rbd.pool, rbd.image), rbd.read_only) for each in rbd.monitors]
+            disks += [
+                (("rbd", monitor, rbd.pool, rbd.image), rbd.read_only) for monitor in rbd.monitors
+            ]
         elif (gce := volume.gce_persistent_disk) is not None:
             disks.append((("gce", gce.pd_name), gce.read_only))
         elif (ebs := volume.aws_elastic_block_store) is not None:
@@ -78,8 +88,12 @@ def disks_of(pod: PodInfo) -> list[_Disk]:
 
 
 def _conflicts(disks: Sequence[_Disk], other: PodInfo) -> int:
+    """Whether another pod uses one of the disks, unless both only read it.
+
+    Kubernetes: `isVolumeConflict`.
+    """
     return any(
-        disk == used and not (is_shared and shares)
-        for used, shares in disks_of(other)
-        for disk, is_shared in disks
+        disk == other_disk and not (is_read_only and is_other_read_only)
+        for other_disk, is_other_read_only in disks_of(other)
+        for disk, is_read_only in disks
     )

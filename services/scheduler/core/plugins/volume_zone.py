@@ -32,7 +32,7 @@ class VolumeZone:
         self._volumes = volumes
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
-        """Reject a pod with a PVC whose PV does not exist."""
+        """Reject a pod with a PVC whose PV does not exist. Kubernetes: `VolumeZone.PreFilter`."""
         for key in pod.claims:
             pvc = self._volumes.claims.get(key)
             if pvc and (name := pvc.spec.volume_name) and name not in self._volumes.volumes:
@@ -40,16 +40,21 @@ class VolumeZone:
         return None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        """Compare the PVs' topology labels with the node's, if it has any.
+
+        Kubernetes: `VolumeZone.Filter`.
+        """
         if not pod.claims or LABELS.keys().isdisjoint(node.labels):
             return None
         for volume in self._volumes.volumes_of(pod.pod):
             for key, value in volume.metadata.labels.items():
-                if key not in LABELS or "" in value.split(
-                    SEPARATOR
-                ):  # a malformed label is ignored
+                if key not in LABELS:
                     continue
+                allowed = value.split(SEPARATOR)
+                if "" in allowed:
+                    continue  # a malformed label is ignored
                 location = node.labels.get(key, node.labels.get(LABELS[key]))
-                if location not in value.split(SEPARATOR):
+                if location not in allowed:
                     reason = "node(s) had no available volume zone"
                     return Rejection(self.name, (reason,), is_final=True)
         return None
@@ -57,11 +62,13 @@ class VolumeZone:
     def pod_key(self, pod: PodInfo) -> Hashable:
         """Return the topology labels of the pod's PVs; None if they have none."""
         volumes = self._volumes.volumes_of(pod.pod) if pod.claims else ()
-        label_items = (each.metadata.labels.items() for each in volumes)
-        return (
-            frozenset(label for labels in label_items for label in labels if label[0] in LABELS)
-            or None
+        topology = frozenset(
+            (key, value)
+            for volume in volumes
+            for key, value in volume.metadata.labels.items()
+            if key in LABELS
         )
+        return topology or None
 
     def node_key(self, node: NodeInfo) -> Hashable:
         """Return the node's topology labels."""

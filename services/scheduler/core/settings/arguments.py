@@ -85,16 +85,19 @@ class ScoringStrategy(Part, frozen=True):
 
     def validate(self, path: str) -> FieldErrors:
         by_ratio = "RequestedToCapacityRatio"
-        if self.type not in ("LeastAllocated", "MostAllocated", by_ratio):
-            supported = ("LeastAllocated", "MostAllocated", by_ratio)
+        supported = ("LeastAllocated", "MostAllocated", by_ratio)
+        if self.type not in supported:
             yield not_supported(f"{path}.type", self.type, supported)
-        for index, each in enumerate(self.resources):
-            yield from within(f"{path}.resources[{index}].weight", each.weight, 1, WEIGHT_MAX)
+        for index, resource in enumerate(self.resources):
+            yield from within(f"{path}.resources[{index}].weight", resource.weight, 1, WEIGHT_MAX)
         ratio = self.requested_to_capacity_ratio
         path = f"{path}.requestedToCapacityRatio"
-        if self.type == by_ratio:
-            yield from ratio.validate(path) if ratio is not None else (required(path),)
-        elif ratio is not None:
+        if ratio is None:
+            if self.type == by_ratio:
+                yield required(path)
+        elif self.type == by_ratio:
+            yield from ratio.validate(path)
+        else:
             yield forbidden(path, f"must be nil when type is not {by_ratio}")
 
 
@@ -130,12 +133,12 @@ class NodeResourcesBalancedAllocationArgs(Arguments, frozen=True):
 
     def validate(self, path: str) -> FieldErrors:
         seen = set()
-        for index, each in enumerate(self.resources):
-            if each.name in seen:
-                yield duplicate(f"{path}.resources[{index}].name", each.name)
-            seen.add(each.name)
-            if each.weight != 1:
-                yield invalid(f"{path}.resources[{index}].weight", each.weight, "must be 1")
+        for index, resource in enumerate(self.resources):
+            if resource.name in seen:
+                yield duplicate(f"{path}.resources[{index}].name", resource.name)
+            seen.add(resource.name)
+            if resource.weight != 1:
+                yield invalid(f"{path}.resources[{index}].weight", resource.weight, "must be 1")
 
 
 class InterPodAffinityArgs(Arguments, frozen=True):
@@ -166,28 +169,30 @@ class NodeAffinityArgs(Arguments, frozen=True):
             for index, term in enumerate(required_terms.node_selector_terms):
                 yield from _term_errors(f"{at_terms}[{index}]", term)
         preferred = self.added_affinity.preferred_during_scheduling_ignored_during_execution
-        for index, each in enumerate(preferred):
+        for index, weighted in enumerate(preferred):
             yield from _term_errors(
-                f"{path}.preferred{ignored}[{index}].preference", each.preference
+                f"{path}.preferred{ignored}[{index}].preference", weighted.preference
             )
 
 
 def _term_errors(path: str, term: NodeSelectorTerm) -> FieldErrors:
-    for index, each in enumerate(term.match_expressions):
+    for index, requirement in enumerate(term.match_expressions):
         where = f"{path}.matchExpressions[{index}]"
-        for detail in names.qualified_name(each.key):
-            yield invalid(f"{where}.key", each.key, detail)
-        if each.operator not in OPERATORS:
-            yield not_supported(f"{where}.operator", each.operator, OPERATORS)
-        elif each.operator in ("In", "NotIn") and not each.values:
+        for detail in names.qualified_name(requirement.key):
+            yield invalid(f"{where}.key", requirement.key, detail)
+        if requirement.operator not in OPERATORS:
+            yield not_supported(f"{where}.operator", requirement.operator, OPERATORS)
+        elif requirement.operator in ("In", "NotIn") and not requirement.values:
             yield required(f"{where}.values")
-        elif each.operator in ("Exists", "DoesNotExist") and each.values:
+        elif requirement.operator in ("Exists", "DoesNotExist") and requirement.values:
             yield forbidden(f"{where}.values", "may not be specified when operator is 'Exists'")
-        elif each.operator in ("Gt", "Lt") and not _is_one_integer(each.values):
-            yield invalid(f"{where}.values", list(each.values), "must be one integer")
-    for index, each in enumerate(term.match_fields):
-        if each.key != "metadata.name":
-            yield not_supported(f"{path}.matchFields[{index}].key", each.key, ("metadata.name",))
+        elif requirement.operator in ("Gt", "Lt") and not _is_one_integer(requirement.values):
+            yield invalid(f"{where}.values", list(requirement.values), "must be one integer")
+    for index, requirement in enumerate(term.match_fields):
+        if requirement.key != "metadata.name":
+            yield not_supported(
+                f"{path}.matchFields[{index}].key", requirement.key, ("metadata.name",)
+            )
 
 
 def _is_one_integer(values: Sequence[str]) -> bool:
@@ -205,24 +210,29 @@ class PodTopologySpreadArgs(Arguments, frozen=True):
             detail = "when .defaultConstraints are not empty"
             yield invalid(f"{path}.defaultingType", self.defaulting_type, detail)
         seen = set()
-        for index, each in enumerate(self.default_constraints):
+        for index, constraint in enumerate(self.default_constraints):
             where = f"{path}.defaultConstraints[{index}]"
-            if each.max_skew <= 0:
-                yield invalid(f"{where}.maxSkew", each.max_skew, "not in valid range (0, inf)")
-            if not each.topology_key:
+            if constraint.max_skew <= 0:
+                yield invalid(
+                    f"{where}.maxSkew", constraint.max_skew, "not in valid range (0, inf)"
+                )
+            if not constraint.topology_key:
                 yield required(f"{where}.topologyKey")
-            for detail in names.qualified_name(each.topology_key) if each.topology_key else ():
-                yield invalid(f"{where}.topologyKey", each.topology_key, detail)
-            if not each.when_unsatisfiable:
+            else:
+                for detail in names.qualified_name(constraint.topology_key):
+                    yield invalid(f"{where}.topologyKey", constraint.topology_key, detail)
+            if not constraint.when_unsatisfiable:
                 yield required(f"{where}.whenUnsatisfiable")
-            elif each.when_unsatisfiable not in ACTIONS:
-                yield not_supported(f"{where}.whenUnsatisfiable", each.when_unsatisfiable, ACTIONS)
-            if each.label_selector is not None:
+            elif constraint.when_unsatisfiable not in ACTIONS:
+                yield not_supported(
+                    f"{where}.whenUnsatisfiable", constraint.when_unsatisfiable, ACTIONS
+                )
+            if constraint.label_selector is not None:
                 detail = "constraint must not define a selector, as they deduced for each pod"
                 yield forbidden(f"{where}.labelSelector", detail)
-            key = each.topology_key, each.when_unsatisfiable
+            key = constraint.topology_key, constraint.when_unsatisfiable
             if key in seen:
-                yield duplicate(where, f"{{{key[0]}, {key[1]}}}")
+                yield duplicate(where, "{" + ", ".join(key) + "}")
             seen.add(key)
 
 
@@ -244,7 +254,10 @@ class DefaultPreemptionArgs(Arguments, frozen=True):
             yield invalid(f"{path}.minCandidateNodesPercentage", share, detail)
 
     def candidates(self, nodes: int) -> int:
-        """Return the number of candidates to collect among `nodes` nodes."""
+        """Return the number of candidates to collect among `nodes` nodes.
+
+        Kubernetes: `calculateNumCandidates`.
+        """
         share = nodes * self.min_candidate_nodes_percentage // 100
         return max(share, self.min_candidate_nodes_absolute)
 

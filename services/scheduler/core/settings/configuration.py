@@ -88,17 +88,21 @@ def settings_of(tree: Any, release: Release = DEFAULT) -> tuple[Settings, tuple[
     """Return a file's settings, and its ignored fields.
 
     Raises ValueError with the path of each invalid field.
+
+    Kubernetes: `ValidateKubeSchedulerConfiguration`.
     """
     for name, expected in _TYPE_META.items():
         if isinstance(tree, dict) and tree.get(name) != expected:
             raise ValueError(f"{name}: must be {expected}, got {tree.get(name)!r}")
     ignored = tuple(sorted(_WITHOUT_EFFECT & tree.keys())) if isinstance(tree, dict) else ()
-    file = decode(
-        {key: tree[key] for key in tree if key not in ignored} if ignored else tree, _File
-    )
+    if ignored:
+        tree = {key: value for key, value in tree.items() if key not in ignored}
+    file = decode(tree, _File)
     profiles = file.profiles or (_Profile(),)
     settings = Settings(
-        tuple(_settings_of(each, f"profiles[{index}]") for index, each in enumerate(profiles)),
+        tuple(
+            _settings_of(profile, f"profiles[{index}]") for index, profile in enumerate(profiles)
+        ),
         file.extenders,
         _backoff_of(file),
     )
@@ -106,7 +110,7 @@ def settings_of(tree: Any, release: Release = DEFAULT) -> tuple[Settings, tuple[
     causes += validate_extenders("extenders", file.extenders)
     ignored += tuple(_unused_arguments(profiles))
     if causes:
-        raise ValueError("; ".join(f"{each.field}: {each.message}" for each in causes))
+        raise ValueError("; ".join(f"{cause.field}: {cause.message}" for cause in causes))
     return settings, ignored
 
 
@@ -115,17 +119,17 @@ def _unused_arguments(profiles: tuple[_Profile, ...]) -> Iterator[str]:
     for index, profile in enumerate(profiles):
         if profile.percentage_of_nodes_to_score is not None:
             yield f"profiles[{index}].percentageOfNodesToScore"
-        for config_index, each in enumerate(profile.plugin_config):
-            if each.name == "DynamicResources" and "filterTimeout" in each.args:
+        for config_index, plugin in enumerate(profile.plugin_config):
+            if plugin.name == "DynamicResources" and "filterTimeout" in plugin.args:
                 yield f"profiles[{index}].pluginConfig[{config_index}].args.filterTimeout"
 
 
 def _settings_of(profile: _Profile, path: str) -> ProfileSettings:
     args: dict[str, Any] = {}
-    for index, each in enumerate(profile.plugin_config):
-        type_ = ARGUMENTS.get(each.name)
+    for index, plugin in enumerate(profile.plugin_config):
+        type_ = ARGUMENTS.get(plugin.name)
         where = f"{path}.pluginConfig[{index}].args"
-        args[each.name] = decode(each.args, type_, where) if type_ is not None else each.args
+        args[plugin.name] = decode(plugin.args, type_, where) if type_ is not None else plugin.args
     return ProfileSettings(profile.scheduler_name or "", profile.plugins, args)
 
 
@@ -170,14 +174,14 @@ def _argument_errors(
     raw: _Profile, profile: ProfileSettings, path: str, release: Release
 ) -> FieldErrors:
     seen = set()
-    for index, each in enumerate(raw.plugin_config):
-        if each.name in seen:
-            yield duplicate(f"{path}[{index}]", each.name)
-        seen.add(each.name)
-        args = profile.args[each.name]
-        kind = f"{each.name}Args"
-        if each.name in REMOVED:
-            yield invalid(f"{path}[{index}]", each.name, "this plugin has been removed")
+    for index, plugin in enumerate(raw.plugin_config):
+        if plugin.name in seen:
+            yield duplicate(f"{path}[{index}]", plugin.name)
+        seen.add(plugin.name)
+        args = profile.args[plugin.name]
+        kind = f"{plugin.name}Args"
+        if plugin.name in REMOVED:
+            yield invalid(f"{path}[{index}]", plugin.name, "this plugin has been removed")
         if isinstance(args, Arguments):
             if args.kind not in ("", kind):
                 yield invalid(f"{path}[{index}].args.kind", args.kind, f"must be {kind}")

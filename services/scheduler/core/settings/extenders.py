@@ -16,7 +16,7 @@ from pybernetes.schema.validate import duplicate, required
 from .part import FieldErrors, Part, forbidden, invalid
 
 TIMEOUT: Final = "5s"
-_SECOND: Final = 1e9
+_NS_PER_S: Final = 1e9
 
 
 class ManagedResource(Part, frozen=True):
@@ -43,11 +43,11 @@ class TlsConfig(Part, frozen=True):
             yield forbidden(f"{path}.insecure", "may not be set together with a CA")
         if bool(self.cert_file or self.cert_data) != bool(self.key_file or self.key_data):
             yield required(f"{path}.keyFile" if self.cert_file else f"{path}.certFile")
-        for name in ("cert_data", "key_data", "ca_data"):
+        inline = {"certData": self.cert_data, "keyData": self.key_data, "caData": self.ca_data}
+        for field, data in inline.items():
             try:
-                base64.b64decode(getattr(self, name), validate=True)
+                base64.b64decode(data, validate=True)
             except ValueError as error:
-                field = name.replace("_d", "D")
                 yield invalid(f"{path}.{field}", "…", f"must be base64: {error}")
 
 
@@ -72,13 +72,14 @@ class Extender(Part, frozen=True, kw_only=True):
 
     @property
     def timeout_s(self) -> float:
-        """The HTTP timeout in seconds."""
-        return durations.parse(self.http_timeout) / _SECOND or durations.parse(TIMEOUT) / _SECOND
+        """The HTTP timeout in seconds; zero stands for the default."""
+        timeout_ns = durations.parse(self.http_timeout) or durations.parse(TIMEOUT)
+        return timeout_ns / _NS_PER_S
 
     @property
     def managed(self) -> frozenset[str]:
         """The names of the managed resources."""
-        return frozenset(each.name for each in self.managed_resources)
+        return frozenset(resource.name for resource in self.managed_resources)
 
     def validate(self, path: str) -> FieldErrors:
         if not self.url_prefix.startswith(("http://", "https://")):
@@ -105,17 +106,20 @@ class Extender(Part, frozen=True, kw_only=True):
 
 
 def validate_extenders(path: str, extenders: Sequence[Extender]) -> FieldErrors:
-    """Yield the validation errors of each extender, and of the list as a whole."""
+    """Yield the validation errors of each extender, and of the list as a whole.
+
+    Kubernetes: `validateExtenders`.
+    """
     seen: set[str] = set()
-    for index, each in enumerate(extenders):
-        yield from each.validate(f"{path}[{index}]")
-        for resource_index, resource in enumerate(each.managed_resources):
+    for index, extender in enumerate(extenders):
+        yield from extender.validate(f"{path}[{index}]")
+        for resource_index, resource in enumerate(extender.managed_resources):
             if resource.name in seen:
                 yield duplicate(
                     f"{path}[{index}].managedResources[{resource_index}].name", resource.name
                 )
             seen.add(resource.name)
-    binders = sum(bool(each.bind_verb) for each in extenders)
+    binders = sum(bool(extender.bind_verb) for extender in extenders)
     if binders > 1:
         value = f"found {binders} extenders implementing bind"
         yield invalid(path, value, "only one extender can implement bind")

@@ -31,21 +31,21 @@ class PluginSet(Part, frozen=True):
     def validate(self, path: str) -> FieldErrors:
         """Yield the validation errors that do not depend on which plugins exist."""
         seen = set()
-        for index, each in enumerate(self.enabled):
+        for index, plugin in enumerate(self.enabled):
             where = f"{path}.enabled[{index}].name"
-            if each.name in REMOVED:
-                yield invalid(where, each.name, "this plugin has been removed")
-            if each.name in seen:
-                yield duplicate(where, each.name)
-            if (each.weight or 0) < 0:
+            if plugin.name in REMOVED:
+                yield invalid(where, plugin.name, "this plugin has been removed")
+            if plugin.name in seen:
+                yield duplicate(where, plugin.name)
+            if (plugin.weight or 0) < 0:
                 yield invalid(
-                    f"{path}.enabled[{index}].weight", each.weight, "must not be negative"
+                    f"{path}.enabled[{index}].weight", plugin.weight, "must not be negative"
                 )
-            seen.add(each.name)
+            seen.add(plugin.name)
 
     def disables(self, name: str) -> bool:
         """Whether the plugin is disabled, by name or by `*`."""
-        return any(each.name in (name, ALL) for each in self.disabled)
+        return any(plugin.name in (name, ALL) for plugin in self.disabled)
 
 
 class Plugins(Part, frozen=True):
@@ -75,8 +75,8 @@ class Plugins(Part, frozen=True):
         """Yield the name, extension point and field path of every explicitly enabled plugin."""
         for field in self.__struct_fields__:
             plugin_set: PluginSet = getattr(self, field)
-            for index, each in enumerate(plugin_set.enabled):
-                yield each.name, field, f"{json_name(field)}.enabled[{index}].name"
+            for index, plugin in enumerate(plugin_set.enabled):
+                yield plugin.name, field, f"{json_name(field)}.enabled[{index}].name"
 
 
 POINTS: Final = tuple(name for name in Plugins.__struct_fields__ if name != "multi_point")
@@ -93,11 +93,16 @@ def json_name(field: str) -> str:
 
 
 def multi_point_plugins(defaults: tuple[PluginRef, ...], plugins: Plugins) -> tuple[PluginRef, ...]:
-    """Return a profile's multiPoint plugins: the defaults merged with its own."""
+    """Return a profile's multiPoint plugins: the defaults merged with its own.
+
+    Kubernetes: `mergePluginSet`.
+    """
     plugin_set = plugins.multi_point
-    configured = {each.name: each for each in plugin_set.enabled}
+    configured = {plugin.name: plugin for plugin in plugin_set.enabled}
     merged = [
-        configured.pop(each.name, each) for each in defaults if not plugin_set.disables(each.name)
+        configured.pop(plugin.name, plugin)
+        for plugin in defaults
+        if not plugin_set.disables(plugin.name)
     ]
     return (*merged, *configured.values())
 
@@ -108,14 +113,16 @@ def enabled_at(
     """Return the plugins at an extension point, in order, with their weights.
 
     Those enabled at this point come first if multiPoint enables them too, and otherwise last.
+
+    Kubernetes: `expandMultiPointPlugins`, `getValidScoreWeights`.
     """
     plugin_set: PluginSet = getattr(plugins, point)
-    explicit = {each.name: each for each in plugin_set.enabled}
+    explicit = {plugin.name: plugin for plugin in plugin_set.enabled}
     inherited = {
-        each.name: each
-        for each in multi_point
-        if implements(each.name, point) and not plugin_set.disables(each.name)
+        plugin.name: plugin
+        for plugin in multi_point
+        if implements(plugin.name, point) and not plugin_set.disables(plugin.name)
     }
-    ordered = {name: each for name, each in explicit.items() if name in inherited}
-    ordered |= {name: each for name, each in inherited.items() if name not in explicit}
-    return {name: each.weight or 1 for name, each in (ordered | explicit).items()}
+    ordered = {name: plugin for name, plugin in explicit.items() if name in inherited}
+    ordered |= {name: plugin for name, plugin in inherited.items() if name not in explicit}
+    return {name: plugin.weight or 1 for name, plugin in (ordered | explicit).items()}

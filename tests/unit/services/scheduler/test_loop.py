@@ -78,10 +78,7 @@ async def scheduling(
                     reporter,
                     Evictor(client, recorder, clock),
                     cluster,
-                    [
-                        profile_of(cluster, each, plugins, release=release)
-                        for each in settings.profiles
-                    ],
+                    [profile_of(cluster, each, plugins) for each in settings.profiles],
                     Extenders(),
                     binds_max=8,
                     clock=clock,

@@ -56,7 +56,8 @@ async def test_pod_waits_until_a_node_declares_its_feature(fake):
 def test_cached_rejection_for_a_feature_does_not_apply_to_other_pods():
     cache = volumes.cluster()
     columns = Columns(cache)
-    profile = profile_of(cache, settings_of(FILE)[0].profiles[0], release=NEWEST)
+    cache.release = NEWEST
+    profile = profile_of(cache, settings_of(FILE)[0].profiles[0])
     results = [
         columns.decide(PodInfo.of(pod(containers=x)), profile, Nominations(cache), random.Random(1))
         for x in (RESTARTING, [{"name": "main"}])
@@ -135,7 +136,8 @@ def storage_scores(cache, release=NEWEST, **args):
     settings, _ = settings_of(
         FILE | {"profiles": [{"plugins": only, "pluginConfig": config}]}, release
     )
-    profile = profile_of(cache, settings.profiles[0], release=release)
+    cache.release = release
+    profile = profile_of(cache, settings.profiles[0])
     info = volumes.using("data")
     plain = schedule(info, cache.snapshot(), profile, random.Random(1))
     vectorised = Columns(cache).decide(info, profile, Nominations(cache), random.Random(1))

@@ -1,4 +1,8 @@
-"""Creates and deletes the PV that stores a VolumeSnapshotContent, and reports its status."""
+"""Creates and deletes the PV that stores a VolumeSnapshotContent, and reports its status.
+
+The content's snapshot handle is the name of that PV. The PV has the annotation COPY_FROM until its
+node has copied the data, and the annotation SNAPSHOTS lists what can be restored from it.
+"""
 
 from collections.abc import Iterator
 from datetime import datetime
@@ -57,9 +61,11 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     elif volume is not None and stores_snapshot(volume):
         yield from _write_status(observed, volume)
     elif content.spec.source.snapshot_handle or content.status.snapshot_handle:
-        yield from _not_ready(observed, f'there is no snapshot in a PV named "{content.handle}"')
+        yield from _mark_not_ready(
+            observed, f'there is no snapshot in a PV named "{content.handle}"'
+        )
     elif reason := sources.copy_error(source):
-        yield from _not_ready(observed, f'PV "{content.spec.source.volume_handle}" {reason}')
+        yield from _mark_not_ready(observed, f'PV "{content.spec.source.volume_handle}" {reason}')
     else:
         assert source is not None
         yield Create(PersistentVolume, _volume(content, source))
@@ -116,7 +122,7 @@ def _write_status(observed: Observed, volume: PersistentVolume) -> Iterator[Acti
     content = observed.content
     annotations = volume.metadata.annotations
     if local_volumes.COPY_FROM in annotations:
-        yield from _not_ready(observed, annotations.get(local_volumes.COPY_ERROR, ""))
+        yield from _mark_not_ready(observed, annotations.get(local_volumes.COPY_ERROR, ""))
     elif not content.status.ready_to_use:
         created = volume.metadata.creation_timestamp or observed.now
         status = {
@@ -129,7 +135,7 @@ def _write_status(observed: Observed, volume: PersistentVolume) -> Iterator[Acti
         yield Patch(content, {"status": status}, subresource="status")
 
 
-def _not_ready(observed: Observed, message: str) -> Iterator[Action]:
+def _mark_not_ready(observed: Observed, message: str) -> Iterator[Action]:
     status = observed.content.status
     if status.ready_to_use is not False or message != (status.error or objects.Error()).message:
         error = {"message": message, "time": timestamps.format(observed.now)} if message else None
@@ -144,11 +150,10 @@ def _delete(observed: Observed) -> Iterator[Action]:
     volume = observed.volume
     if volume is not None and not stores_snapshot(volume):
         volume = None
-    if snapshot is not None and (
-        snapshot.metadata.deletion_timestamp is None
-        or (volume is not None and snapshot.key in sources.snapshots_in(volume))
-    ):
-        return
+    if snapshot is not None:
+        is_restorable = volume is not None and snapshot.key in sources.snapshots_in(volume)
+        if snapshot.metadata.deletion_timestamp is None or is_restorable:
+            return
     if volume is not None and content.spec.deletion_policy == objects.DELETE:
         yield Delete(volume)
     yield from objects.remove_finalizers(content, FINALIZER)

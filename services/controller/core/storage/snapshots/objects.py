@@ -70,9 +70,11 @@ class VolumeSnapshot(Struct, frozen=True):
     @property
     def content_name(self) -> str:
         """The name of its VolumeSnapshotContent, which may not exist yet."""
-        known = self.spec.source.volume_snapshot_content_name
-        known = known or self.status.bound_volume_snapshot_content_name
-        return known or f"snapcontent-{self.metadata.uid}"
+        return (
+            self.spec.source.volume_snapshot_content_name
+            or self.status.bound_volume_snapshot_content_name
+            or f"snapcontent-{self.metadata.uid}"
+        )
 
 
 class VolumeSnapshotContent(Struct, frozen=True):
@@ -84,8 +86,8 @@ class VolumeSnapshotContent(Struct, frozen=True):
     @property
     def handle(self) -> str:
         """The name of the PV with its data, which may not exist yet."""
-        known = self.spec.source.snapshot_handle or self.status.snapshot_handle
-        return known or f"snapshot-{self.metadata.uid}"
+        recorded = self.spec.source.snapshot_handle or self.status.snapshot_handle
+        return recorded or f"snapshot-{self.metadata.uid}"
 
     def is_for(self, snapshot: VolumeSnapshot) -> bool:
         """Whether this content and a VolumeSnapshot name each other."""
@@ -116,6 +118,6 @@ def add_finalizer(obj: Object, finalizer: str) -> Patch:
 
 
 def remove_finalizers(obj: Object, *finalizers: str) -> Iterator[Patch]:
-    remaining = [each for each in obj.metadata.finalizers if each not in finalizers]
+    remaining = [name for name in obj.metadata.finalizers if name not in finalizers]
     if len(remaining) < len(obj.metadata.finalizers):
         yield Patch(obj, {"metadata": {"finalizers": remaining or None}})

@@ -39,7 +39,7 @@ class Observed:
     restores: tuple[str, ...] = ()
     """The names of the PVCs that wait to be restored from a snapshot that is being deleted."""
     is_listed: bool = False
-    """Whether a PV's annotation names the snapshot."""
+    """Whether a PV's annotation lists the snapshot as restorable from that PV."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -63,12 +63,12 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 
 def _is_ours(observed: Observed) -> bool:
-    """Decide by the content's driver, or else by the class and the source."""
+    """Whether this controller handles the snapshot: by its content's driver, class or source."""
     snapshot = observed.snapshot
     source = observed.source
     if observed.content is not None:
         return observed.content.spec.driver == local_volumes.PROVISIONER
-    snapshot_class = _named(observed, snapshot.spec.volume_snapshot_class_name)
+    snapshot_class = _find_class(observed, snapshot.spec.volume_snapshot_class_name)
     if snapshot_class is not None and snapshot_class.driver == local_volumes.PROVISIONER:
         return True
     if FINALIZER in snapshot.metadata.finalizers:
@@ -87,7 +87,7 @@ def _create_content(observed: Observed) -> Iterator[Action]:
     source = observed.source
     claim = snapshot.spec.source.persistent_volume_claim_name
     class_name = snapshot.spec.volume_snapshot_class_name
-    snapshot_class = _named(observed, class_name)
+    snapshot_class = _find_class(observed, class_name)
     if not claim or snapshot.status.bound_volume_snapshot_content_name:
         yield from _fail(observed, f'its content "{snapshot.content_name}" does not exist')
     elif reason := sources.copy_error(source):
@@ -112,15 +112,20 @@ def _create_content(observed: Observed) -> Iterator[Action]:
 def _content(snapshot: VolumeSnapshot, snapshot_class: VolumeSnapshotClass, volume: str) -> Json:
     meta = snapshot.metadata
     resource = snapshot.resource
-    ref = {"apiVersion": resource.api_version, "kind": resource.kind}
+    ref = {
+        "apiVersion": resource.api_version,
+        "kind": resource.kind,
+        "namespace": meta.namespace,
+        "name": meta.name,
+        "uid": meta.uid,
+    }
     spec = {
         "driver": local_volumes.PROVISIONER,
         "deletionPolicy": snapshot_class.deletion_policy,
         "source": {"volumeHandle": volume},
         "sourceVolumeMode": "Filesystem",
         "volumeSnapshotClassName": snapshot_class.metadata.name,
-        "volumeSnapshotRef": ref
-        | {"namespace": meta.namespace, "name": meta.name, "uid": meta.uid},
+        "volumeSnapshotRef": ref,
     }
     return objects.new(VolumeSnapshotContent, snapshot.content_name, spec=spec)
 
@@ -128,14 +133,14 @@ def _content(snapshot: VolumeSnapshot, snapshot_class: VolumeSnapshotClass, volu
 def _set_default_class(observed: Observed) -> Iterator[Action]:
     """Set the driver's default class. Differs: without one, a class is created."""
     defaults = sorted(
-        each.metadata.name
-        for each in observed.classes
-        if each.driver == local_volumes.PROVISIONER
-        and each.metadata.annotations.get(DEFAULT) == "true"
+        snapshot_class.metadata.name
+        for snapshot_class in observed.classes
+        if snapshot_class.driver == local_volumes.PROVISIONER
+        and snapshot_class.metadata.annotations.get(DEFAULT) == "true"
     )
     if len(defaults) > 1:
         yield from _fail(observed, f"several classes are the default: {', '.join(defaults)}")
-    elif defaults or _named(observed, FALLBACK_CLASS):
+    elif defaults or _find_class(observed, FALLBACK_CLASS):
         name = defaults[0] if defaults else FALLBACK_CLASS
         yield Patch(observed.snapshot, {"spec": {"volumeSnapshotClassName": name}})
     else:
@@ -186,7 +191,10 @@ def _delete(observed: Observed) -> Iterator[Action]:
 
 
 def _fail(observed: Observed, reason: str) -> Iterator[Action]:
-    """Report an error, but keep one of a snapshot-controller, which would write it again."""
+    """Report an error in the status and as an Event.
+
+    An error that an external snapshot-controller wrote stays, because it would only write it again.
+    """
     snapshot = observed.snapshot
     message = _ERROR_PREFIX + reason
     old = snapshot.status.error
@@ -197,5 +205,12 @@ def _fail(observed: Observed, reason: str) -> Iterator[Action]:
     yield RecordEvent(snapshot, "Warning", "SnapshotContentCreationFailed", message)
 
 
-def _named(observed: Observed, name: str) -> VolumeSnapshotClass | None:
-    return next((each for each in observed.classes if each.metadata.name == name), None)
+def _find_class(observed: Observed, name: str) -> VolumeSnapshotClass | None:
+    return next(
+        (
+            snapshot_class
+            for snapshot_class in observed.classes
+            if snapshot_class.metadata.name == name
+        ),
+        None,
+    )

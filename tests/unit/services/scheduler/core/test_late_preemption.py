@@ -36,10 +36,12 @@ def test_an_extender_may_name_only_pods_of_the_node(world, reply, error):
     choice = world.choose(NEW)
     extender = Extender(url_prefix="http://extender")
     pods = world.evaluator.pods_of([choice])
-    assert extenders.preemptions(extender, response("low"), pods) == [choice]
-    assert extenders.preemptions(Extender(url_prefix="", ignorable=True), response(), pods) == []
+    assert extenders.parse_preemptions(extender, response("low"), pods) == [choice]
+    assert (
+        extenders.parse_preemptions(Extender(url_prefix="", ignorable=True), response(), pods) == []
+    )
     with pytest.raises(ValueError, match=error):
-        extenders.preemptions(extender, reply, pods)
+        extenders.parse_preemptions(extender, reply, pods)
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,11 @@ from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions
 from pybernetes.machinery import well_known
 from pybernetes.services.controller.core.actions import tree_of
-from pybernetes.services.controller.core.networking.hints import hinted, report, zone_shares
+from pybernetes.services.controller.core.networking.hints import (
+    endpoints_with_hints,
+    report,
+    zone_shares,
+)
 
 AUTO = {"metadata": {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}}
 HALVES = {"a": 0.5, "b": 0.5}
@@ -38,8 +42,10 @@ def test_traffic_distribution_gives_ready_endpoints_hints(
     distribution: str | None, zone: str, hints: list[Any]
 ) -> None:
     service = msgspec.convert({"spec": {"trafficDistribution": distribution}}, Service)
-    assert [tree_of(each.hints) for each in hinted(service, endpoints(zone), {}).values()] == hints
-    assert hinted(service, endpoints(zone, ready=False), {}) == {}
+    assert [
+        tree_of(each.hints) for each in endpoints_with_hints(service, endpoints(zone), {}).values()
+    ] == hints
+    assert endpoints_with_hints(service, endpoints(zone, ready=False), {}) == {}
 
 
 @pytest.mark.parametrize(
@@ -56,7 +62,7 @@ def test_auto_hints_are_proportional_to_zone_cpu_unless_overloaded(
     zones: str, share_of_a: float, served: dict[str, int]
 ) -> None:
     shares = {"a": share_of_a, "b": 1 - share_of_a}
-    actual = hinted(msgspec.convert(AUTO, Service), endpoints(zones), shares)
+    actual = endpoints_with_hints(msgspec.convert(AUTO, Service), endpoints(zones), shares)
     assert Counter(each.hints.for_zones[0].name for each in actual.values()) == served
 
 
@@ -77,7 +83,7 @@ def test_event_says_that_hints_are_new_or_why_there_are_none(
     new = endpoints(zones)
     (event,) = report(service, "IPv4", (), new.values(), shares)
     assert event.message.startswith(start)
-    old = hinted(service, new, shares).values()
+    old = endpoints_with_hints(service, new, shares).values()
     assert [*report(service, "IPv4", old, new.values(), shares)] == ([] if old else [event])
 
 
