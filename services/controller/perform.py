@@ -220,7 +220,8 @@ class Performer:
     async def _delete_contents(self, contents: tuple[Resource, ...], namespace: str) -> None:
         """Delete all that can be deleted, then raise ContentsRemain if something could not.
 
-        Kubernetes: `deleteAllContent`.
+        Kubernetes: `deleteAllContent`, `deleteAllContentForGroupVersionResource`,
+        `deleteCollection`.
         """
         failures: list[str] = []
 

@@ -70,13 +70,13 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     reporter = Reporter(client, recorder, clock)
     binder = Binder(client, DeviceBinder(client, cluster, clock), extenders, rng)
     scheduler = Scheduler(
-        informers,
-        BindingCycle(cluster, binder, VolumeBinder(client, cluster), reporter),
-        reporter,
-        Evictor(client, recorder, clock),
-        cluster,
-        profiles,
-        extenders,
+        informers=informers,
+        binding_cycle=BindingCycle(cluster, binder, VolumeBinder(client, cluster), reporter),
+        reporter=reporter,
+        evictor=Evictor(client, recorder, clock),
+        cluster=cluster,
+        profiles=profiles,
+        extenders=extenders,
         binds_max=config.binds_max,
         backoff=settings.backoff,
         clock=clock,

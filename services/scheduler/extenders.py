@@ -55,7 +55,10 @@ class _ExtenderClient:
 
 
 class Extenders:
-    """All extenders of a scheduler. Those that are `ignorable` may fail."""
+    """All extenders of a scheduler. Those that are `ignorable` may fail.
+
+    Kubernetes: `buildExtenders`.
+    """
 
     def __init__(self, extenders: Sequence[Extender] = ()) -> None:
         """Raises ConfigError when a certificate cannot be read."""

@@ -301,7 +301,7 @@ class Scheduler:
     def _assume(self, pod: PodInfo, node: str, profile: Profile) -> Coroutine[Any, Any, None]:
         """Assume a pod on a node; return the coroutine that binds it.
 
-        Kubernetes: `assume`, `assumeAndReserve`.
+        Kubernetes: `assume`, `assumeAndReserve`, `prepareForBindingCycle`.
         """
         self._nominations.remove(pod.uid)
         plan = self._cluster.assume(

@@ -63,7 +63,14 @@ async def start(
     observed = Observed(informers, config.config, config.release)
     providers = list(providers_of(config, client, observed.nodes, observed.changed.set))
     policy = Policy(config.delay_s, config.threshold)
-    autoscaler = Autoscaler(observed, providers, Writer(client, recorder), policy, clock, progress)
+    autoscaler = Autoscaler(
+        observed=observed,
+        providers=providers,
+        writer=Writer(client, recorder),
+        policy=policy,
+        clock=clock,
+        progress=progress,
+    )
     rpc = RpcServer(config.listen, tls)
     serve_progress(progress, rpc)
     await observed.start()

@@ -45,9 +45,7 @@ class VolumeBinder:
         return waiter is not None and self._outcome(waiter) is None
 
     def _outcome(self, waiter: _Waiting) -> str | None:
-        """Return "" if the pod's PVCs are bound, the error if that failed, or None while
-        pending.
-        """
+        """Return "" if the pod's PVCs are bound, an error message, or None while pending."""
         node = self._cluster.node(waiter.plan.node) or NodeInfo(waiter.plan.node)
         return self._cluster.volumes.outcome_on(node, waiter.plan, waiter.written)
 

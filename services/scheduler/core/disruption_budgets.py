@@ -67,7 +67,7 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
 
         `terminating` counts the evictions per PDB that its status does not reflect yet.
 
-        Kubernetes: `filterPodsWithPDBViolation`.
+        Kubernetes: `filterPodsWithPDBViolation`, `filterVictimsWithPDBViolation`.
         """
         if not self._all:
             return set()

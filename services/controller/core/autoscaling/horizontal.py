@@ -218,7 +218,14 @@ def _scale(
             return history
         reason = proposal.reason
         metrics = proposal.metrics
-        desired = _normalize(current, proposal.replicas, history, bounds, builder, observed.now)
+        desired = _normalize(
+            current=current,
+            recommendation=proposal.replicas,
+            history=history,
+            bounds=bounds,
+            builder=builder,
+            now=observed.now,
+        )
         history = history.with_recommendation(
             proposal.replicas, observed.now, max(bounds.windows_s)
         )

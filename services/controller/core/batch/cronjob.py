@@ -209,11 +209,11 @@ def _start(observed: Observed, due: schedules.Due, status: CronJobStatus) -> Ite
         status = msgspec.structs.replace(status, active=())
     yield from _write_status(owner, status)
     events = WriteEvents(
-        owner,
-        "SuccessfulCreate",
-        "Created job {name}",
-        "FailedCreate",
-        "Error creating job: {error}",
+        about=owner,
+        reason="SuccessfulCreate",
+        message="Created job {name}",
+        reason_failed="FailedCreate",
+        message_failed="Error creating job: {error}",
     )
     yield Create(Job, new_job(owner, due.at), events)
 
@@ -292,7 +292,11 @@ def _oldest_first(job: Job) -> tuple[bool, datetime, str]:
 def _delete(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Delete]:
     """Delete Jobs, and in the background their pods. Kubernetes: `deleteJob`."""
     events = WriteEvents(
-        owner, "SuccessfulDelete", "Deleted job {name}", "FailedDelete", "Deleted job: {error}"
+        about=owner,
+        reason="SuccessfulDelete",
+        message="Deleted job {name}",
+        reason_failed="FailedDelete",
+        message_failed="Deleted job: {error}",
     )
     for job in jobs:
         yield Delete(job, propagation="Background", events=events)

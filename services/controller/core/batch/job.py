@@ -94,7 +94,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     yield from _remove_finalizers(
         pod for pod in owned if steps.get(pod.metadata.uid) is Step.RELEASE
     )
-    yield from write_status(job, owned, steps, counts, new_interim, observed.now)
+    yield from write_status(
+        job=job, owned=owned, steps=steps, counts=counts, new=new_interim, now=observed.now
+    )
     if interim:
         tracked = {uid for uid, step in steps.items() if step is not Step.RELEASE}
         active = (pod for pod in owned if pods.is_active(pod) and pod.metadata.uid not in tracked)

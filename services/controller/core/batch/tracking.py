@@ -81,7 +81,14 @@ def count(job: Job, owned: Iterable[Pod]) -> Counts:
     newly_failed = indexes.of(_index(pod) for pod in failures if _fails_index(job, pod))
     failed_indexes = indexes.union((*recorded_failed, *newly_failed))
     replaced = _last_failed_pods(job, owned, indexes.union((*completed, *failed_indexes)))
-    return Counts(succeeded, failed, before, completed, failed_indexes, replaced)
+    return Counts(
+        succeeded=succeeded,
+        failed=failed,
+        recorded_indexes=before,
+        completed_indexes=completed,
+        failed_indexes=failed_indexes,
+        replaced=replaced,
+    )
 
 
 def uncounted(job: Job) -> UncountedTerminatedPods:

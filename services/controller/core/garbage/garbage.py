@@ -45,7 +45,7 @@ class Observed:
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete an item without live owners, or process its deletion finalizers.
 
-    Kubernetes: `attemptToDeleteItem`.
+    Kubernetes: `attemptToDeleteItem`, `attemptToDeleteWorker`.
     """
     meta = observed.item.metadata
     if meta.deletion_timestamp is not None:

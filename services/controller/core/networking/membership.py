@@ -130,8 +130,7 @@ def transition_times(service: Service, candidates: Iterable[Pod]) -> dict[str, d
 def trigger_time(
     old: Mapping[str, object], new: Mapping[str, object], transitions: Mapping[str, datetime]
 ) -> str | None:
-    """Return the value of the last-change-trigger-time annotation; None if no pod's readiness
-    changed.
+    """Return the last-change-trigger-time annotation; None if no pod's readiness changed.
 
     It is the earliest transition of the pods whose readiness differs in `old` and `new`, by uid.
 

@@ -23,11 +23,11 @@ class _Step:
 
 
 _STEPS = (
-    _Step(0, 100, 0),
-    _Step(90, 500, 15),
-    _Step(450, 1_000, 30),
-    _Step(900, 2_000, 60),
-    _Step(1_800, float("inf"), 300),
+    _Step(nodes_min=0, nodes_max=100, ttl_s=0),
+    _Step(nodes_min=90, nodes_max=500, ttl_s=15),
+    _Step(nodes_min=450, nodes_max=1_000, ttl_s=30),
+    _Step(nodes_min=900, nodes_max=2_000, ttl_s=60),
+    _Step(nodes_min=1_800, nodes_max=float("inf"), ttl_s=300),
 )
 
 

@@ -46,13 +46,13 @@ def _resources(amounts: Mapping[str, str]) -> Samples:
 
 
 NODES: Final = Table[Node](
-    Node,
-    "node",
-    (
+    kind=Node,
+    name_label="node",
+    families=(
         Family(
             "kube_node_info",
             "The node's versions and addresses.",
-            (
+            labels=(
                 "kernel_version",
                 "os_image",
                 "container_runtime_version",
@@ -63,14 +63,16 @@ NODES: Final = Table[Node](
                 "system_uuid",
                 "internal_ip",
             ),
-            _info,
+            samples=_info,
         ),
-        Family("kube_node_role", "The node's roles.", ("role",), _roles),
+        Family("kube_node_role", "The node's roles.", labels=("role",), samples=_roles),
         Family(
             "kube_node_spec_taint",
             "The node's taints.",
-            ("key", "value", "effect"),
-            lambda node: {(taint.key, taint.value, taint.effect): 1 for taint in node.spec.taints},
+            labels=("key", "value", "effect"),
+            samples=lambda node: {
+                (taint.key, taint.value, taint.effect): 1 for taint in node.spec.taints
+            },
         ),
         samples.number(
             "kube_node_spec_unschedulable",
@@ -80,20 +82,20 @@ NODES: Final = Table[Node](
         Family(
             "kube_node_status_condition",
             "1 for the status of each of the node's conditions.",
-            ("condition", "status"),
-            _conditions,
+            labels=("condition", "status"),
+            samples=_conditions,
         ),
         Family(
             "kube_node_status_allocatable",
             "The node's resources that pods can request.",
-            ("resource", "unit"),
-            lambda node: _resources(node.status.allocatable),
+            labels=("resource", "unit"),
+            samples=lambda node: _resources(node.status.allocatable),
         ),
         Family(
             "kube_node_status_capacity",
             "The node's total resources.",
-            ("resource", "unit"),
-            lambda node: _resources(node.status.capacity),
+            labels=("resource", "unit"),
+            samples=lambda node: _resources(node.status.capacity),
         ),
     ),
 )

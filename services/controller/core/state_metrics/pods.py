@@ -62,13 +62,13 @@ def _resources(pod: Pod, read: Callable[[ResourceRequirements], Mapping[str, str
 
 
 PODS: Final = Table[Pod](
-    Pod,
-    "pod",
-    (
+    kind=Pod,
+    name_label="pod",
+    families=(
         Family(
             "kube_pod_info",
             "The pod's node, addresses and controller.",
-            (
+            labels=(
                 "host_ip",
                 "pod_ip",
                 "node",
@@ -77,41 +77,49 @@ PODS: Final = Table[Pod](
                 "priority_class",
                 "host_network",
             ),
-            _info,
+            samples=_info,
         ),
-        Family("kube_pod_owner", "The pod's owners.", samples.OWNER_LABELS, samples.owners),
+        Family(
+            "kube_pod_owner",
+            "The pod's owners.",
+            labels=samples.OWNER_LABELS,
+            samples=samples.owners,
+        ),
         Family(
             "kube_pod_status_phase",
             "1 for the pod's phase.",
-            ("phase",),
-            lambda pod: samples.phase(pod.status.phase, _PHASES),
+            labels=("phase",),
+            samples=lambda pod: samples.phase(pod.status.phase, _PHASES),
         ),
         Family(
             "kube_pod_status_ready",
             "1 for the status of the pod's Ready condition.",
-            ("condition",),
-            lambda pod: samples.condition(pod.status.conditions, "Ready"),
+            labels=("condition",),
+            samples=lambda pod: samples.condition(pod.status.conditions, "Ready"),
         ),
         Family(
-            "kube_pod_status_reason", "Why the pod was stopped or is gated.", ("reason",), _reasons
+            "kube_pod_status_reason",
+            "Why the pod was stopped or is gated.",
+            labels=("reason",),
+            samples=_reasons,
         ),
         Family(
             "kube_pod_container_resource_requests",
             "The container's resource requests.",
-            _RESOURCE_LABELS,
-            lambda pod: _resources(pod, lambda resources: resources.requests),
+            labels=_RESOURCE_LABELS,
+            samples=lambda pod: _resources(pod, lambda resources: resources.requests),
         ),
         Family(
             "kube_pod_container_resource_limits",
             "The container's resource limits.",
-            _RESOURCE_LABELS,
-            lambda pod: _resources(pod, lambda resources: resources.limits),
+            labels=_RESOURCE_LABELS,
+            samples=lambda pod: _resources(pod, lambda resources: resources.limits),
         ),
         Family(
             "kube_pod_container_status_waiting_reason",
             "Why the container is waiting.",
-            ("container", "reason"),
-            lambda pod: {
+            labels=("container", "reason"),
+            samples=lambda pod: {
                 (container.name, container.state.waiting.reason): 1
                 for container in pod.status.container_statuses
                 if container.state.waiting
@@ -120,8 +128,8 @@ PODS: Final = Table[Pod](
         Family(
             "kube_pod_container_status_last_terminated_reason",
             "Why the container's previous run ended.",
-            ("container", "reason"),
-            lambda pod: {
+            labels=("container", "reason"),
+            samples=lambda pod: {
                 (container.name, container.last_state.terminated.reason): 1
                 for container in pod.status.container_statuses
                 if container.last_state.terminated
@@ -130,8 +138,8 @@ PODS: Final = Table[Pod](
         Family(
             "kube_pod_container_status_restarts_total",
             "Restarts of the container.",
-            ("container",),
-            lambda pod: {
+            labels=("container",),
+            samples=lambda pod: {
                 (container.name,): container.restart_count
                 for container in pod.status.container_statuses
             },

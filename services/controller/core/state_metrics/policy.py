@@ -19,28 +19,35 @@ def _quota(quota: ResourceQuota) -> Samples:
 
 
 NAMESPACES: Final = Table[Namespace](
-    Namespace,
-    "namespace",
-    (
+    kind=Namespace,
+    name_label="namespace",
+    families=(
         Family(
             "kube_namespace_status_phase",
             "1 for the namespace's phase.",
-            ("phase",),
-            lambda namespace: phase(namespace.status.phase, ("Active", "Terminating")),
+            labels=("phase",),
+            samples=lambda namespace: phase(namespace.status.phase, ("Active", "Terminating")),
         ),
     ),
 )
 
 QUOTAS: Final = Table[ResourceQuota](
-    ResourceQuota,
-    "resourcequota",
-    (Family("kube_resourcequota", "The quota's limits and usage.", ("resource", "type"), _quota),),
+    kind=ResourceQuota,
+    name_label="resourcequota",
+    families=(
+        Family(
+            "kube_resourcequota",
+            "The quota's limits and usage.",
+            labels=("resource", "type"),
+            samples=_quota,
+        ),
+    ),
 )
 
 HPAS: Final = Table[HorizontalPodAutoscaler](
-    HorizontalPodAutoscaler,
-    "horizontalpodautoscaler",
-    (
+    kind=HorizontalPodAutoscaler,
+    name_label="horizontalpodautoscaler",
+    families=(
         number(
             "kube_horizontalpodautoscaler_spec_min_replicas",
             "The lower limit of replicas.",
@@ -65,9 +72,9 @@ HPAS: Final = Table[HorizontalPodAutoscaler](
 )
 
 PDBS: Final = Table[PodDisruptionBudget](
-    PodDisruptionBudget,
-    "poddisruptionbudget",
-    (
+    kind=PodDisruptionBudget,
+    name_label="poddisruptionbudget",
+    families=(
         number(
             "kube_poddisruptionbudget_status_current_healthy",
             "Healthy pods.",

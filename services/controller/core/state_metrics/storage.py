@@ -21,33 +21,33 @@ def _labels(claim: PersistentVolumeClaim) -> Samples:
 
 
 VOLUMES: Final = Table[PersistentVolume](
-    PersistentVolume,
-    "persistentvolume",
-    (
+    kind=PersistentVolume,
+    name_label="persistentvolume",
+    families=(
         Family(
             "kube_persistentvolume_status_phase",
             "1 for the PV's phase.",
-            ("phase",),
-            lambda volume: phase(volume.status.phase, _PHASES),
+            labels=("phase",),
+            samples=lambda volume: phase(volume.status.phase, _PHASES),
         ),
     ),
 )
 
 CLAIMS: Final = Table[PersistentVolumeClaim](
-    PersistentVolumeClaim,
-    "persistentvolumeclaim",
-    (
+    kind=PersistentVolumeClaim,
+    name_label="persistentvolumeclaim",
+    families=(
         Family(
             "kube_persistentvolumeclaim_access_mode",
             "The access modes that the PVC requests.",
-            ("access_mode",),
-            lambda claim: {(mode,): 1 for mode in claim.spec.access_modes},
+            labels=("access_mode",),
+            samples=lambda claim: {(mode,): 1 for mode in claim.spec.access_modes},
         ),
         Family(
             "kube_persistentvolumeclaim_labels",
             "The PVC's label excluded-from-alerts.",
-            (f"label_{_EXCLUDED}",),
-            _labels,
+            labels=(f"label_{_EXCLUDED}",),
+            samples=_labels,
         ),
     ),
 )

@@ -45,9 +45,9 @@ def _rollbacks(kind: str) -> Family[Any]:
 
 
 DEPLOYMENTS: Final = Table[Deployment](
-    Deployment,
-    "deployment",
-    (
+    kind=Deployment,
+    name_label="deployment",
+    families=(
         number(
             "kube_deployment_metadata_generation",
             "The generation of the spec.",
@@ -72,23 +72,27 @@ DEPLOYMENTS: Final = Table[Deployment](
         Family(
             "kube_deployment_status_condition",
             "1 for the status of each of the Deployment's conditions.",
-            ("reason", "condition", "status"),
-            _deployment_conditions,
+            labels=("reason", "condition", "status"),
+            samples=_deployment_conditions,
         ),
         _rollbacks("deployment"),
     ),
 )
 
 REPLICASETS: Final = Table[ReplicaSet](
-    ReplicaSet,
-    "replicaset",
-    (Family("kube_replicaset_owner", "The ReplicaSet's owners.", OWNER_LABELS, owners),),
+    kind=ReplicaSet,
+    name_label="replicaset",
+    families=(
+        Family(
+            "kube_replicaset_owner", "The ReplicaSet's owners.", labels=OWNER_LABELS, samples=owners
+        ),
+    ),
 )
 
 STATEFULSETS: Final = Table[StatefulSet](
-    StatefulSet,
-    "statefulset",
-    (
+    kind=StatefulSet,
+    name_label="statefulset",
+    families=(
         number(
             "kube_statefulset_metadata_generation",
             "The generation of the spec.",
@@ -113,23 +117,23 @@ STATEFULSETS: Final = Table[StatefulSet](
         Family(
             "kube_statefulset_status_current_revision",
             "The revision that a rollout starts from.",
-            ("revision",),
-            lambda s: {(s.status.current_revision,): 1},
+            labels=("revision",),
+            samples=lambda s: {(s.status.current_revision,): 1},
         ),
         Family(
             "kube_statefulset_status_update_revision",
             "The revision that a rollout leads to.",
-            ("revision",),
-            lambda s: {(s.status.update_revision,): 1},
+            labels=("revision",),
+            samples=lambda s: {(s.status.update_revision,): 1},
         ),
         _rollbacks("statefulset"),
     ),
 )
 
 DAEMONSETS: Final = Table[DaemonSet](
-    DaemonSet,
-    "daemonset",
-    (
+    kind=DaemonSet,
+    name_label="daemonset",
+    families=(
         number(
             "kube_daemonset_status_desired_number_scheduled",
             "Nodes that should run the pod.",
@@ -160,15 +164,15 @@ DAEMONSETS: Final = Table[DaemonSet](
 )
 
 JOBS: Final = Table[Job](
-    Job,
-    "job_name",
-    (
-        Family("kube_job_owner", "The Job's owners.", OWNER_LABELS, owners),
+    kind=Job,
+    name_label="job_name",
+    families=(
+        Family("kube_job_owner", "The Job's owners.", labels=OWNER_LABELS, samples=owners),
         Family(
             "kube_job_failed",
             "1 for the status of the Job's Failed condition.",
-            ("condition",),
-            lambda job: condition(job.status.conditions, "Failed"),
+            labels=("condition",),
+            samples=lambda job: condition(job.status.conditions, "Failed"),
         ),
         number(
             "kube_job_status_active", "Pending and running pods.", lambda job: job.status.active

@@ -96,6 +96,8 @@ def _users(observed: Observed) -> dict[str, Pod]:
     """Return the nodes that need the PV attached, each with one of its pods.
 
     Only a Bound PV has users: the name in a released PV's claimRef may belong to a new PVC.
+
+    Kubernetes: `populateDesiredStateOfWorld`, `ProcessPodVolumes`.
     """
     is_needed = observed.driver is None or observed.driver.spec.attach_required is not False
     if not is_needed or observed.volume.status.phase != "Bound":

@@ -43,7 +43,7 @@ def uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
     An ephemeral volume's PVC counts as unused once only finalizers hold the pod, since those may be
     waiting for the PVC.
 
-    Kubernetes: `podIsShutDown`.
+    Kubernetes: `podIsShutDown`, `podUsesPVCForDeletion`.
     """
     meta = pod.metadata
     if not pod.spec.node_name or meta.namespace != claim.metadata.namespace:

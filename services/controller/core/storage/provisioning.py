@@ -121,7 +121,17 @@ def _nodes_for_class(nodes: Sequence[Node], storage_class: StorageClass) -> list
 
 def _create(claim: PersistentVolumeClaim, tree: Json, reason: str, message: str) -> Create:
     failed = f"Error creating provisioned PV object for claim {_key(claim)}: {{error}}"
-    return Create(PersistentVolume, tree, WriteEvents(claim, reason, message, _FAILED, failed))
+    return Create(
+        PersistentVolume,
+        tree,
+        WriteEvents(
+            about=claim,
+            reason=reason,
+            message=message,
+            reason_failed=_FAILED,
+            message_failed=failed,
+        ),
+    )
 
 
 def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> Json:

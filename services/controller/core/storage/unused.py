@@ -72,6 +72,8 @@ def _uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
     """Whether a pod, even an unscheduled one, uses the PVC.
 
     An ephemeral volume uses only a PVC that its pod owns.
+
+    Kubernetes: `podUsesPVCForUnusedSince`.
     """
     owner = controller_of(claim.metadata)
     sources = (volume.persistent_volume_claim for volume in pod.spec.volumes)

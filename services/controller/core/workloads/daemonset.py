@@ -144,7 +144,12 @@ def _group_by_node(observed: Observed, revision_hash: str, owned: Iterable[Pod])
         if not is_gone and (name := target_node(pod)) is not None:
             by_node.setdefault(name, []).append(pod)
     return Daemons(
-        observed.owner, revision_hash, generation_of(observed.owner), fits, by_node, observed.now
+        owner=observed.owner,
+        revision_hash=revision_hash,
+        generation=generation_of(observed.owner),
+        fits=fits,
+        pods=by_node,
+        now=observed.now,
     )
 
 

@@ -68,7 +68,15 @@ def translate(
         (name for name, revision in revisions.items() if revision.template == template), ""
     )
     return rollback.Observed(
-        owner, settings, revisions, current, desired, nodes, is_refused, Inputs(), observed.now
+        owner=owner,
+        settings=settings,
+        revisions=revisions,
+        current=current,
+        desired=desired,
+        nodes=nodes,
+        is_refused=is_refused,
+        inputs=Inputs(),
+        now=observed.now,
     )
 
 

@@ -144,11 +144,11 @@ def _create_claim(owner: StatefulSet, ordinal: int, template: PersistentVolumeCl
     pod = pod_name(owner, ordinal)
     where = f"in StatefulSet {owner.metadata.name}"
     events = WriteEvents(
-        owner,
-        "SuccessfulCreate",
-        f"Create Claim {name} Pod {pod} {where} success",
-        "FailedCreate",
-        f"Create Claim {name} for Pod {pod} {where} failed error: {{error}}",
+        about=owner,
+        reason="SuccessfulCreate",
+        message=f"Create Claim {name} Pod {pod} {where} success",
+        reason_failed="FailedCreate",
+        message_failed=f"Create Claim {name} for Pod {pod} {where} failed error: {{error}}",
     )
     tree = {"metadata": metadata, "spec": tree_of(template.spec)}
     return Create(PersistentVolumeClaim, tree, events)

@@ -350,5 +350,9 @@ def _pod_events(owner: StatefulSet, verb: str, name: str) -> WriteEvents:
     subject = f"{verb} Pod {name} in StatefulSet {owner.metadata.name}"
     failure = f"{subject} failed error: {{error}}"
     return WriteEvents(
-        owner, f"Successful{verb}", f"{subject} successful", f"Failed{verb}", failure
+        about=owner,
+        reason=f"Successful{verb}",
+        message=f"{subject} successful",
+        reason_failed=f"Failed{verb}",
+        message_failed=failure,
     )

@@ -29,7 +29,13 @@ def cronjobs(context: ControllerContext, _: Config) -> Loop:
         since = schedule_changed_at.get(owner.metadata.uid)
         owned = controlled(jobs, owner)
         existing_job = jobs.get(owner.metadata.namespace, cronjob.due_name(owner, now, since))
-        return cronjob.Observed(owner, tuple(owned), existing_job, now, since)
+        return cronjob.Observed(
+            cronjob=owner,
+            jobs=tuple(owned),
+            existing_job=existing_job,
+            now=now,
+            schedule_changed_at=since,
+        )
 
     controller = context.controller(
         "cronjob",

@@ -85,7 +85,9 @@ def csr_signer(context: ControllerContext, config: Config) -> Loop:
             return None
         ca = signing.SigningCa(cert_file.read_bytes(), key_file.read_bytes())
         serial = int(context.ids.uid().replace("-", ""), 16)
-        return signing.Observed(csr, ca, serial, SystemClock().now(), validity)
+        return signing.Observed(
+            request=csr, ca=ca, serial=serial, now=SystemClock().now(), validity=validity
+        )
 
     controller = context.controller(
         "certificatesigningrequest-signing",

@@ -33,7 +33,13 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
         since = unused_tokens.parse_day(config_map.data.get("since")) if config_map else None
         is_referenced = is_named(secret)
         mounted = is_referenced and is_mounted(secret)
-        return unused_tokens.Observed(secret, is_referenced, mounted, since, context.clock.now())
+        return unused_tokens.Observed(
+            secret=secret,
+            is_named=is_referenced,
+            is_mounted=mounted,
+            tracked_since=since,
+            now=context.clock.now(),
+        )
 
     def is_named(secret: Secret) -> bool:
         """Whether the Secret's ServiceAccount lists it in `secrets`.

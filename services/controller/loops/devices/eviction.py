@@ -81,7 +81,13 @@ class _Evictions:
         taints = {
             device: self._all_taints(device) for claim in claims for device in devices_of(claim)
         }
-        observed = eviction.Observed(pod, claims, taints, uid in self._pending_evictions, now)
+        observed = eviction.Observed(
+            pod=pod,
+            claims=claims,
+            taints=taints,
+            is_eviction_pending=uid in self._pending_evictions,
+            now=now,
+        )
         self._pending_evictions.discard(uid)
         evict_at = eviction.deadline(observed)
         if evict_at is not None and evict_at > now:

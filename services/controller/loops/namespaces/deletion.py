@@ -51,7 +51,11 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
             for key, remaining in aggregated.objects.items()
         }
         return namespace.Observed(
-            obj, contents, context.clock.now(), failures, aggregated.undiscovered
+            namespace=obj,
+            contents=contents,
+            now=context.clock.now(),
+            failures=failures,
+            undiscovered=aggregated.undiscovered,
         )
 
     controller = context.controller(

@@ -20,6 +20,19 @@ ENDPOINTS_COST = 5
 """The cost of rewriting a whole Endpoints object, relative to an EndpointSlice reconcile."""
 
 
+def _look_up_nodes(caches: Caches, pods: tuple[Pod, ...]) -> tuple[dict[str, str], set[str]]:
+    """Return the zones of the pods' nodes by name, and the nodes that no longer exist."""
+    zones: dict[str, str] = {}
+    missing = set()
+    for name in dict.fromkeys(pod.spec.node_name for pod in pods if pod.spec.node_name):
+        node = caches.nodes.get("", name)
+        if node is None:
+            missing.add(name)
+        elif well_known.ZONE in node.metadata.labels:
+            zones[name] = node.metadata.labels[well_known.ZONE]
+    return zones, missing
+
+
 def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     """Publish each Service's backends in EndpointSlices."""
     caches = context.caches
@@ -38,17 +51,17 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
         if hints.is_automatic(service):
             automatic.add(key)
         candidates = _candidates(caches, service)
-        zones: dict[str, str] = {}
-        missing = set()
-        for name in dict.fromkeys(pod.spec.node_name for pod in candidates if pod.spec.node_name):
-            if (node := caches.nodes.get("", name)) is None:
-                missing.add(name)
-            elif well_known.ZONE in node.metadata.labels:
-                zones[name] = node.metadata.labels[well_known.ZONE]
+        zones, missing = _look_up_nodes(caches, candidates)
         slices = tuple(caches.slices.by_index("service", "/".join(key)))
         shares = zone_shares() if key in automatic else {}
         return endpointslice.Observed(
-            service, candidates, slices, zones, shares, missing, was_automatic
+            service=service,
+            pods=candidates,
+            slices=slices,
+            zones=zones,
+            zone_shares=shares,
+            missing_nodes=missing,
+            was_automatic=was_automatic,
         )
 
     controller = context.controller(

@@ -46,12 +46,12 @@ def load_balancers(context: ControllerContext, config: Config) -> Loop:
 
     async def observe(key: Key) -> load_balancer.Observed:
         return load_balancer.Observed(
-            services.get(*key),
-            tuple(addresses.by_index(INDEX, "/".join(key))),
-            pool,
-            lambda address: is_taken(address, key),
-            removals[key] >= REMOVALS_MAX,
-            has_ip_addresses,
+            service=services.get(*key),
+            reserved=tuple(addresses.by_index(INDEX, "/".join(key))),
+            pool=pool,
+            is_taken=lambda address: is_taken(address, key),
+            is_contested=removals[key] >= REMOVALS_MAX,
+            has_reservations=has_ip_addresses,
         )
 
     controller = context.controller(

@@ -30,12 +30,12 @@ def taint_evictions(context: ControllerContext, config: Config) -> Loop:
         since = {taint_key(taint): before.get(taint_key(taint), now) for taint in taints}
         node_pods = tuple(caches.pods.by_index("node", name))
         observed = taint_eviction.Observed(
-            node,
-            node_pods,
-            since,
-            pending,
-            now,
-            config.default_toleration_s,
+            node=node,
+            pods=node_pods,
+            since=since,
+            pending_evictions=pending,
+            now=now,
+            default_toleration_s=config.default_toleration_s,
             controlled_toleration_s=config.controlled_pod_toleration_s,
             not_before=reachability.since() + timedelta(seconds=config.node_monitor_grace_s),
         )

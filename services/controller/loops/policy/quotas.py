@@ -39,11 +39,7 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
         obj = quotas.get(*key)
         if obj is None:
             return None
-        informers = {
-            resource: await usages.follow(resource)
-            for resource in resourcequota.tracked_resources(obj)
-        }
-        synced = {resource: cache for resource, cache in informers.items() if cache is not None}
+        synced = await _synced_informers(usages, obj)
         obj = quotas.get(*key)  # the quota may have been charged while an informer synced
         if obj is None:
             return None
@@ -94,3 +90,15 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
 
     quotas.add_handler(quota_changed)
     return controller
+
+
+async def _synced_informers(
+    usages: Usages, resource_quota: ResourceQuota
+) -> dict[quota.GroupResource, Informer[Any]]:
+    """Return the informer of each resource that a quota counts and the API server serves."""
+    synced = {}
+    for resource in resourcequota.tracked_resources(resource_quota):
+        informer = await usages.follow(resource)
+        if informer is not None:
+            synced[resource] = informer
+    return synced

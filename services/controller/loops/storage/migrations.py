@@ -84,7 +84,14 @@ class Migrator:
                 version = await self._latest_version(discovered)
         resource = None if discovered is None else discovered.resource
         now = self._context.clock.now()
-        return migration.Observed(current, crd, resource, version, rewritten, now)
+        return migration.Observed(
+            migration=current,
+            crd=crd,
+            resource=resource,
+            version=version,
+            rewritten=rewritten,
+            now=now,
+        )
 
     def _sync_rewriter(
         self, key: GroupResource, current: StorageVersionMigration | None
@@ -111,8 +118,7 @@ class Migrator:
             return None
 
     async def _latest_version(self, discovered: ApiResource) -> str:
-        """Return a resource's current resourceVersion; "" if it lacks a verb that migration
-        needs.
+        """Return a resource's current resourceVersion; "" if it lacks a required verb.
 
         Kubernetes: `getLatestResourceVersion`.
         """

@@ -153,7 +153,13 @@ class Snapshots:
             source = self._volumes.get("", content.spec.source.volume_handle)
             volume = self._volumes.get("", content.handle)
             now = self._clock.now()
-            return contents.Observed(content, now, self._bound_snapshot(content), volume, source)
+            return contents.Observed(
+                content=content,
+                now=now,
+                snapshot=self._bound_snapshot(content),
+                volume=volume,
+                source=source,
+            )
         volume = self._volumes.get("", name)
         if kind == VOLUME and volume is not None and contents.stores_snapshot(volume):
             return await self._observe_volume(volume)

@@ -36,7 +36,14 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
         colliding_set = caches.replicasets.get(namespace, deployment.new_name(owner))
         now = context.clock.now()
         error = controller.rejection_message(key)
-        return deployment.Observed(owner, sets, colliding_set, running, now, error)
+        return deployment.Observed(
+            owner=owner,
+            sets=sets,
+            colliding_set=colliding_set,
+            pods=running,
+            now=now,
+            last_error=error,
+        )
 
     controller = rollbacks.controller("deployment", observe=observe, needs=(caches.replicasets,))
 

@@ -49,7 +49,14 @@ def _replica_controller(
         related = related_pods(owner) if active > replicaset.desired_replicas(owner) else ()
         now = context.clock.now()
         error = controller.rejection_message(key)
-        return replicaset.Observed(owner, candidate_pods, related, now, error, reports_terminating)
+        return replicaset.Observed(
+            owner=owner,
+            pods=candidate_pods,
+            related=related,
+            now=now,
+            last_error=error,
+            reports_terminating=reports_terminating,
+        )
 
     def related_pods(owner: ReplicaSet | ReplicationController) -> tuple[Pod, ...]:
         """Return the pods of all ReplicaSets that have the same controller as `owner`.

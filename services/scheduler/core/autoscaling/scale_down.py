@@ -96,22 +96,18 @@ def plan(
     workloads = cache(partial(_checksum, cluster, up, pdbs))
     nodes: dict[str, Node] = {}
     candidates: list[tuple[int, datetime, float, str]] = []
-    for group in groups:
-        for number in group.members:
-            info = cluster.node(group.node_name(number))
-            if info is None or info.node is None:
-                continue
-            name = info.name
-            nodes[name] = info.node
-            if number <= group.minimum:
-                result.statuses[name] = f"it is part of its group's minimum of {group.minimum}"
-            elif name in up.awaited:
-                result.statuses[name] = "it is starting, or pending pods need it"
-            elif reason := _reason_to_stay(info, info.node, volumes, pdbs, policy, workloads):
-                result.statuses[name] = reason
-            else:
-                rank = _removal_rank(info, info.node)
-                candidates.append((rank, since.get(name, now), _utilization(info), name))
+    for group, number, info, node in _existing_members(cluster, groups):
+        name = info.name
+        nodes[name] = node
+        if number <= group.minimum:
+            result.statuses[name] = f"it is part of its group's minimum of {group.minimum}"
+        elif name in up.awaited:
+            result.statuses[name] = "it is starting, or pending pods need it"
+        elif reason := _reason_to_stay(info, node, volumes, pdbs, policy, workloads):
+            result.statuses[name] = reason
+        else:
+            rank = _removal_rank(info, node)
+            candidates.append((rank, since.get(name, now), _utilization(info), name))
     order = [name for *_, name in sorted(candidates)]
     rival_of = partial(competing_pod, simulation, up, groups, daemon_pods) if up.stuck else None
     is_draining = False
@@ -146,6 +142,17 @@ def plan(
     result.untaint = [node for node in kept if drain_taint(node)]
     result.workloads = workloads() if result.untaint else ""
     return result
+
+
+def _existing_members(
+    cluster: Cluster, groups: Sequence[NodeGroup]
+) -> Iterator[tuple[NodeGroup, int, NodeInfo, Node]]:
+    """Yield each node of the groups that exists, with its group and its number in it."""
+    for group in groups:
+        for number in group.members:
+            info = cluster.node(group.node_name(number))
+            if info is not None and info.node is not None:
+                yield group, number, info, info.node
 
 
 def _removal_rank(info: NodeInfo, node: Node) -> int:

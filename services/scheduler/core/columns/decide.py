@@ -145,7 +145,8 @@ class Columns:
 
         reserved = reserved_amounts(pod, self.table, nominations)
         for plugin in profile.filters:
-            if isinstance(form := self._form(plugin), FitForm):
+            form = self._form(plugin)
+            if isinstance(form, FitForm):
                 form.reject_with_reserved(reserved, pod, self.table, filtered, check)
         for row in map(self.table.row, names):
             if row < 0 or filtered.codes[row]:

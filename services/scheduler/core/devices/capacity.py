@@ -43,7 +43,7 @@ def _round_up(requested: str | None, capacity: DeviceCapacity) -> str:
     """
     policy = capacity.request_policy
     if requested is None:
-        return (policy.default if policy is not None else None) or capacity.value
+        return policy.default if policy is not None and policy.default else capacity.value
     if policy is None:
         return requested
     amount = quantity.parse(requested)

@@ -139,9 +139,10 @@ class Devices:
                 allocated.append(claim)
             elif self.assumed_allocation(claim.metadata.uid) is not None:
                 return f"resource claim {_key(claim)} is in the process of being allocated"
-            elif isinstance(resolved := resolve_claim(claim, self.classes), str):
-                return resolved
             else:
+                resolved = resolve_claim(claim, self.classes)
+                if isinstance(resolved, str):
+                    return resolved
                 pending.append(resolved)
         extended = self.extended.classes_for(info.requests)
         return Needs(pod, tuple(allocated), tuple(pending), extended)
@@ -161,13 +162,11 @@ class Devices:
             return 0, 0
         selectors = (expressions(device_class.spec.selectors), ())
         usage = self._usage
-        ids = [
-            match.id
-            for _, parts in self._pools.at(node)
-            for part in parts
-            for match in part.selected(selectors, node)
-            if isinstance(match, Candidate)
-        ]
+        ids = []
+        for _, parts in self._pools.at(node):
+            for part in parts:
+                selected = part.selected(selectors, node)
+                ids += [match.id for match in selected if isinstance(match, Candidate)]
         used = sum(
             usage.is_exclusive(device) or usage.consumed(device) is not None for device in ids
         )
@@ -178,7 +177,12 @@ class Devices:
         allocations: list[list[AllocatedDevice]] | str = []
         if pending := needs.at(node):
             allocations = allocate(
-                pending, node, self._pools, self._usage, needs.budget, self._release
+                claims=pending,
+                node=node,
+                pools=self._pools,
+                usage=self._usage,
+                budget=needs.budget,
+                release=self._release,
             )
         if isinstance(allocations, str):
             return allocations

@@ -30,6 +30,8 @@ class Needs:
         """Return the ResourceClaims that must be allocated on a node.
 
         The extended resources that the node does not advertise become one more claim.
+
+        Kubernetes: `filterExtendedResources`.
         """
         lacking = tuple(name for name in self.extended if not node.allocatable.get(name))
         if not lacking:

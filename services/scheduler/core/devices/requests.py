@@ -91,13 +91,13 @@ def _class_request(
     name: str, request: ExactDeviceRequest | DeviceSubRequest, device_class: DeviceClass
 ) -> ClassRequest:
     return ClassRequest(
-        name,
-        device_class,
-        (expressions(device_class.spec.selectors), expressions(request.selectors)),
-        None if request.allocation_mode == ALL else request.count,
-        request.tolerations,
-        request.capacity.requests if request.capacity is not None else None,
-        isinstance(request, ExactDeviceRequest) and bool(request.admin_access),
+        name=name,
+        device_class=device_class,
+        selectors=(expressions(device_class.spec.selectors), expressions(request.selectors)),
+        count=None if request.allocation_mode == ALL else request.count,
+        tolerations=request.tolerations,
+        capacity=request.capacity.requests if request.capacity is not None else None,
+        is_admin=isinstance(request, ExactDeviceRequest) and bool(request.admin_access),
     )
 
 

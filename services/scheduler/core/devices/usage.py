@@ -13,7 +13,10 @@ PoolId = tuple[str, str]
 
 
 class Usage:
-    """The devices allocated to ResourceClaims; adminAccess allocations are not counted."""
+    """The devices allocated to ResourceClaims; adminAccess allocations are not counted.
+
+    Kubernetes: `GatherAllocatedState`.
+    """
 
     def __init__(self) -> None:
         self._exclusive: Counter[DeviceId] = Counter()

@@ -27,7 +27,7 @@ def unallocated(**more):
     ("change", "expected"),
     [
         (lambda x: x.set_claim(unallocated(version="1")), NONE),
-        (lambda x: x.written(unallocated(version="3", uid="earlier")), NONE),
+        (lambda x: x.apply_write(unallocated(version="3", uid="earlier")), NONE),
         (lambda x: x.set_claim(unallocated(version="3", uid="later")), "r=a"),
         (lambda x: [x.remove_claim(unallocated()) for _ in range(2)], "r=a"),
     ],
