@@ -13,7 +13,7 @@ from pybernetes.operations import logs
 from .arguments import Commands, data_dir, follow_kubeconfig
 
 PATHS = ("FILE", "DIR", "PATH", "ARCHIVE", "DESTINATION")
-"""The endings of the metavars of paths."""
+"""An argument is completed as a path if its metavar ends with one of these."""
 
 
 def add_command(commands: Commands) -> None:
@@ -38,11 +38,11 @@ def complete(parser: argparse.ArgumentParser) -> None:
     """Send the completions of the shell's command line to the script, and exit."""
     from argcomplete import autocomplete
 
-    completer: Any = _values  # a function is accepted, but not by the annotation
+    completer: Any = _complete_value  # a function is accepted, but not by the annotation
     autocomplete(parser, always_complete_options=False, default_completer=completer)
 
 
-def _values(
+def _complete_value(
     prefix: str, action: argparse.Action, parsed_args: argparse.Namespace, **context: Any
 ) -> Iterable[str]:
     from argcomplete.completers import FilesCompleter
@@ -53,7 +53,7 @@ def _values(
         )
     with suppress(ClusterError, OSError):  # the command itself reports it
         if action.option_strings == ["--name"]:
-            return [each.name for each in data_dirs.find() if each.name]
+            return [cluster.name for cluster in data_dirs.find() if cluster.name]
         if action.dest == "service":
             follow_kubeconfig(parsed_args)
             return logs.services(data_dir(parsed_args) / "logs")

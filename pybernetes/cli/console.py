@@ -24,11 +24,15 @@ def add_command(commands: Commands) -> None:
     add = commands.add_for_cluster("console", _console, help).add_argument
     add("--kubeconfig", metavar="FILE", help="use this file's cluster and user, not the admin")
     add("--context", default="", metavar="NAME", help="with --kubeconfig: the context to use")
-    add("--port", type=_port, help=f"0 is any free port (default {DEFAULT_PORT} if it is free)")
+    add(
+        "--port",
+        type=_parse_port,
+        help=f"0 is any free port (default {DEFAULT_PORT} if it is free)",
+    )
     add("--no-browser", action="store_true", help="only print the login link")
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     with suppress(ValueError):
         if 0 <= int(text) <= PORT_MAX:
             return int(text)
@@ -41,7 +45,8 @@ def _console(arguments: argparse.Namespace) -> int:
     if arguments.kubeconfig is None:
         if arguments.context:
             raise ClusterError("--context needs --kubeconfig")
-        credentials = _admin(spec := control_plane(arguments))
+        spec = control_plane(arguments)
+        credentials = _admin_access(spec)
     elif arguments.name is not None or arguments.data_dir is not None:
         raise ClusterError("--kubeconfig cannot be combined with --name or --data-dir")
     else:
@@ -55,12 +60,12 @@ def _console(arguments: argparse.Namespace) -> int:
         spec = current.of_kubeconfig(credentials, arguments.context)
     ports = (DEFAULT_PORT, 0) if arguments.port is None else (arguments.port,)
     options = app.Options(
-        credentials,
-        arguments.context,
-        ports,
-        not arguments.no_browser,
-        addresses_of(spec),
-        partial(hints.with_flag, flag=hints.flag_for(spec.data_dir) if spec else ""),
+        credentials=credentials,
+        context=arguments.context,
+        ports=ports,
+        opens_browser=not arguments.no_browser,
+        components=addresses_of(spec),
+        hint=partial(hints.with_flag, flag=hints.flag_for(spec.data_dir) if spec else ""),
     )
     try:
         app.run(options, partial(print, flush=True))
@@ -69,8 +74,11 @@ def _console(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _admin(spec: ClusterSpec) -> "Access":
-    """Use the files in pki/, not the kubeconfig's copies: clients reload them after a renewal."""
+def _admin_access(spec: ClusterSpec) -> "Access":
+    """Return the administrator's access to a cluster.
+
+    It uses the files in pki/, not the kubeconfig's copies: clients reload them after a renewal.
+    """
     from pybernetes.client.kubeconfig import Access, KubeconfigError, load
     from pybernetes.component.trust import TlsFiles
 

@@ -21,8 +21,9 @@ def add_command(commands: Commands) -> None:
 
 
 def _down(arguments: argparse.Namespace) -> int:
+    directory = data_dir(arguments)
     try:
-        saved = load(directory := data_dir(arguments))
+        saved = load(directory)
     except DisplacedError as error:
         if not (arguments.purge and error.is_duplicate):
             raise
@@ -30,8 +31,8 @@ def _down(arguments: argparse.Namespace) -> int:
         print("The duplicate is deleted.")
         return 0
     if saved is None:
-        other = sudo_hint(arguments) + own_clusters(arguments, ["down"])
-        print(f"There is no cluster in {directory}; nothing to stop.{other}")
+        hint = sudo_hint(arguments) + own_clusters(arguments, ["down"])
+        print(f"There is no cluster in {directory}; nothing to stop.{hint}")
         return 0
     spec = existing(arguments)
     supervisor = run_dir.locked_by(spec.run)
@@ -40,15 +41,15 @@ def _down(arguments: argparse.Namespace) -> int:
         if spec.machine and not (spec.data_dir / local.REMOVED).exists():
             print(f"If other machines remain, run `pybernetes remove {spec.machine}` on one.")
         activity.doing("deleting the data directory")
-        lost = subordinate_data.restriction(spec)
+        lost_access = subordinate_data.restriction(spec)
         try:
             purge(spec.data_dir)
         except OSError as error:
-            if lost is None or isinstance(error, ForeignMountError):
+            if lost_access is None or isinstance(error, ForeignMountError):
                 raise
-            raise ClusterError(f"cannot delete {error.filename}: {lost}") from error
+            raise ClusterError(f"cannot delete {error.filename}: {lost_access}") from error
         print("The cluster is down.")
     else:
-        other = "" if supervisor else own_clusters(arguments, ["down"])
-        print(f"The cluster is down. Data directory: {spec.data_dir}{other}")
+        hint = "" if supervisor else own_clusters(arguments, ["down"])
+        print(f"The cluster is down. Data directory: {spec.data_dir}{hint}")
     return 0

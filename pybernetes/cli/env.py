@@ -20,6 +20,8 @@ def _env(arguments: argparse.Namespace) -> int:
     variables = {"KUBECONFIG": str(spec.kubeconfig), "USE_EXISTING_CLUSTER": "true"}
     for name, value in plan.grpc_access(spec).items():
         variables[f"PYBERNETES_GRPC_{name.upper()}"] = value
-    for name, value in (plan.store_environment(spec) if arguments.store else variables).items():
+    if arguments.store:
+        variables = plan.store_environment(spec)
+    for name, value in variables.items():
         print(f"export {name}={shlex.quote(value)}")
     return 0

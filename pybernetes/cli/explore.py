@@ -1,4 +1,9 @@
-"""The command `pybernetes explore`."""
+"""The command `pybernetes explore`, which tests an operator by injecting faults.
+
+A scenario is a series of changes to a cluster. It first runs undisturbed, and then once for each
+plan: a single fault, such as killing the operator at a certain point. A finding is a bug that a
+plan has revealed. The engine is in `pybernetes/testbed/explore/`.
+"""
 
 import argparse
 import gc
@@ -18,13 +23,15 @@ from pybernetes.cluster.spec import RELEASE, ClusterError
 from pybernetes.machinery import releases
 from pybernetes.testbed.core.report import Outcome
 
-from .arguments import Commands, CommaSeparated, seconds
+from .arguments import Commands, given_values, seconds
+from .setting_flags import add_setting
 
 if TYPE_CHECKING:
     from pybernetes.testbed.core.report import Progress, Report
 
-NODE_CPU, NODE_MEMORY = "256", "1Ti"
-"""Whether fake pods fit on a node must not depend on the machine."""
+# Nodes are large, so that whether fake pods fit on one does not depend on the machine.
+NODE_CPU = "256"
+NODE_MEMORY = "1Ti"
 BAR_CELLS = 20
 PLAIN_LINES = 10
 """The number of progress lines that a log gets for all plans, besides one for each finding."""
@@ -51,16 +58,23 @@ def add_command(commands: Commands) -> None:
     add("--fail-incomplete", action="store_true", help=help)
     help = f"Kubernetes version to emulate, {releases.SUPPORTED} or latest"
     help += f" (default {releases.DEFAULT.name})"
-    add("--kubernetes-version", metavar="VERSION", default="", help=help)
+    add_setting(add, "kubernetes_version", help)
     help = "feature gates of the API, as NAME=true or NAME=false; can be repeated"
-    add("--feature-gates", metavar="LIST", default="", action=CommaSeparated, help=help)
+    add_setting(add, "feature_gates", help)
     add("--nodes", metavar="N", type=int, default=1, help="number of nodes (default 1)")
     help = "set a variable for the operator; can be repeated"
-    add("--env", metavar="NAME=VALUE", dest="variables", type=_variable, action="append", help=help)
+    add(
+        "--env",
+        metavar="NAME=VALUE",
+        dest="variables",
+        type=_parse_variable,
+        action="append",
+        help=help,
+    )
     _add_options(parser)
 
 
-def _variable(text: str) -> tuple[str, str]:
+def _parse_variable(text: str) -> tuple[str, str]:
     name, equals, value = text.partition("=")
     if not (name and equals):
         raise argparse.ArgumentTypeError(f"{text!r} is not NAME=VALUE")
@@ -119,7 +133,7 @@ def _explore(arguments: argparse.Namespace) -> int:
         if file:  # fails before the work is done, and replaces an older report
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(junit.of_error(name, "the exploration was interrupted"))
-        report = _report(arguments)
+        report = _run_exploration(arguments)
         print(report.text)
         if file:
             file.write_bytes(junit.of_report(name, report))
@@ -142,11 +156,11 @@ def exit_code(report: "Report", *, must_complete: bool) -> int:
     """Return 1 for findings, else 3 if plans lack a result that they must have, else 0."""
     if report.findings:
         return 1
-    has_errors = any(each.outcome is Outcome.ERROR for each in report.results)
+    has_errors = any(result.outcome is Outcome.ERROR for result in report.results)
     return 3 if has_errors or (must_complete and not report.is_complete) else 0
 
 
-def _report(arguments: argparse.Namespace) -> "Report":
+def _run_exploration(arguments: argparse.Namespace) -> "Report":
     import asyncio
 
     import uvloop
@@ -159,19 +173,19 @@ def _report(arguments: argparse.Namespace) -> "Report":
     from pybernetes.testbed.explore.engine import explore
     from pybernetes.testbed.explore.scenario import Options
 
-    command = _command(arguments.words, arguments.operator)
+    command = _operator_command(arguments.words, arguments.operator)
     scenario = directory.scenario_of(Path(arguments.scenario), is_deployed="deploy" in arguments)
     settings = {name: value for name in RELEASE if (value := getattr(arguments, name))}
-    settings |= {} if arguments.nodes == 1 else {"nodes": arguments.nodes}
-    validate(origin := replace(EMPTY, node_cpu=NODE_CPU, node_memory=NODE_MEMORY, **settings))
+    if arguments.nodes != 1:
+        settings["nodes"] = arguments.nodes
+    origin = replace(EMPTY, node_cpu=NODE_CPU, node_memory=NODE_MEMORY, **settings)
+    validate(origin)
     if settings:
         values = ", ".join(f"{name}={literal(value, '')}" for name, value in settings.items())
         marker = f"# needs @pytest.mark.pybernetes({values})"
         scenario = replace(scenario, code=(marker, *scenario.code))
-    given = (each.name for each in fields(Options) if each.name in arguments)
-    options = Options(
-        env=dict(arguments.variables or ()), **{name: getattr(arguments, name) for name in given}
-    )
+    option_names = [field.name for field in fields(Options) if field.name in arguments]
+    options = Options(env=dict(arguments.variables or ()), **given_values(arguments, option_names))
 
     async def run(display: Display) -> "Report":
         task = asyncio.current_task()
@@ -192,7 +206,7 @@ def _report(arguments: argparse.Namespace) -> "Report":
         raise KeyboardInterrupt from None
 
 
-def _command(words: Sequence[str], parsed: Sequence[str]) -> Sequence[str]:
+def _operator_command(words: Sequence[str], parsed: Sequence[str]) -> Sequence[str]:
     """Return the words after `--`; argparse would drop a second one, as in `cargo run -- -v`."""
     command = words[words.index("--") + 1 :] if "--" in words else []
     if not command or len(command) < len(parsed) or command[0] != parsed[0]:
@@ -206,7 +220,7 @@ def replay_command(words: Sequence[str], plan: str) -> str:
     end = words.index("--")
     for flag in ("--plan", "--shard", "--junit"):
         dropped.add_argument(flag)
-    kept = dropped.parse_known_args(words[:end])[1]
+    _, kept = dropped.parse_known_args(words[:end])
     return shlex.join(("pybernetes", *kept, "--plan", plan, *words[end:]))
 
 
@@ -216,29 +230,30 @@ class Display:
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
         self._is_terminal = stream.isatty() and os.environ.get("TERM") != "dumb"
-        self._logged: object = None
-        self._titles: set[str] = set()
+        self._logged_stage: object = None
+        self._shown_titles: set[str] = set()
 
     def show(self, progress: "Progress") -> None:
         """Show the newest state."""
         for title in progress.titles:
-            if title not in self._titles:
-                self._titles.add(title)
+            if title not in self._shown_titles:
+                self._shown_titles.add(title)
                 self._write(f"{_ERASE_LINE if self._is_terminal else ''}Found: {title}\n")
         done = progress.done
         total = progress.total
         text = "Running the scenario without faults"
         if total:
             text = f"{done}/{total} plans, findings: {progress.findings}"
-            text += f", waiting for a retry: {progress.waiting}" if progress.waiting else ""
+            if progress.waiting:
+                text += f", waiting for a retry: {progress.waiting}"
         if self._is_terminal:
             bar = "#" * (BAR_CELLS * done // total if total else 0)
             columns = os.get_terminal_size(self._stream.fileno()).columns or 80
             self._write(_ERASE_LINE + f"[{bar:.<{BAR_CELLS}}] {text}"[: columns - 1])
             return
         stage = (PLAIN_LINES * done // total, progress.findings) if total else ()
-        if stage != self._logged:
-            self._logged = stage
+        if stage != self._logged_stage:
+            self._logged_stage = stage
             self._write(f"{text}\n")
 
     def _write(self, text: str) -> None:

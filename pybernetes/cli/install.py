@@ -9,7 +9,6 @@ from pathlib import Path
 
 from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.spec import CONTEXT, ClusterError, ClusterSpec
-from pybernetes.linux.pids import read_proc_file
 from pybernetes.operations.machines import local
 from pybernetes.operations.systemd import service, unit
 from pybernetes.operations.up import bring_up, require_spare_member
@@ -59,18 +58,17 @@ def _install(arguments: argparse.Namespace) -> int:
         text = f"another user can write to {unsafe}, and so replace {sys.executable}"
         print(f"Warning: {text}, which the service runs as root", file=sys.stderr)
     supervisor = run_dir.locked_by(spec.run)
-    running = {}
+    supervisor_environ = {}
     if supervisor is not None:
         launch.refuse_other_settings(spec, os.environ)
-        variables = (read_proc_file(supervisor, "environ") or "").split("\0")
-        running = dict(each.partition("=")[::2] for each in variables)
-    host = service.host_variables({**running, **os.environ})
-    service.save_environment(directory, {**host, **record.settings})
+        supervisor_environ = launch.environment_of(supervisor)
+    host_variables = service.host_variables({**supervisor_environ, **os.environ})
+    service.save_environment(directory, {**host_variables, **record.settings})
     service.write_unit(directory, file)
     if supervisor is not None:
         print("Restarting the services under systemd. Pods keep running.", flush=True)
         service.restart(spec, file)
-    bring_up(directory, spec.name, {}, arguments.timeout, force=True)
+    bring_up(directory, spec.name, overrides={}, timeout_s=arguments.timeout, force=True)
     print(f"Installed {file}. The cluster is up, and starts at boot.")
     return 0
 

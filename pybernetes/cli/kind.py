@@ -1,4 +1,8 @@
-"""kind's command line. As with kind, results go to stdout, messages to stderr, errors exit 1."""
+"""The command `pybernetes kind`, which accepts the command line of kind (Kubernetes in Docker).
+
+Scripts that were written for kind can thus manage Pybernetes clusters. As with kind, results go to
+stdout, messages go to stderr, and errors exit with 1.
+"""
 
 import argparse
 import os
@@ -93,18 +97,22 @@ def parse(argv: Sequence[str]) -> Arguments:
     flags: list[str] = []
     literal: list[str] = []
     rest = iter(argv)
-    for each in rest:
-        name, _, value = each.partition("=")
-        if each == "--":
-            literal = [each, *rest]
-        elif not each.startswith("-"):
-            words.append(each)
+    for word in rest:
+        name, _, value = word.partition("=")
+        if word == "--":
+            literal = [word, *rest]
+        elif not word.startswith("-"):
+            words.append(word)
         elif name in SWITCHES and value in ("true", "false"):
-            flags += [name] if value == "true" else []
+            if value == "true":
+                flags.append(name)
         else:
-            has_value = any(flag.startswith(each) for flag in VALUE_FLAGS)  # or is abbreviated
-            flags += [each, *islice(rest, int(has_value))]
-    defaults = Arguments(quiet=False, verbosity=0, data_dir=None)  # set once the cluster is known
+            flags.append(word)
+            takes_value = any(flag.startswith(word) for flag in VALUE_FLAGS)  # may be abbreviated
+            if takes_value:
+                flags += islice(rest, 1)
+    # A command sets `data_dir` once it knows its cluster, so that messages can name that.
+    defaults = Arguments(quiet=False, verbosity=0, data_dir=None)
     return build_parser().parse_args([*words, *flags, *literal], defaults)
 
 
@@ -112,66 +120,85 @@ def build_parser() -> argparse.ArgumentParser:
     """Return the parser of all subcommands; docs/cli.md is generated from it."""
     parser = _Parser(prog="pybernetes kind", description="Manage clusters with kind's arguments.")
     parser.add_argument("--version", action=_PrintVersion, nargs=0, help="print kind's release")
-    _add_global(parser, is_listed=True)
+    _add_global_flags(parser, is_listed=True)
     verbs = parser.add_subparsers(required=True, metavar="COMMAND")
     groups: dict[str, Any] = {}
 
     def command(words: str, run: Callable[[Arguments], None], help: str, *flags: str) -> Any:
+        """Add a command such as "get nodes", with the named shared flags. Return its parser."""
         verb, _, noun = words.partition(" ")
         if noun and verb not in groups:
             group = verbs.add_parser(verb, help=f"Commands that {verb} something.")
             groups[verb] = group.add_subparsers(required=True, metavar="WHAT")
-        sub = (groups[verb] if noun else verbs).add_parser(
-            noun or verb, help=help, description=help
-        )
-        sub.set_defaults(command=run)
-        _add_global(sub)
-        if "name" in flags:
-            sub.add_argument("-n", "--name", help=f"cluster (default ${NAME_VARIABLE} or kind)")
-        if "kubeconfig" in flags:
-            text = "file to update (default $KUBECONFIG or ~/.kube/config)"
-            sub.add_argument("--kubeconfig", default="", metavar="FILE", help=text)
-        if "internal" in flags:
-            sub.add_argument("--internal", action="store_true", help="use the address for pods")
-        if "nodes" in flags:
-            sub.add_argument("--nodes", help="ignored with a warning: all nodes share images")
-        return sub
+        parent = groups[verb] if noun else verbs
+        subparser = parent.add_parser(noun or verb, help=help, description=help)
+        subparser.set_defaults(command=run)
+        _add_global_flags(subparser)
+        _add_shared_flags(subparser, flags)
+        return subparser
 
-    sub = command("create cluster", _create, "Create a cluster.", "name", "kubeconfig")
-    sub.add_argument("--config", metavar="FILE", help="kind's config file; - for standard input")
-    sub.add_argument(
+    subparser = command("create cluster", _create, "Create a cluster.", "name", "kubeconfig")
+    subparser.add_argument(
+        "--config", metavar="FILE", help="kind's config file; - for standard input"
+    )
+    subparser.add_argument(
         "--image", default="", help="node image; its tag chooses the Kubernetes version"
     )
-    sub.add_argument("--retain", action="store_true", help="keep a cluster that fails to start")
+    subparser.add_argument(
+        "--retain", action="store_true", help="keep a cluster that fails to start"
+    )
     text = "timeout, if longer than 5m; the command always waits until the cluster is ready"
-    sub.add_argument("--wait", default="0", metavar="DURATION", help=text)
+    subparser.add_argument("--wait", default="0", metavar="DURATION", help=text)
     command("delete cluster", _delete_one, "Delete a cluster, if it exists.", "name", "kubeconfig")
-    sub = command("delete clusters", _delete_many, "Delete several clusters.", "kubeconfig")
-    sub.add_argument("names", nargs="*", metavar="NAME", help="clusters to delete")
-    sub.add_argument("-A", "--all", action="store_true", help="delete all kind clusters")
+    subparser = command("delete clusters", _delete_many, "Delete several clusters.", "kubeconfig")
+    subparser.add_argument("names", nargs="*", metavar="NAME", help="clusters to delete")
+    subparser.add_argument("-A", "--all", action="store_true", help="delete all kind clusters")
     command("get clusters", _get_clusters, "List the kind clusters.")
-    sub = command("get nodes", _get_nodes, "List a cluster's nodes.", "name")
-    sub.add_argument("-A", "--all-clusters", action="store_true", help="of all kind clusters")
+    subparser = command("get nodes", _get_nodes, "List a cluster's nodes.", "name")
+    subparser.add_argument("-A", "--all-clusters", action="store_true", help="of all kind clusters")
     command("get kubeconfig", _get_kubeconfig, "Print the kubeconfig.", "name", "internal")
-    sub = command("load docker-image", _load_images, "Load local images.", "name", "nodes")
+    subparser = command("load docker-image", _load_images, "Load local images.", "name", "nodes")
     text = "image from `pybernetes build`, Docker or Podman"
-    sub.add_argument("sources", nargs="+", metavar="IMAGE", help=text)
-    sub = command("load image-archive", _load_archives, "Load image archives.", "name", "nodes")
-    sub.add_argument("sources", nargs="+", metavar="ARCHIVE", help="file from `docker save`")
+    subparser.add_argument("sources", nargs="+", metavar="IMAGE", help=text)
+    subparser = command(
+        "load image-archive", _load_archives, "Load image archives.", "name", "nodes"
+    )
+    subparser.add_argument("sources", nargs="+", metavar="ARCHIVE", help="file from `docker save`")
     flags = ("name", "kubeconfig", "internal")
     command("export kubeconfig", _export_kubeconfig, "Add a cluster to a kubeconfig.", *flags)
-    sub = command("export logs", _export_logs, "Copy service and pod logs to a directory.", "name")
-    sub.add_argument("directory", nargs="?", metavar="DIR", help="default: a temporary directory")
+    subparser = command(
+        "export logs", _export_logs, "Copy service and pod logs to a directory.", "name"
+    )
+    subparser.add_argument(
+        "directory", nargs="?", metavar="DIR", help="default: a temporary directory"
+    )
     text = "Check that a release can be emulated; there is no image to build."
-    sub = command("build node-image", _build_image, text)
-    sub.add_argument("source", metavar="RELEASE", help="a Kubernetes release, such as v1.36.1")
-    sub.add_argument("--image", required=True, help="its tag must name that release")
-    sub.add_argument("--type", choices=["release"], help="sources and files cannot be emulated")
+    subparser = command("build node-image", _build_image, text)
+    subparser.add_argument(
+        "source", metavar="RELEASE", help="a Kubernetes release, such as v1.36.1"
+    )
+    subparser.add_argument("--image", required=True, help="its tag must name that release")
+    subparser.add_argument(
+        "--type", choices=["release"], help="sources and files cannot be emulated"
+    )
     command("version", _version, "Print the requested release of kind, and our version.")
     return parser
 
 
-def _add_global(parser: argparse.ArgumentParser, *, is_listed: bool = False) -> None:
+def _add_shared_flags(parser: argparse.ArgumentParser, names: Sequence[str]) -> None:
+    """Add the named flags, which several subcommands have."""
+    if "name" in names:
+        parser.add_argument("-n", "--name", help=f"cluster (default ${NAME_VARIABLE} or kind)")
+    if "kubeconfig" in names:
+        text = "file to update (default $KUBECONFIG or ~/.kube/config)"
+        parser.add_argument("--kubeconfig", default="", metavar="FILE", help=text)
+    if "internal" in names:
+        parser.add_argument("--internal", action="store_true", help="use the address for pods")
+    if "nodes" in names:
+        parser.add_argument("--nodes", help="ignored with a warning: all nodes share images")
+
+
+def _add_global_flags(parser: argparse.ArgumentParser, *, is_listed: bool = False) -> None:
     """Add the flags of every subcommand."""
     flags: dict[tuple[str, str], dict[str, Any]] = {
         ("-q", "--quiet"): {"action": "store_true", "help": "print only warnings and errors"},
@@ -192,20 +219,25 @@ def _name(arguments: Arguments, configured: str = "") -> str:
 
 
 def _clusters() -> dict[str, data_dirs.Found]:
-    """Return the kind clusters by name, with damaged ones and the Actions' copies."""
+    """Return the kind clusters by name, with damaged ones and our GitHub Actions' copies."""
     return {
-        each.name.removeprefix(PREFIX): each
-        for each in data_dirs.find()
-        if each.name.startswith(PREFIX)
-        and (each.spec is None or each.spec.kind_nodes or each.spec.context == each.name)
+        cluster.name.removeprefix(PREFIX): cluster
+        for cluster in data_dirs.find()
+        if cluster.name.startswith(PREFIX)
+        and (
+            cluster.spec is None or cluster.spec.kind_nodes or cluster.spec.context == cluster.name
+        )
     }
 
 
-def _existing(arguments: Arguments) -> ClusterSpec:
+def _select_cluster(arguments: Arguments) -> ClusterSpec:
+    """Return the selected cluster, and note its directory in `arguments`. Raises ClusterError."""
     name = _name(arguments)
     # Tilt and Skaffold derive the name from the context, which `up --context` can set too.
     by_context = (
-        each for each in data_dirs.find() if each.spec and each.spec.context == PREFIX + name
+        candidate
+        for candidate in data_dirs.find()
+        if candidate.spec and candidate.spec.context == PREFIX + name
     )
     cluster = _clusters().get(name) or next(by_context, None)
     arguments.data_dir = cluster and cluster.directory
@@ -238,7 +270,8 @@ def _create(arguments: Arguments) -> None:
     name = _name(arguments, cluster.name)
     target = kubeconfigs.target(arguments.kubeconfig)
     config.node_names(name, cluster)  # checks the name
-    directory = arguments.data_dir = data_dirs.directory_of(PREFIX + name)
+    directory = data_dirs.directory_of(PREFIX + name)
+    arguments.data_dir = directory
     if directory.exists():
         text = f'node(s) already exist for a cluster with the name "{name}"'
         raise ClusterError(f"failed to create cluster: {text}")
@@ -250,7 +283,7 @@ def _create(arguments: Arguments) -> None:
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
         _log(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
     overrides |= create.spec_fields(name, cluster, partial(_log, arguments))
-    # acts as a lock: only one of two concurrent commands may clean up
+    # Creating the directory acts as a lock: only one of two concurrent commands may clean up.
     directory.mkdir(mode=0o700, parents=True)
     try:
         spec = create.start(directory, overrides, cluster, timeout_s)
@@ -284,7 +317,8 @@ def _delete_one(arguments: Arguments) -> None:
 def _delete_many(arguments: Arguments) -> None:
     if not (arguments.all or arguments.names):
         raise ClusterError("no cluster names provided")
-    for name in list(_clusters()) if arguments.all else arguments.names:
+    names = list(_clusters()) if arguments.all else arguments.names
+    for name in names:
         _delete(arguments, name)
 
 
@@ -297,22 +331,22 @@ def _delete(arguments: Arguments, name: str) -> None:
 
 
 def _get_clusters(arguments: Arguments) -> None:
-    _list(arguments, list(_clusters()), "No kind clusters found.")
+    _print_names(arguments, list(_clusters()), "No kind clusters found.")
 
 
 def _get_nodes(arguments: Arguments) -> None:
     name = _name(arguments)
     specs = [
         cluster.spec
-        for each, cluster in _clusters().items()
-        if arguments.all_clusters or each == name
+        for cluster_name, cluster in _clusters().items()
+        if arguments.all_clusters or cluster_name == name
     ]
     nodes = [spec.node_name(i + 1) for spec in specs if spec for i in range(spec.nodes)]
     scope = "any cluster" if arguments.all_clusters else f'cluster "{name}"'
-    _list(arguments, nodes, f"No kind nodes found for {scope}.")
+    _print_names(arguments, nodes, f"No kind nodes found for {scope}.")
 
 
-def _list(arguments: Arguments, names: list[str], if_none: str) -> None:
+def _print_names(arguments: Arguments, names: list[str], if_none: str) -> None:
     if names:
         print(*names, sep="\n")
     else:
@@ -326,12 +360,12 @@ def _kubeconfig_tree(arguments: Arguments, spec: ClusterSpec) -> Json:
 
 
 def _get_kubeconfig(arguments: Arguments) -> None:
-    tree = _kubeconfig_tree(arguments, _existing(arguments))
+    tree = _kubeconfig_tree(arguments, _select_cluster(arguments))
     print(yaml_values.dump(tree), end="")
 
 
 def _export_kubeconfig(arguments: Arguments) -> None:
-    spec = _existing(arguments)
+    spec = _select_cluster(arguments)
     kubeconfigs.add(kubeconfigs.target(arguments.kubeconfig), _kubeconfig_tree(arguments, spec))
     _log(arguments, f'Set kubectl context to "{spec.context}"')
 
@@ -341,7 +375,7 @@ def _load_images(arguments: Arguments) -> None:
 
     from .load import print_note, warn_of_image_store
 
-    spec = _existing(arguments)
+    spec = _select_cluster(arguments)
     warn_of_image_store(spec)
     for image in arguments.sources:
         for name in load_image(spec, image, "", may_be_file=False, report=print_note):
@@ -349,7 +383,10 @@ def _load_images(arguments: Arguments) -> None:
 
 
 def _load_images_with_sudo(arguments: Arguments) -> int:
-    """Root has an image store of its own, so it gets the user's built images as archives."""
+    """Load images into root's cluster, and return the exit code.
+
+    Root has an image store of its own, so it gets the user's built images as archives.
+    """
     from pybernetes.engine.images.built import BuiltImage
     from pybernetes.operations import local_images
 
@@ -377,11 +414,12 @@ def _load_archives(arguments: Arguments) -> None:
 
     from .load import print_note, warn_of_image_store
 
-    spec = _existing(arguments)
+    spec = _select_cluster(arguments)
     warn_of_image_store(spec)
     for source in arguments.sources:
         with open(source, "rb") as file, tempfile.NamedTemporaryFile() as copy:
-            if is_pipe := not Path(source).is_file():  # docker save | kind load ... /dev/stdin
+            is_pipe = not Path(source).is_file()  # docker save | kind load ... /dev/stdin
+            if is_pipe:
                 shutil.copyfileobj(file, copy)
                 copy.flush()
             path = copy.name if is_pipe else os.path.abspath(source)
@@ -390,14 +428,14 @@ def _load_archives(arguments: Arguments) -> None:
 
 
 def _export_logs(arguments: Arguments) -> None:
-    spec = _existing(arguments)
+    spec = _select_cluster(arguments)
     temporary = Path(tempfile.gettempdir(), f"kind-logs-{secrets.token_hex(4)}")
     directory = Path(arguments.directory or temporary)
     _log(arguments, f'Exporting logs for cluster "{_name(arguments)}" to:')
     print(directory, flush=True)
     nodes = (spec.node_name(i) for i in spec.node_numbers)
     entries = ("services", "kind-version.txt", "status.txt", *nodes)
-    with sudo.creating_for_user(*(directory / each for each in entries)):
+    with sudo.creating_for_user(*(directory / entry for entry in entries)):
         if not arguments.directory:
             directory.mkdir(mode=0o700)
         _write_logs(arguments, spec, directory)
@@ -409,10 +447,10 @@ def _write_logs(arguments: Arguments, spec: ClusterSpec, directory: Path) -> Non
     shutil.copytree(spec.logs, directory / "services", dirs_exist_ok=True)
     (directory / "kind-version.txt").write_text(_version_line() + "\n")
     cluster_status = status.observe(spec)
-    (directory / "status.txt").write_text(
-        f"{status.format_status(cluster_status) if cluster_status else 'down'}\n"
-    )
-    for problem in export(spec, directory) if cluster_status else ["the cluster is down"]:
+    status_text = status.format_status(cluster_status) if cluster_status else "down"
+    (directory / "status.txt").write_text(f"{status_text}\n")
+    problems = export(spec, directory) if cluster_status else ["the cluster is down"]
+    for problem in problems:
         _log(arguments, f"WARNING: pod logs are missing: {problem}")
 
 

@@ -27,6 +27,7 @@ def _leave(arguments: argparse.Namespace) -> int:
         if is_member:
             run_async(leave.announce(spec, has_stopped=has_stopped))
 
+    # The store member is removed while it can still vote, and the Nodes once the pods are gone.
     announce(has_stopped=False)
     stop(spec, run_dir.locked_by(spec.run), remove_pods=True)
     announce(has_stopped=True)

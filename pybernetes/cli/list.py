@@ -34,7 +34,7 @@ def _list(arguments: argparse.Namespace) -> int:
         return 0
     lines = []
     for row in rows:
-        nodes = "+".join(str(each) for each in (row["nodes"], row["simulated_nodes"]) if each)
+        nodes = "+".join(str(count) for count in (row["nodes"], row["simulated_nodes"]) if count)
         cells = (row["name"], row["state"], nodes or "0", row["api"], row["data_dir"])
         lines.append([str(cell or "-") for cell in cells])
     print(*table(("NAME", "STATE", "NODES", "API", "DATA DIRECTORY"), lines), sep="\n")

@@ -16,7 +16,7 @@ from .arguments import Commands, existing
 
 POLL_S = 0.1
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
-_PREFIX = re.compile(
+_LOGFMT_PREFIX = re.compile(
     r"timestamp=\S+ level=(\w+) (?:program=\S+ )?component=(\S+)"
     r' event=(?:"((?:[^"\\]|\\.)*)"|(\S+))'
 )
@@ -31,10 +31,15 @@ def add_command(commands: Commands) -> None:
     help = "such as apiserver, supervisor, node-1, or node for all nodes (default: all services)"
     add("service", nargs="?", default="", metavar="SERVICE", help=help)
     add("-f", "--follow", action="store_true", help="keep printing new lines")
-    add("--tail", type=_count, metavar="N", help="start with the last N lines of each service")
+    add(
+        "--tail",
+        type=_parse_line_count,
+        metavar="N",
+        help="start with the last N lines of each service",
+    )
 
 
-def _count(text: str) -> int:
+def _parse_line_count(text: str) -> int:
     if not (text.isascii() and text.isdigit()):
         raise argparse.ArgumentTypeError(f"must be a number of lines, 0 or more: {text!r}")
     return min(int(text), sys.maxsize)
@@ -47,11 +52,11 @@ def _logs(arguments: argparse.Namespace) -> int:
 
 def show(directory: Path, service: str, tail: int | None, *, follow: bool) -> None:
     """Print logs, with the name of their service unless it was given. Raises ClusterError."""
-    if not (known := logs.services(directory)):
+    if not (all_names := logs.services(directory)):
         raise ClusterError(f"there are no logs in {directory}")
     if not (names := logs.services(directory, service)):
         raise ClusterError(
-            f"there is no service {service!r}; choose from {', '.join(known)}. For a pod, use"
+            f"there is no service {service!r}; choose from {', '.join(all_names)}. For a pod, use"
             " `kubectl logs`"
         )
     width = max(map(len, names))
@@ -60,21 +65,24 @@ def show(directory: Path, service: str, tail: int | None, *, follow: bool) -> No
         for lines in batches:
             for line in lines:
                 text = line.text.decode(errors="backslashreplace").removesuffix("\n")
+                # Show control characters as escapes, such as \x1b.
                 text = _CONTROL.sub(lambda match: repr(match[0])[1:-1], text)
-                text = _shortened(text, line.time) if is_terminal else text
+                text = _format_for_terminal(text, line.time) if is_terminal else text
                 print(text if line.service == service else f"{line.service:<{width}}  {text}")
             if not follow:
                 return
             pause()
 
 
-def _shortened(text: str, timestamp: str) -> str:
-    if (found := _PREFIX.match(text)) is None:
+def _format_for_terminal(text: str, timestamp: str) -> str:
+    """Return a logfmt line in its short form, with the local time. Other lines are unchanged."""
+    if (prefix := _LOGFMT_PREFIX.match(text)) is None:
         return text
-    level, component, quoted, bare = found.groups()
+    level, component, quoted_event, bare_event = prefix.groups()
+    event = quoted_event or bare_event
     when = datetime.fromisoformat(timestamp).astimezone()
     mark = "" if level == "info" else f"{level.upper()} "
-    return f"{when:%m-%d %H:%M:%S} {mark}{component}: {quoted or bare}{text[found.end() :]}"
+    return f"{when:%m-%d %H:%M:%S} {mark}{component}: {event}{text[prefix.end() :]}"
 
 
 def pause() -> None:

@@ -44,8 +44,8 @@ def _monitoring(arguments: argparse.Namespace) -> int:
     path = data_dirs.resolve(arguments.directory)
     check_path(path)
     is_default = spec.data_dir == data_dirs.resolve("~/.pybernetes")
-    flag = "" if is_default else f"--data-dir={shlex.quote(str(spec.data_dir))}"
-    files = configuration.files(path, plan.scrape_targets(spec)[0], port, flag)
+    cluster_flag = "" if is_default else f"--data-dir={shlex.quote(str(spec.data_dir))}"
+    files = configuration.files(path, plan.scrape_targets(spec)[0], port, cluster_flag)
     directory = Directory(path)
     directory.check([*files, CA, TOKEN])
     try:
@@ -56,7 +56,7 @@ def _monitoring(arguments: argparse.Namespace) -> int:
     edited = directory.write(files, private=TOKEN)
     lines = [
         f"Wrote the configuration of Prometheus and Grafana to {path}",
-        *(f"Kept {each}, which you edited. Delete it to get a new one." for each in edited),
+        *(f"Kept {name}, which you edited. Delete it to get a new one." for name in edited),
         "",
         f"Start Prometheus, at http://{LOOPBACK}:{port}:",
         f"  {configuration.prometheus_command(path, port)}",

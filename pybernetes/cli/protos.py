@@ -30,7 +30,7 @@ def _write(directory: Path) -> int:
 
     Raises ClusterError.
     """
-    source = next((each for each in SOURCES if each.is_dir()), None)
+    source = next((path for path in SOURCES if path.is_dir()), None)
     if source is None:
         raise ClusterError(f"{SOURCES[0]} is missing; install the package again")
     files = sorted(source.rglob("*.proto"))
@@ -41,7 +41,7 @@ def _write(directory: Path) -> int:
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_bytes(content)
         except (FileExistsError, NotADirectoryError) as error:
-            blocker = next(each for each in target.parents if each.is_symlink() or each.exists())
+            blocker = next(path for path in target.parents if path.is_symlink() or path.exists())
             raise ClusterError(f"cannot write {target}: {blocker} is not a directory") from error
         except OSError as error:
             raise ClusterError(f"cannot write {target}: {error.strerror}") from error

@@ -48,7 +48,7 @@ def add_command(commands: Commands) -> None:
 def _start(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.rotation import dependents
 
-    spec = _control_plane(arguments)
+    spec = _rotatable_cluster(arguments)
     requested_keys = tuple(key for key in KEYS if key in (arguments.only or ()))
     if not set(requested_keys) <= set(rotation_state.keys_of(spec)):
         raise ClusterError("--only store-ca: this cluster uses an external etcd, with its own CA")
@@ -67,21 +67,19 @@ def _start(arguments: argparse.Namespace) -> int:
             secret_names = [
                 f"{secret.metadata.namespace}/{secret.metadata.name}" for secret in secrets
             ]
-            copied = (
-                f", or were copied from the Secrets {dependents.names(secret_names)}"
-                if secret_names
-                else ""
-            )
+            copied = ""
+            if secret_names:
+                copied = f", or were copied from the Secrets {dependents.names(secret_names)}"
             print(f"- Replace tokens that came from `kubectl create token`{copied}.")
         print(hints.for_cluster("- Run `pybernetes rotate finish`.", spec.data_dir))
         return 0
 
-    return _run(spec, arguments, start)
+    return _run_step(spec, arguments, start)
 
 
 def _finish(arguments: argparse.Namespace) -> int:
     async def finish(procedure: "Procedure") -> int:
-        dependents = "".join(f"\n- {each}" for each in await procedure.dependents())
+        dependents = "".join(f"\n- {dependent}" for dependent in await procedure.dependents())
         if dependents and not arguments.force:
             advice = "" if arguments.dry_run else "\nTo finish anyway, add --force."
             raise ClusterError(f"the old keys may still be needed:{dependents}{advice}")
@@ -94,17 +92,17 @@ def _finish(arguments: argparse.Namespace) -> int:
         print(f"The old keys are no longer trusted: {', '.join(state.keys)}. Take a new backup.")
         return 0
 
-    return _run(_control_plane(arguments), arguments, finish)
+    return _run_step(_rotatable_cluster(arguments), arguments, finish)
 
 
-def _control_plane(arguments: argparse.Namespace) -> ClusterSpec:
+def _rotatable_cluster(arguments: argparse.Namespace) -> ClusterSpec:
     spec = control_plane(arguments)
     if renewal.has_expired({"ca": renewal.expiry(spec)["ca_expires"]}):
         raise ClusterError("a CA has expired; replace the CAs offline (docs/security.md)")
     return spec
 
 
-def _run(
+def _run_step(
     spec: ClusterSpec, arguments: argparse.Namespace, step: Callable[["Procedure"], Awaitable[int]]
 ) -> int:
     import asyncio

@@ -47,29 +47,37 @@ def _status(arguments: argparse.Namespace) -> int:
 
         machines = run_async(listing.observe(spec))
     if arguments.json:
-        more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport, "urls": urls}
-        more |= {"backup": asdict(backups), "rotation": phases.summary(rotation)}
-        more |= {"kubernetes_version": spec.kubernetes_version, "feature_gates": spec.feature_gates}
-        print(orjson.dumps({**cluster_status, **more, **machines, **reports}).decode())
+        document = {
+            **cluster_status,
+            "certificates": expiry,
+            "grpc": grpc,
+            "transport": spec.transport,
+            "urls": urls,
+            "backup": asdict(backups),
+            "rotation": phases.summary(rotation),
+            "kubernetes_version": spec.kubernetes_version,
+            "feature_gates": spec.feature_gates,
+            **machines,
+            **reports,
+        }
+        print(orjson.dumps(document).decode())
         return 0
     gates = f" ({spec.feature_gates})" if spec.feature_gates else ""
-    lines = (
-        status.format_status(cluster_status),
-        renewal.format_expiry(expiry),
-        *filter(None, [phases.describe(rotation)]),
-        f"Kubernetes:   {spec.kubernetes_version}{gates}",
-        *(() if spec.worker else history.format_history(spec, backups)),
-        *status.format_grpc(grpc).splitlines(),
-        *status.format_urls(urls),
-        *(("", *listing.lines(machines)) if machines else ()),
-    )
+    lines = [status.format_status(cluster_status), renewal.format_expiry(expiry)]
+    if rotation_line := phases.describe(rotation):
+        lines.append(rotation_line)
+    lines.append(f"Kubernetes:   {spec.kubernetes_version}{gates}")
+    if not spec.worker:
+        lines += history.format_history(spec, backups)
+    lines += status.format_grpc(grpc).splitlines()
+    lines += status.format_urls(urls)
+    if machines:
+        lines += ["", *listing.lines(machines)]
     print(hints.for_cluster("\n".join(lines), spec.data_dir))
     if arguments.verbose:
         print(details.format_details(reports))
-    has_errors = any("error" in each for each in reports.values())
+    has_errors = any("error" in report for report in reports.values())
     is_degraded = has_errors or (machines and not listing.is_healthy(machines))
-    return (
-        1
-        if control.unready(spec, cluster_status) or renewal.has_expired(expiry) or is_degraded
-        else 0
-    )
+    if control.unready(spec, cluster_status) or renewal.has_expired(expiry) or is_degraded:
+        return 1
+    return 0

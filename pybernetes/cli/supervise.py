@@ -1,4 +1,7 @@
-"""The command `pybernetes supervise`."""
+"""The command `pybernetes supervise`, which runs a cluster's supervisor in the foreground.
+
+With --systemd, it takes the cluster over from a supervisor that is already running.
+"""
 
 import argparse
 import os
@@ -34,7 +37,7 @@ def _supervise(arguments: argparse.Namespace) -> int:
         if not arguments.systemd:
             raise ClusterError(f"{saved.data_dir}: this cluster is already running")
         launch.hand_over(saved, supervisor)
-        run_dir.end([supervisor], 0)
+        run_dir.end([supervisor], grace_s=0)  # SIGTERM would make the supervisor stop the pods
     spec, sockets = prepare(saved, saved, {})
     sockets = [control.listen(spec), *sockets]
     os.chdir(spec.data_dir)

@@ -24,18 +24,20 @@ TTL_MAX_S = 365 * 86_400
 
 def add_command(commands: Commands) -> None:
     help = "Manage join tokens. Alone, print a node's bootstrap kubeconfig, valid for 24 hours."
-    tokens = Commands(commands.add_for_cluster("token", _bootstrap, help), required=False)
+    tokens = Commands(
+        commands.add_for_cluster("token", _print_bootstrap_kubeconfig, help), required=False
+    )
     help = "Print a token with which machines can join."
     add = tokens.add_for_cluster("create", _create, help, is_nested=True).add_argument
     add("--control-plane", action="store_true", help="also admit control-plane machines")
-    add("--ttl", type=_ttl, default="24h", metavar="DURATION", help="validity (default 24h)")
+    add("--ttl", type=_parse_ttl, default="24h", metavar="DURATION", help="validity (default 24h)")
     tokens.add_for_cluster("list", _list, "List the valid join tokens.", is_nested=True)
     help = "Revoke a join token. Machines that have joined with it stay."
     add = tokens.add_for_cluster("revoke", _revoke, help, is_nested=True).add_argument
     add("id", metavar="ID", help="the token, or its part before the first dot")
 
 
-def _ttl(text: str) -> timedelta:
+def _parse_ttl(text: str) -> timedelta:
     try:
         seconds = durations.parse(text) / 1e9
     except ValueError as error:
@@ -45,7 +47,7 @@ def _ttl(text: str) -> timedelta:
     return timedelta(seconds=seconds)
 
 
-def _as_admin(spec: ClusterSpec, work: Callable[["ObjectsClient"], Awaitable[T]]) -> T:
+def _run_as_admin(spec: ClusterSpec, work: Callable[["ObjectsClient"], Awaitable[T]]) -> T:
     from pybernetes.client.connect import connect
 
     async def connected() -> T:
@@ -55,7 +57,7 @@ def _as_admin(spec: ClusterSpec, work: Callable[["ObjectsClient"], Awaitable[T]]
     return run_async(connected())
 
 
-def _bootstrap(arguments: argparse.Namespace) -> int:
+def _print_bootstrap_kubeconfig(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.joining import create_bootstrap_kubeconfig
 
     print(run_async(create_bootstrap_kubeconfig(control_plane(arguments))), end="")
@@ -67,7 +69,7 @@ def _create(arguments: argparse.Namespace) -> int:
 
     spec = require_multi_machine(control_plane(arguments))
     role = tokens.CONTROL_PLANE if arguments.control_plane else tokens.WORKER
-    token = _as_admin(spec, lambda client: tokens.create(client, spec, role, arguments.ttl))
+    token = _run_as_admin(spec, lambda client: tokens.create(client, spec, role, arguments.ttl))
     print(token)
     server = local.own_server(spec).removesuffix(f":{ports.MACHINES_PORT}")
     command = f"pybernetes join {server} --token {token}"
@@ -79,8 +81,8 @@ def _create(arguments: argparse.Namespace) -> int:
 def _list(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.machines import tokens
 
-    valid_tokens = _as_admin(require_multi_machine(control_plane(arguments)), tokens.valid)
-    rows = ((each.id, each.role, each.expiration) for each in valid_tokens)
+    valid_tokens = _run_as_admin(require_multi_machine(control_plane(arguments)), tokens.valid)
+    rows = ((token.id, token.role, token.expiration) for token in valid_tokens)
     print(*table(("ID", "ROLE", "EXPIRES"), rows), sep="\n")
     return 0
 
@@ -90,6 +92,6 @@ def _revoke(arguments: argparse.Namespace) -> int:
 
     spec = require_multi_machine(control_plane(arguments))
     id = arguments.id.partition(".")[0]
-    _as_admin(spec, lambda client: tokens.revoke(client, id))
+    _run_as_admin(spec, lambda client: tokens.revoke(client, id))
     print(f"Revoked the token {id}.")
     return 0

@@ -30,11 +30,11 @@ def _uninstall(arguments: argparse.Namespace) -> int:
     if is_up and not arguments.force:
         require_spare_member(existing(arguments))
     if supervisor is not None:
-        run_dir.end([supervisor], 0)  # SIGTERM would make the supervisor stop the pods
+        run_dir.end([supervisor], grace_s=0)  # SIGTERM would make the supervisor stop the pods
     service.remove(directory)
     service.unlock()
     print(f"Removed {file}.", flush=True)
     if is_up:
-        bring_up(directory, "", {}, arguments.timeout, force=True)
+        bring_up(directory, name="", overrides={}, timeout_s=arguments.timeout, force=True)
         print(hints.for_cluster("The cluster is still up; `pybernetes down` stops it.", directory))
     return 0

@@ -1,1 +1,36 @@
-"""A local cluster: its spec, the plan of its processes, its PKI and its supervisor."""
+"""A cluster on this machine: its spec, the plan of its processes, its PKI and its supervisor.
+
+`pybernetes up` saves a spec, `plan` derives the processes from it, and `supervisor` runs them. Read
+those three modules first. The procedures that use this package are in `pybernetes/operations/`.
+
+What a cluster is:
+    spec, validation                  the content of cluster.json, and its rules
+    settings, setting_types           the flags of `up` that the spec remembers
+    plan                              the processes, with their flags and addresses
+    networks, ports                   choose free CIDRs and ports
+    pki, kubeconfig                   CAs, certificates and kubeconfigs
+
+Where it is kept:
+    data_dirs, current, moves         find a cluster's data directory
+    run_dir, launch                   the lock, pid files and launch record of a running cluster
+    store_data                        notices that a store member has lost its data
+
+How it runs:
+    supervisor, children, control     the loop, the state of its processes, and its status socket
+    preload, forks, programs          import the services once, and run each in a fork
+    listeners, log_file               the sockets and logs of the services
+    rootless, old_proxy               processes that outlive a supervisor
+    autoscaler, added_nodes           add and remove nodes on demand
+    cleanup                           stops the pods, and undoes the changes to the host
+    in_process                        runs all services in one event loop instead, for tests
+
+What the host allows:
+    preflight, platforms              the checks before a start
+    host_isolation, subordinate_data  namespaces, cgroups and subordinate IDs
+    host_network                      firewalls and routes
+    file_systems, file_system_faults  noexec, chown and extended attributes
+    overwritten_modules               conflicts between Python packages
+
+What users are told:
+    errors, hints                     ClusterError, and the commands that messages advise
+"""

@@ -42,7 +42,7 @@ log = get_logger("nodes")
 
 
 class Agents(Protocol):
-    """Whatever runs the node agents."""
+    """The runner of the node agents: a supervisor, or an in-process cluster."""
 
     @property
     def environ(self) -> Mapping[str, str]:
@@ -74,13 +74,13 @@ class Supervised:
         for status in control.statuses(self._spec, STOP_TIMEOUT_S):
             if status["stopping"]:
                 break
-            if not any(each["name"] in names for each in status["processes"]):
+            if not any(process["name"] in names for process in status["processes"]):
                 return
         raise ClusterError("the supervisor is stopping")
 
 
 class RealNodes:
-    """The group of node-1, node-2 and so on."""
+    """The provider of the node group that consists of node-1, node-2 and so on."""
 
     def __init__(
         self,
@@ -98,24 +98,26 @@ class RealNodes:
         self._wake = wake
         self._directory = spec.added_nodes_dir
         self._directory.mkdir(exist_ok=True)
-        self._first = self._config(1)
-        self._has_removed = asyncio.Event()
+        self._first_node_config = self._config(1)
+        self._removal_requested = asyncio.Event()
 
     def groups(self) -> Sequence[NodeGroup]:
         """Return the group; none until node-1, whose size new nodes share, has registered."""
         spec = self._spec
-        first = self._nodes.get("", self._spec.node_name(1))
-        if first is None or not first.status.allocatable:
+        first_node = self._nodes.get("", self._spec.node_name(1))
+        if first_node is None or not first_node.status.allocatable:
             return ()
         members = {*range(1, spec.nodes + 1), *marked_nodes(self._directory)}
         return [
             NodeGroup(
-                "node",
-                spec.nodes,
-                spec.max_nodes,
-                members,
-                lambda number: template(self._first, first, spec.node_name(number)),
-                leaving=set(self._removed()),
+                name="node",
+                minimum=spec.nodes,
+                maximum=spec.max_nodes,
+                members=members,
+                template=lambda number: template(
+                    self._first_node_config, first_node, spec.node_name(number)
+                ),
+                leaving=set(self._pending_removals()),
             )
         ]
 
@@ -128,16 +130,16 @@ class RealNodes:
         """Have a node's agent stopped, and the node cleaned up. Raises OSError."""
         marker = self._directory / f"node-{number}"
         marker.rename(marker.with_suffix(REMOVED))
-        self._has_removed.set()
+        self._removal_requested.set()
 
     async def run(self) -> None:
         """Finish removals until cancelled."""
         self._adopt()
         while True:
-            self._has_removed.clear()
+            self._removal_requested.clear()
             try:
                 self._agents.reload()
-                if numbers := self._removed():
+                if numbers := self._pending_removals():
                     await self._agents.wait_stopped([f"node-{number}" for number in numbers])
                 for number in numbers:
                     await self._clean(number)
@@ -145,15 +147,18 @@ class RealNodes:
                 log.warning("cannot remove a node, will retry", why=str(error))
                 await asyncio.sleep(RETRY_S)
             else:
-                await self._has_removed.wait()
+                await self._removal_requested.wait()
 
-    def _removed(self) -> list[int]:
-        return [each for each in marked_nodes(self._directory, REMOVED) if each > self._spec.nodes]
+    def _pending_removals(self) -> list[int]:
+        """Return the numbers of the nodes whose removal has begun and is not finished."""
+        return [
+            number for number in marked_nodes(self._directory, REMOVED) if number > self._spec.nodes
+        ]
 
     def _adopt(self) -> None:
         """Match the markers to the Nodes, after a restore or a change of --nodes."""
         spec = self._spec
-        removed = self._removed()
+        removed = self._pending_removals()
         for number in range(1, spec.max_nodes + 1):
             marker = self._directory / f"node-{number}"
             node = self._nodes.get("", marker.name)
@@ -194,7 +199,11 @@ class RealNodes:
 
 
 def _has_subnet(spec: ClusterSpec, node: Node, number: int) -> bool:
-    """Return whether a Node has the pod CIDR of a number, in any range of a rootless cluster."""
+    """Return whether a Node has the pod CIDR of the node with this number.
+
+    A rootless cluster's pods may be in another range than the spec's, so there only the position
+    within the range counts.
+    """
     cidr = node.spec.pod_cidr
     if "." in cidr and not spec.privileged:
         cidr = moved(cidr, IPv4Network(spec.pod_cidr))

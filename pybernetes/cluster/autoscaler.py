@@ -1,4 +1,8 @@
-"""Starts the node autoscaler with the providers of this cluster's node groups."""
+"""The entry point of the node autoscaler's process.
+
+It gives the autoscaler its providers. A provider adds and removes the nodes of some node groups:
+real nodes with `--max-nodes`, or simulated ones.
+"""
 
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -21,9 +25,8 @@ def main() -> int:
     spec = load(Path.cwd())
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
-    return run(
-        "pybernetes-autoscaler", Config, partial(start, partial(providers, spec, Supervised(spec)))
-    )
+    make_providers = partial(providers, spec, Supervised(spec))
+    return run("pybernetes-autoscaler", Config, partial(start, make_providers))
 
 
 def providers(

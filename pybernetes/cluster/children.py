@@ -1,4 +1,14 @@
-"""The state of a supervisor's child processes, and the order in which they start and stop. Pure."""
+"""The state of a supervisor's child processes, and the order in which they start and stop. Pure.
+
+The supervisor moves each child between these states:
+
+    waiting          -> starting   it is due, and has been forked
+    starting        <-> ready      it reports that it serves, or that it no longer does
+    starting, ready  -> waiting    it has exited, and restarts after a back-off
+    starting, ready  -> stopped    it has exited because the supervisor stops it
+
+A child begins as `starting`, or as `waiting` if another one (`plan.after`) must be ready first.
+"""
 
 from collections.abc import Iterable
 from dataclasses import field
@@ -25,7 +35,10 @@ START_ORDER = (
 """Process name prefixes. The processes that take longest to become ready start first."""
 
 STOP_BEFORE_PODS = ("machine", "node-", "simulated", "controller", "scheduler", "autoscaler")
-"""These would react to pods that stop. The others serve them: Services, DNS and the API."""
+"""The processes that stop before the pods do, because they would react to that.
+
+The other processes still give the stopping pods Services, DNS and the API.
+"""
 STOP_ORDER = (STOP_BEFORE_PODS, ("proxy",), ("apiserver",), ("store-",))
 """Groups of process name prefixes that stop together. Dependencies stop last."""
 
@@ -67,7 +80,8 @@ class Child(Supervised):
         self.restarts += 1
         self.detail = detail
         self.back_off(now_s, was_killed=was_killed)
-        self.state, self.due_s = "waiting", now_s + self.delay_s
+        self.state = "waiting"
+        self.due_s = now_s + self.delay_s
 
 
 @dataclass(slots=True)
@@ -95,16 +109,16 @@ class Processes:
 
     def due(self, now_s: float) -> list[Child]:
         """Return the waiting processes that are due to start."""
-        return [each for each in self._waiting() if each.due_s <= now_s]
+        return [child for child in self._waiting() if child.due_s <= now_s]
 
     def next_due_s(self) -> float | None:
         """Return when the next process is due to start; None if none is waiting."""
-        return min((each.due_s for each in self._waiting()), default=None)
+        return min((child.due_s for child in self._waiting()), default=None)
 
     def to_stop(self) -> list[list[Child]]:
         """Return the groups of processes that stop together, in order."""
         return [
-            [each for name, each in self.children.items() if name.startswith(prefixes)]
+            [child for name, child in self.children.items() if name.startswith(prefixes)]
             for prefixes in STOP_ORDER
         ]
 
@@ -130,12 +144,13 @@ class Processes:
     def _waiting(self) -> list[Child]:
         if self.stopping:
             return []
-        waiting = [each for each in self.children.values() if each.state == "waiting"]
-        return [each for each in waiting if not each.is_leaving and self._may_start(each)]
+        waiting = [child for child in self.children.values() if child.state == "waiting"]
+        return [child for child in waiting if not child.is_leaving and self._may_start(child)]
 
     def _may_start(self, child: Child) -> bool:
-        after = self.children.get(child.plan.after)
-        return after is None or after.state == "ready" or child.started_s > 0
+        """Return whether a child's dependency is ready. Only its first start waits for that."""
+        dependency = self.children.get(child.plan.after)
+        return dependency is None or dependency.state == "ready" or child.started_s > 0
 
 
 def _start_rank(process: Process) -> int:

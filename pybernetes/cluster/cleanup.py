@@ -1,4 +1,7 @@
-"""Undoes the changes that a cluster's node agents and proxy made to the host."""
+"""Undoes the changes that a cluster's node agents and proxy made to the host.
+
+Each of these programs is run once more, with a flag that makes it clean up and exit.
+"""
 
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -15,7 +18,9 @@ KEEP_ADDRESS = "--keep-address=true"
 
 def has_pods(spec: ClusterSpec) -> bool:
     """Return whether a runtime still has records of pods."""
-    return any(any(spec.data_dir.glob(f"nodes/*/{each}/*")) for each in ("pods", "docker", "cri"))
+    return any(
+        any(spec.data_dir.glob(f"nodes/*/{records}/*")) for records in ("pods", "docker", "cri")
+    )
 
 
 def clean(
@@ -35,21 +40,24 @@ def clean(
     flag = REMOVE if remove_pods or (spec.run / run_dir.DISCARD_PODS).exists() else STOP
     numbers = range(1, NODES_MAX + 1)
     agents = _agents(spec, numbers, flag)
+    # Agents clean up while the other services still serve the pods, or afterwards, or both.
     if flag == REMOVE:  # a killed pod needs nothing
-        first = []
-        last = agents
+        with_services = []
+        after_services = agents
     elif spec.privileged and len(agents) > 1:  # all pods reach the API server at node 1's IP
-        first = _agents(spec, numbers, KEEP_ADDRESS, flag)
-        last = agents
+        with_services = _agents(spec, numbers, KEEP_ADDRESS, flag)
+        after_services = agents
     else:
-        first = agents
-        last = []
+        with_services = agents
+        after_services = []
     try:
-        _undo(spec, first, close_inherited)
+        _run_cleanups(spec, with_services, close_inherited)
     finally:
         stop_services()
         has_proxy = has_networks and not spec.is_loopback_only
-        _undo(spec, [*last, proxy] if has_proxy else last, close_inherited)
+        _run_cleanups(
+            spec, [*after_services, proxy] if has_proxy else after_services, close_inherited
+        )
     if spec.privileged:  # last: both the agents and the proxy had rules in it
         from pybernetes.services.proxy.firewall.host_firewall import remove_unused_iptables
 
@@ -72,10 +80,13 @@ def clean_unsupervised(spec: ClusterSpec, grace_s: float, *, remove_pods: bool) 
 
 def clean_nodes(spec: ClusterSpec, numbers: Iterable[int]) -> None:
     """Remove the pods of these nodes, whose agents have stopped. Raises ClusterError."""
-    _undo(spec, _agents(spec, numbers, REMOVE), lambda: None)
+    _run_cleanups(spec, _agents(spec, numbers, REMOVE), lambda: None)
 
 
-def _undo(spec: ClusterSpec, processes: list[Process], close_inherited: Callable[[], None]) -> None:
+def _run_cleanups(
+    spec: ClusterSpec, processes: list[Process], close_inherited: Callable[[], None]
+) -> None:
+    """Run these processes concurrently, and wait for all. Raises ClusterError if any fails."""
     started = {}
     for process in processes:
         programs.load(process.program)

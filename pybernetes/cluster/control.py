@@ -16,9 +16,10 @@ from . import forks, run_dir
 from .spec import ClusterError, ClusterSpec
 
 Status = dict[str, Any]
+"""One line of JSON from the supervisor, as `children.Processes.encode` writes it."""
 SOCKET = "control.sock"
 BUFFER_BYTES = 208 << 10
-"""Linux's default. The 8 KiB of macOS do not hold the status of a cluster with many nodes."""
+"""The send buffer's size, as on Linux. The 8 KiB of macOS are too few for many nodes."""
 EXIT_S = 0.5
 """How long after closing its sockets a killed supervisor may take to exit."""
 
@@ -31,7 +32,8 @@ def listen(spec: ClusterSpec) -> socket.socket:
             _remove_stale(spec)
         with _address(spec) as address:
             control.bind(address)
-        control.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, BUFFER_BYTES)  # inherited there
+        # On macOS, accepted connections inherit this size.
+        control.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, BUFFER_BYTES)
         control.listen(64)
     except OSError as error:
         control.close()
@@ -42,14 +44,17 @@ def listen(spec: ClusterSpec) -> socket.socket:
 
 
 def _address(spec: ClusterSpec) -> AbstractContextManager[str]:
-    """Hosts with only 127.0.0.1 have no abstract sockets either."""
+    """Return the address of the control socket: an abstract one, or else a file.
+
+    Hosts with only 127.0.0.1 have no abstract sockets either.
+    """
     if spec.is_loopback_only:
         return socket_address(spec.run / SOCKET)
     return nullcontext(spec.control_address)
 
 
 def _remove_stale(spec: ClusterSpec) -> None:
-    """Prepare for `listen`, unless a supervisor listens."""
+    """Delete the socket file that a dead supervisor has left behind."""
     with socket.socket(socket.AF_UNIX) as probe, _address(spec) as address:
         if probe.connect_ex(address) == errno.ECONNREFUSED and not run_dir.locked_by(spec.run):
             os.unlink(address)
@@ -92,7 +97,10 @@ def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
 
 @contextmanager
 def reporting_signal(supervisor: int) -> Iterator[None]:
-    """Replace a ClusterError if a signal has killed the supervisor. Only its parent can tell."""
+    """If a signal has killed the supervisor, raise that in place of the block's ClusterError.
+
+    This works only in the supervisor's parent, which can read its exit status.
+    """
     try:
         yield
     except ClusterError as error:
@@ -106,15 +114,17 @@ def reporting_signal(supervisor: int) -> Iterator[None]:
 def nodes(spec: ClusterSpec, timeout_s: float) -> int:
     """Return the number of running node agents, which may differ from the spec."""
     for status in statuses(spec, timeout_s):
-        return sum(each["name"].startswith("node-") for each in status["processes"])
+        return sum(process["name"].startswith("node-") for process in status["processes"])
     return spec.nodes
 
 
 def unready(spec: ClusterSpec, status: Status) -> list[str]:
     """Return the processes and nodes that keep a cluster from being ready."""
-    names = [each["name"] for each in status["processes"] if each["state"] != "ready"]
+    names = [process["name"] for process in status["processes"] if process["state"] != "ready"]
     nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
     not_ready = [f"{node} to be Ready" for node in nodes if node not in status["nodes_ready"]]
-    agents = [each["name"] for each in status["processes"] if each["name"].startswith("node-")]
+    agents = [
+        process["name"] for process in status["processes"] if process["name"].startswith("node-")
+    ]
     surplus = [] if spec.max_nodes else [node for node in agents if node not in nodes]
     return [*names, *not_ready, *(f"{node} to stop" for node in surplus)]

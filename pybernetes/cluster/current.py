@@ -19,8 +19,9 @@ def of_kubeconfig(path: Path | None = None, context: str = "") -> ClusterSpec | 
     # RuntimeError: the user has no home directory. TypeError: a section is not a list.
     with suppress(KubeconfigError, OSError, RuntimeError, TypeError), temporary_directory() as keys:
         # `data_dirs.find` lacks a cluster with --data-dir that is down or in Docker.
-        beside = [data_dirs.resolve(each).parent for each in ([path] if path else default_paths())]
-        return local_cluster(load(keys, path, context), *beside)
+        kubeconfigs = [path] if path else default_paths()
+        directories = [data_dirs.resolve(kubeconfig).parent for kubeconfig in kubeconfigs]
+        return local_cluster(load(keys, path, context), *directories)
     return None
 
 
@@ -28,8 +29,8 @@ def local_cluster(access: Access, *directories: Path) -> ClusterSpec | None:
     """Return the cluster that `access` is for, among the user's and those in `directories`."""
     with suppress(OSError, ClusterError):  # the caller may have nothing but the kubeconfig
         # A running one first: a restored cluster has the port and the CA of its original.
-        found = sorted(data_dirs.find(), key=lambda each: each.supervisor is None)
-        directories += tuple(each.directory for each in found)
+        clusters = sorted(data_dirs.find(), key=lambda cluster: cluster.supervisor is None)
+        directories += tuple(cluster.directory for cluster in clusters)
     for directory in directories:
         with suppress(OSError, ClusterError):
             spec = data_dirs.cluster_in(directory)
@@ -39,7 +40,10 @@ def local_cluster(access: Access, *directories: Path) -> ClusterSpec | None:
 
 
 def is_same_cluster(spec: ClusterSpec, access: Access) -> bool:
-    """Compare the port and the CAs: a host has many names, and a CA rotation adds a CA."""
+    """Return whether `access` has the cluster's port, and shares a CA with it.
+
+    Nothing stricter works: a host has many names, and a CA rotation adds a CA.
+    """
     ca = access.tls.ca if isinstance(access.tls, TlsFiles) else access.tls
     if ca is None or not access.target.endswith(f":{spec.api_port}"):
         return False
@@ -47,4 +51,6 @@ def is_same_cluster(spec: ClusterSpec, access: Access) -> bool:
 
 
 def _certificates(path: Path) -> set[bytes]:
-    return set(b"".join(path.read_bytes().split()).split(b"-----ENDCERTIFICATE-----")) - {b""}
+    """Return the certificates of a PEM file, in a form that is only good for comparing them."""
+    without_whitespace = b"".join(path.read_bytes().split())
+    return set(without_whitespace.split(b"-----ENDCERTIFICATE-----")) - {b""}

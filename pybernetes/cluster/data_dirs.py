@@ -79,10 +79,9 @@ def directory_of(name: str) -> Path:
         return home()
     if not _NAME.fullmatch(name):
         raise ClusterError(
-            f"--name: Invalid value: {name!r}: must consist of lower case alphanumeric characters"
-            ", '-' or '.', start and end with an alphanumeric character, and be at most 63"
-            " characters"
-            " long"
+            f"--name: Invalid value: {name!r}: must consist of lower case alphanumeric characters,"
+            " '-' or '.', start and end with an alphanumeric character, and be at most 63"
+            " characters long"
         )
     return home() / CLUSTERS / name
 
@@ -124,7 +123,7 @@ def find() -> Iterator[Found]:
     """Yield the clusters of the home directory, then this user's running clusters elsewhere."""
     seen = set()
     clusters_dir = home() / CLUSTERS
-    names = sorted(each.name for each in clusters_dir.iterdir()) if clusters_dir.is_dir() else []
+    names = sorted(entry.name for entry in clusters_dir.iterdir()) if clusters_dir.is_dir() else []
     for name in (DEFAULT, *names):
         directory = home() if name == DEFAULT else clusters_dir / name
         if exists(directory):
@@ -138,7 +137,7 @@ def find() -> Iterator[Found]:
 
 def cidrs_taken() -> list[str]:
     """Return the pod and Service CIDRs of the clusters that `find` yields."""
-    specs = [each.spec for each in find() if each.spec is not None]
+    specs = [cluster.spec for cluster in find() if cluster.spec is not None]
     return [cidr for spec in specs for cidr in (spec.pod_cidr, spec.service_cidr)]
 
 

@@ -25,9 +25,12 @@ class Fault(Enum):
 
     NOEXEC = auto()
     NO_CHOWN = auto()
-    """An NFS server ignores the capabilities of a user namespace, and may squash the real root."""
+    """Files cannot be given to another user.
+
+    An NFS server ignores the capabilities of a user namespace, and may squash the real root.
+    """
     NO_RECORDS = auto()
-    """It lacks the extended attributes in which the tracer records owners."""
+    """There are no extended attributes, in which containers without namespaces record owners."""
 
 
 def find_faults(directory: Path) -> list[Fault]:

@@ -3,6 +3,9 @@
 `up`, `build`, `load` and `doctor` share this check. It finds a directory's faults, keeps those that
 matter for the way in which containers run, and looks for a directory that has none of them.
 
+A fault is something that a file system denies, such as chown. A container is traced if it runs
+without namespaces, under a tracer that redirects its paths and records the owners of its files.
+
 `nosuid` is no fault: it affects only setuid programs in volumes, as on any Kubernetes node.
 """
 
@@ -42,7 +45,7 @@ class _Effect(NamedTuple):
 
 
 _Effects = Mapping[Fault, _Effect]
-"""A fault that is missing is harmless."""
+"""The effect of each fault. A fault that is not listed is harmless."""
 
 _OWNERS_LOST: Final = _Effect("the files of images lose their owners")
 _NO_UNPACKING: Final = _Effect("images cannot be stored, or lose their owners")
@@ -100,7 +103,10 @@ def _data_dir_effects(spec: ClusterSpec) -> _Effects:
 
 
 def _store_effects(spec: ClusterSpec) -> _Effects:
-    """`noexec` is harmless here: overlayfs ignores it, and the tracer copies from another mount."""
+    """Return what each fault of the image store would break in this cluster.
+
+    `noexec` is harmless here: overlayfs ignores it, and the tracer copies from another mount.
+    """
     from . import host_isolation
 
     if _runtime_of(spec) != "process" or spec.images == "never":

@@ -19,7 +19,7 @@ from .errors import ClusterError
 TOO_MANY = "cannot fork: too many processes; see `ulimit -u`"
 """The message for a BlockingIOError from `fork`."""
 VARIABLE = "PYBERNETES_FORK"
-"""The pickled function for the new interpreter."""
+"""The environment variable that carries the pickled function to the new interpreter."""
 
 
 def fork(main: Callable[[], int]) -> int:
@@ -87,12 +87,16 @@ def describe_exit(code: int) -> str:
     """Return an exit code or a negated signal in words, such as `killed by SIGSEGV`."""
     if code >= 0:
         return f"exited with {code}"
-    names = {each.value: each.name for each in signal.Signals}  # most real-time signals have none
+    # Most real-time signals have no name.
+    names = {member.value: member.name for member in signal.Signals}
     return f"killed by {names.get(-code, f'signal {-code}')}"
 
 
 class Descriptor(int):
-    """A file descriptor that the function of `run_as` needs."""
+    """A file descriptor that stays open across the exec in `run_as`.
+
+    Pickling makes it inheritable, and unpickling undoes that.
+    """
 
     def __reduce__(self) -> tuple[Any, ...]:
         os.set_inheritable(self, True)
@@ -115,9 +119,10 @@ def run_as(title: str, main: Callable[[], int]) -> int:
     import pickle
     import socket
 
-    copyreg.pickle(
-        socket.socket, lambda x: (socket.socket, (x.family, x.type, 0, Descriptor(x.fileno())))
-    )
+    def reduce_socket(sock: socket.socket) -> tuple[Any, ...]:
+        return socket.socket, (sock.family, sock.type, 0, Descriptor(sock.fileno()))
+
+    copyreg.pickle(socket.socket, reduce_socket)
     state = pickle.dumps((crashes.links, main)).hex()
     os.execve(
         sys.executable, (*own_process.command(__name__), title), os.environ | {VARIABLE: state}
@@ -125,6 +130,7 @@ def run_as(title: str, main: Callable[[], int]) -> int:
 
 
 def _resume() -> int:
+    """In the new interpreter, call the function that `run_as` has pickled."""
     import pickle
 
     links, main = pickle.loads(bytes.fromhex(os.environ.pop(VARIABLE)))

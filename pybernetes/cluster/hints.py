@@ -53,8 +53,8 @@ COMMANDS = (
 
 _COMMAND = (
     rf"""(?<![-.\w])pybernetes[)"']* (?>{"|".join(COMMANDS)})(?![-/\w])"""  # also a quoted path
-    r"(?! --name\b| --data-dir\b)"
-    r"(?![^`\n]*` (there|on)\b)"
+    r"(?! --name\b| --data-dir\b)"  # unless it selects a cluster already
+    r"(?![^`\n]*` (there|on)\b)"  # or is meant for another machine
 )
 
 
@@ -90,9 +90,9 @@ def for_running_clusters(command: str) -> list[str]:
     """Return a command line for each running cluster of this user."""
     with suppress(ClusterError, OSError):  # the home directory is missing or unreadable
         return [
-            f"pybernetes {command} {flag_for(each.directory) or f'--name {data_dirs.DEFAULT}'}"
-            for each in data_dirs.find()
-            if each.state in ("up", "unsupervised") and _is_own(each.directory)
+            f"pybernetes {command} {flag_for(cluster.directory) or f'--name {data_dirs.DEFAULT}'}"
+            for cluster in data_dirs.find()
+            if cluster.state in ("up", "unsupervised") and _is_own(cluster.directory)
         ]
     return []
 

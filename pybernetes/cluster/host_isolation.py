@@ -1,6 +1,9 @@
 """Checks the host for namespaces, subordinate IDs, cgroups and lingering, as this user.
 
-These checks change nothing.
+A check changes nothing. It returns a Restriction, which has a cause and a fix, or None if all is
+well. Subordinate IDs (/etc/subuid) let rootless containers have several users. Lingering lets a
+user's processes outlive the login. Where namespaces are forbidden, a tracer stands in for them: it
+intercepts a container's system calls.
 """
 
 import os
@@ -18,10 +21,12 @@ from . import preflight, rootless, run_dir
 from .spec import ClusterSpec
 
 ID_FILES: Final = ("/etc/subuid", "/etc/subgid")
-FIRST_ID, ID_COUNT = 100_000, 65_536
+FIRST_ID: Final = 100_000
+ID_COUNT: Final = 65_536
 """The default start and size of a subordinate ID range, as useradd(8) assigns them."""
 LOGIND_TIMEOUT_S: Final = 2
-_LOGIN: Final = re.compile(r"/user\.slice/user-(\d+)\.slice/(session-|user@)")
+_LOGIN: Final = re.compile(r"/user\.slice/user-(?P<uid>\d+)\.slice/(?P<unit>session-|user@)")
+"""Matches the cgroup of a login session, or of a user's systemd instance."""
 
 
 def namespace_restriction() -> Restriction | None:
@@ -37,23 +42,25 @@ def is_traced() -> bool:
     return bool(restrictions.restriction(network=False)) and restrictions.can_trace()
 
 
-def with_restart(found: Restriction, spec: ClusterSpec | None) -> Restriction:
+def with_restart(restriction: Restriction, spec: ClusterSpec | None) -> Restriction:
     """Complete the fix for forbidden namespaces to one command that isolates a cluster's pods."""
-    if found.cause not in LIFTABLE:
-        return found
-    steps = [restrictions.with_profile(found).fix.removesuffix(THEN_RESTART)]
-    ids = subordinate_id_restriction() if spec and spec.is_rootless_full else None
-    if ids and ids.fix.startswith("sudo "):  # the tracer let images switch users without them
-        steps.append(ids.fix)
-    return found._replace(fix=" && ".join([*steps, RESTART] if spec else steps))
+    if restriction.cause not in LIFTABLE:
+        return restriction
+    steps = [restrictions.with_profile(restriction).fix.removesuffix(THEN_RESTART)]
+    id_restriction = subordinate_id_restriction() if spec and spec.is_rootless_full else None
+    if id_restriction and id_restriction.fix.startswith(
+        "sudo "
+    ):  # the tracer let images switch users without them
+        steps.append(id_restriction.fix)
+    return restriction._replace(fix=" && ".join([*steps, RESTART] if spec else steps))
 
 
 def restart_restriction(spec: ClusterSpec) -> Restriction | None:
     """Return a restriction if a running cluster lacks the namespaces that it would get now."""
-    supervisor = apparmor.has_profile(os.getpid()) and run_dir.locked_by(spec.run)
+    supervisor = run_dir.locked_by(spec.run) if apparmor.has_profile(os.getpid()) else None
     lacks_profile = supervisor and not apparmor.has_profile(supervisor)
-    lacks_them = lacks_profile or failure(spec.run).startswith(LIFTABLE)
-    if lacks_them and not namespace_restriction():
+    lacks_namespaces = lacks_profile or failure(spec.run).startswith(LIFTABLE)
+    if lacks_namespaces and not namespace_restriction():
         return Restriction("this cluster started before namespaces were allowed", RESTART)
     return None
 
@@ -93,7 +100,7 @@ def subordinate_id_restriction() -> Restriction | None:
             "this user has no range in /etc/subuid and /etc/subgid, so images cannot switch users",
             f'sudo usermod --add-subuids {ids} --add-subgids {ids} "$(id -un)"',
         )
-    if not all(shutil.which(each) for each in ("newuidmap", "newgidmap")):
+    if not all(shutil.which(program) for program in ("newuidmap", "newgidmap")):
         is_debian = shutil.which("apt-get") is not None
         return Restriction(
             "newuidmap is not installed, so images cannot switch users",
@@ -118,14 +125,17 @@ def cgroup_restriction() -> Restriction | None:
 def linger_restriction() -> Restriction | None:
     """Return why a cluster that this user starts now would be stopped at logout."""
     login = _LOGIN.match(delegation.own_cgroup())
-    if login is None or (login[2] == "session-" and (login[1] == "0" or not _logout_kills())):
+    if login is None:
+        return None
+    is_in_session = login["unit"] == "session-"
+    if is_in_session and (login["uid"] == "0" or not _logout_kills()):
         return None
     cause = "systemd stops the cluster at logout"
     if os.geteuid() == 0:
         return Restriction(cause, "pybernetes up && pybernetes install")
     if not delegation.is_lingering():
         return Restriction(cause, 'sudo loginctl enable-linger "$USER"')
-    if login[2] == "session-" and delegation.scope_restriction():
+    if is_in_session and delegation.scope_restriction():
         return Restriction(cause, "pybernetes down && systemd-run --user --scope pybernetes up")
     return None
 

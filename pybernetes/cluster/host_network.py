@@ -23,7 +23,7 @@ def firewall_restrictions(spec: ClusterSpec) -> list[Restriction]:
         report = (spec.data_dir / "proxy" / FIREWALL_REPORT).read_text()
     except FileNotFoundError:
         return []
-    return [Restriction(*each) for each in json.loads(report or "[]")]
+    return [Restriction(*fields) for fields in json.loads(report or "[]")]
 
 
 def firewalls() -> list[str]:
@@ -33,9 +33,9 @@ def firewalls() -> list[str]:
     with suppress(OSError):  # only root may list rules
         return host_firewall.active()
     names = [
-        each
-        for each in ("firewalld", "nftables")
-        if (SYSTEMD_UNITS / f"invocation:{each}.service").is_symlink()
+        name
+        for name in ("firewalld", "nftables")
+        if (SYSTEMD_UNITS / f"invocation:{name}.service").is_symlink()
     ]
     with suppress(OSError):  # not installed
         if re.search(r"(?mi)^ENABLED=\W?yes", UFW_SETTINGS.read_text()):
@@ -60,7 +60,8 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
         if restrictions or bridge is None:
             return restrictions
         try:
-            link = kernel.link_to(IPv4Network(spec.node_cidr(1))[2])
+            pod_address = IPv4Network(spec.node_cidr(1))[2]
+            link = kernel.link_to(pod_address)
             outcome = f"go to interface {socket.if_indextoname(link)}" if link != bridge else ""
         except OSError as error:
             outcome = f"are refused ({error.strerror})"
@@ -73,8 +74,11 @@ def free_cidrs(*, privileged: bool) -> tuple[str, str]:
     """Return the pod and Service CIDRs that a new cluster would get. Raises ClusterError."""
     new = ClusterSpec(Path(), privileged=privileged)
     spec, reservations = networks.choose(
-        new, (), data_dirs.cidrs_taken(), data_dirs.networks_last_used()
+        new,
+        explicit_fields=(),
+        excluded=data_dirs.cidrs_taken(),
+        last_used=data_dirs.networks_last_used(),
     )
-    for each in reservations:
-        each.close()
+    for reservation in reservations:
+        reservation.close()
     return spec.pod_cidr, spec.service_cidr

@@ -90,55 +90,58 @@ async def running(
         try:
             for plan in plans:
                 services.start(plan, sockets[plan.name])
-            while waiting := [each for each in services if not each.ready.is_set()]:
+            while waiting := [service for service in services if not service.ready.is_set()]:
                 await waiting[0].ready.wait()
             yield spec
         except asyncio.CancelledError:
-            if not crashes.found:
+            if not crashes.errors:
                 raise
         finally:
             await crashes.run_uncancelled(services.stop())
             for service in services:
                 if service.plan.name.startswith("node-"):
                     await _remove_pods(service)
-        if crashes.found:
-            raise crashes.found[0]
+        if crashes.errors:
+            raise crashes.errors[0]
 
 
 class _Crashes:
     """Collects service crashes. The first one cancels the block that uses the cluster."""
 
     def __init__(self) -> None:
-        self.found: list[ClusterError] = []
-        self._block = asyncio.current_task()
-        self._is_over = False
+        self.errors: list[ClusterError] = []
+        self._block_task = asyncio.current_task()
+        self._has_block_ended = False
 
     def note(self, error: ClusterError) -> None:
-        self.found.append(error)
-        if self._block is not None and not self._is_over and len(self.found) == 1:
-            self._block.cancel()
+        self.errors.append(error)
+        if self._block_task is not None and not self._has_block_ended and len(self.errors) == 1:
+            self._block_task.cancel()
 
     async def run_uncancelled(self, shutdown: Coroutine[Any, Any, None]) -> None:
-        """Run `shutdown` to completion, absorbing a cancellation that came too late for the
-        block.
+        """Run `shutdown` to completion, even if this task is cancelled.
+
+        A crash's cancellation may arrive only after the block has ended.
         """
-        self._is_over = True
+        self._has_block_ended = True
         task = asyncio.get_running_loop().create_task(shutdown)
         while not task.done():
             with suppress(asyncio.CancelledError):
                 await asyncio.wait((task,))
-        if self._block is not None and self.found:
-            self._block.uncancel()
+        if self._block_task is not None and self.errors:
+            self._block_task.uncancel()
         task.result()
 
 
 def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterSpec:
     rootless = platforms.adapted(replace(template, privileged=False, apiserver_workers=1))
-    spec, reserved = networks.choose(rootless, (), (), data_dirs.networks_last_used())
+    spec, reserved = networks.choose(
+        rootless, explicit_fields=(), excluded=(), last_used=data_dirs.networks_last_used()
+    )
     spec = replace(spec, ports={}, api_port=ports.free_port(claims=reserved))
     spec = replace(spec, ports=ports.choose(spec, claims=reserved))
-    for each in reserved:
-        resources.enter_context(each)
+    for reservation in reserved:
+        resources.enter_context(reservation)
     return spec
 
 
@@ -146,9 +149,9 @@ def _install_certificates(spec: ClusterSpec, keys: Path) -> None:
     """Install certificates, reusing those of an earlier cluster with the same CIDRs."""
     shared = keys / f"{spec.pod_cidr}-{spec.service_cidr}".replace("/", "-")
     missing = [
-        each
-        for each in certificates(spec)
-        if not (shared / each.authority / f"{each.file_name}.crt").exists()
+        subject
+        for subject in certificates(spec)
+        if not (shared / subject.authority / f"{subject.file_name}.crt").exists()
     ]
     if missing:
         from .pki.issuer import issue, make_ca, make_signing_key  # slow to import
@@ -157,10 +160,17 @@ def _install_certificates(spec: ClusterSpec, keys: Path) -> None:
         for name in SHARED_KEYS:
             if (keys / name).exists():
                 shutil.copy(keys / name, shared)
-        for each in missing:
-            directory = shared / each.authority
-            ca = make_ca(directory, name=CA_NAMES[each.authority])
-            issue(ca, each.user, each.groups, each.hosts, directory, file_name=each.file_name)
+        for subject in missing:
+            directory = shared / subject.authority
+            ca = make_ca(directory, name=CA_NAMES[subject.authority])
+            issue(
+                ca,
+                subject.user,
+                subject.groups,
+                subject.hosts,
+                directory,
+                file_name=subject.file_name,
+            )
         make_signing_key(shared / SIGNING_KEY)
     spec.pki.symlink_to(shared)
     spec.kubeconfig.touch(mode=0o600)
@@ -180,6 +190,8 @@ def _listening(plans: list[Process]) -> Iterator[Mapping[str, dict[str, socket.s
 
 @dataclass(slots=True)
 class _Service:
+    """One service, which runs as a task with its own context variables."""
+
     plan: Process
     log: Path
     context: Context = field(default_factory=Context)
@@ -218,11 +230,12 @@ class _Service:
                 crashes.note(ClusterError(reason))
 
     def _drain_on_crash(self, start: Any) -> Any:
-        """Wrap `start` so that a crashed service is drained: no process exit closes its
-        resources.
+        """Wrap `start`, so that a crashed service is drained.
+
+        Here no process exit closes the service's resources.
         """
 
-        async def started(
+        async def start_with_cleanup(
             config: Any, tasks: asyncio.TaskGroup, resources: AsyncExitStack
         ) -> Service:
             service: Service = await start(config, tasks, resources)
@@ -236,7 +249,7 @@ class _Service:
             resources.push_async_callback(close)
             return service
 
-        return started
+        return start_with_cleanup
 
 
 class _Services:
@@ -248,10 +261,10 @@ class _Services:
         self._spec = spec
         self._node_flags = node_flags
         self._crashes = crashes
-        self._all: dict[str, _Service] = {}
+        self._by_name: dict[str, _Service] = {}
 
     def __iter__(self) -> Iterator[_Service]:
-        return iter(self._all.values())
+        return iter(self._by_name.values())
 
     def start(self, plan: Process, sockets: dict[str, socket.socket]) -> None:
         if plan.name.startswith("node-"):
@@ -268,7 +281,8 @@ class _Services:
             program = importlib.import_module(MODULES[plan.program])
             config = program.Config
             start = program.start
-        service = self._all[plan.name] = _Service(plan, self._spec.logs / f"{plan.name}.log")
+        service = _Service(plan, self._spec.logs / f"{plan.name}.log")
+        self._by_name[plan.name] = service
         service.context.run(service.prepare_context, sockets)
         service.context.run(use_cluster_clock, cluster_clock())  # inherited from the caller
         work = service.run(config, start, self._crashes)
@@ -277,18 +291,20 @@ class _Services:
     def reload(self) -> None:
         """Start the agents of the added nodes."""
         for number in marked_nodes(self._spec.added_nodes_dir):
-            if f"node-{number}" not in self._all:
+            if f"node-{number}" not in self._by_name:
                 self.start(node_process(self._spec, number), {})
 
     async def wait_stopped(self, names: Collection[str]) -> None:
         """Stop these services."""
-        await _stop([each for each in self if each.plan.name in names])
-        self._all = {name: each for name, each in self._all.items() if name not in names}
+        await _stop([service for service in self if service.plan.name in names])
+        self._by_name = {
+            name: service for name, service in self._by_name.items() if name not in names
+        }
 
     async def stop(self) -> None:
-        """Stop all services, dependencies last; first the one that starts others."""
+        """Stop all services, dependencies last. The autoscaler is first, as it starts others."""
         for prefixes in ((AUTOSCALER,), *STOP_ORDER):
-            await _stop([each for each in self if each.plan.name.startswith(prefixes)])
+            await _stop([service for service in self if service.plan.name.startswith(prefixes)])
 
 
 async def _stop(group: list[_Service]) -> None:

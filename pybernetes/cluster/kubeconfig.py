@@ -29,7 +29,9 @@ def render(spec: ClusterSpec) -> str:
 
 def admin_tree(spec: ClusterSpec) -> Json:
     """Return the administrator's kubeconfig as a JSON tree."""
-    return _tree(spec, spec.context, _certificate(spec.pki / "admin.crt", spec.pki / "admin.key"))
+    return _kubeconfig_tree(
+        spec, spec.context, _user_credentials(spec.pki / "admin.crt", spec.pki / "admin.key")
+    )
 
 
 def write(spec: ClusterSpec) -> None:
@@ -44,7 +46,7 @@ def renew(spec: ClusterSpec) -> None:
     cert, key = ((spec.pki / name).read_bytes() for name in ("admin.crt", "admin.key"))
     for user in (spec.context, ADMIN):
         with suppress(KubeconfigError):
-            return replace_certificate(spec.kubeconfig, user, cert, key, _trusted(spec))
+            return replace_certificate(spec.kubeconfig, user, cert, key, _trusted_cas(spec))
     return write(spec)  # deleted or damaged
 
 
@@ -56,7 +58,7 @@ def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
     """
     from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY
 
-    tree = _tree(spec, "tls-bootstrap-token-user", {"token": token})
+    tree = _kubeconfig_tree(spec, "tls-bootstrap-token-user", {"token": token})
     extension = {"name": NODE_SETTINGS, "extension": dict(settings)}
     tree["clusters"][0]["cluster"]["extensions"] = [extension]
     proxy = {"name": PROXY, "user": _proxy_certificate(spec, token.partition(".")[0])}
@@ -72,17 +74,17 @@ def _proxy_certificate(spec: ClusterSpec, token_id: str) -> dict[str, str]:
     with temporary_directory(prefix="pybernetes-token-") as directory:
         name = PROXY_USER + token_id
         files = issue(make_ca(spec.pki), name, (), PROXY_HOSTS, directory, lifetime=lifetime)
-        return _certificate(files.cert, files.key)
+        return _user_credentials(files.cert, files.key)
 
 
-def _certificate(cert: Path, key: Path) -> dict[str, str]:
+def _user_credentials(cert: Path, key: Path) -> dict[str, str]:
     return {"client-certificate-data": _base64(cert), "client-key-data": _base64(key)}
 
 
-def _tree(spec: ClusterSpec, name: str, user: Mapping[str, str]) -> Json:
+def _kubeconfig_tree(spec: ClusterSpec, name: str, user: Mapping[str, str]) -> Json:
     cluster = {
         "server": f"https://{spec.api_address}:{spec.api_port}",
-        "certificate-authority-data": base64.b64encode(_trusted(spec)).decode(),
+        "certificate-authority-data": base64.b64encode(_trusted_cas(spec)).decode(),
     }
     return {
         "apiVersion": "v1",
@@ -94,7 +96,7 @@ def _tree(spec: ClusterSpec, name: str, user: Mapping[str, str]) -> Json:
     }
 
 
-def _trusted(spec: ClusterSpec) -> bytes:
+def _trusted_cas(spec: ClusterSpec) -> bytes:
     """Return the CAs for a kubeconfig; a newly issued kubeconfig must not trust a replaced CA."""
     bundle = (spec.pki / "ca.crt").read_text()
     state = rotation_state.load(spec)

@@ -34,6 +34,7 @@ class Launch:
     """The result of `code_version.running`; empty for releases that kept no record."""
     settings: dict[str, str] = field(default_factory=dict)
     owner: int | None = None
+    """The pid of the process whose exit stops the cluster, if there is one."""
     owner_start_time: str | None = None
 
     @property
@@ -46,6 +47,13 @@ class Launch:
 def settings_of(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that configure services."""
     return {name: value for name, value in environ.items() if name.startswith(PREFIXES)}
+
+
+def environment_of(pid: int) -> dict[str, str]:
+    """Return the environment variables with which a process was started."""
+    variables = (read_proc_file(pid, "environ") or "").split("\0")
+    assignments = (variable.partition("=") for variable in variables)
+    return {name: value for name, _, value in assignments}
 
 
 def overridden(spec: ClusterSpec, environ: Mapping[str, str]) -> list[str]:
@@ -74,8 +82,7 @@ def hand_over(spec: ClusterSpec, supervisor: int) -> dict[str, str]:
     """
     launch = read(spec)
     if not exists(spec):
-        variables = (read_proc_file(supervisor, "environ") or "").split("\0")
-        launch = Launch(settings=settings_of(dict(x.partition("=")[::2] for x in variables)))
+        launch = Launch(settings=settings_of(environment_of(supervisor)))
     settings = {**launch.settings, **settings_of(os.environ)}
     _write(spec, replace(launch, settings=settings))
     return settings

@@ -12,9 +12,10 @@ BACKLOG = 1_024
 ON_BRIDGE = "--extra-listen"
 """This flag's address does not exist until the first node has started."""
 FLAGS: tuple[str, ...] = ("--listen=", f"{ON_BRIDGE}=", "--grpc-listen=")
-"""Excludes `--peer-listen`: new store members probe each other, and rely on connection refusals.
+"""The flags whose addresses are opened for a service in advance.
 
-A socket that listens but does not accept would delay them by seconds.
+`--peer-listen` is not among them: new store members probe each other, and rely on connection
+refusals. A socket that listens but does not accept would delay them by seconds.
 """
 
 
@@ -40,12 +41,12 @@ class Listeners:
 
     def close(self, name: str) -> None:
         """Close a service's sockets, so that connections are refused."""
-        for each in self._open.pop(name, {}).values():
-            each.close()
+        for listener in self._open.pop(name, {}).values():
+            listener.close()
 
     def close_others(self, name: str) -> None:
         """Close the sockets of all other services."""
-        for other in [each for each in self._open if each != name]:
+        for other in [service for service in self._open if service != name]:
             self.close(other)
 
 

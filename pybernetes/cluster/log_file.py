@@ -36,7 +36,7 @@ class LogFile(io.RawIOBase):
         """Append bytes; return their number, also if they were dropped."""
         written = 0
         try:
-            self._rotate()
+            self._open_or_rotate()
             if self._lost_bytes:
                 os.write(2, f"\n{self._lost_bytes} bytes of log lost: {self._cause}\n".encode())
                 self._lost_bytes = 0
@@ -47,7 +47,8 @@ class LogFile(io.RawIOBase):
             self._cause = error.strerror or ""
         return len(data)
 
-    def _rotate(self) -> None:
+    def _open_or_rotate(self) -> None:
+        """Open the log as descriptors 1 and 2 if it is not open, or replace it if it is full."""
         if self._is_open:
             current = os.fstat(2)
             if current.st_size < self._size_bytes_max:

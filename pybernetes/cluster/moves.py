@@ -17,9 +17,8 @@ class DisplacedError(ClusterError):
     """A data directory cannot be used in its new place."""
 
     def __init__(self, directory: Path, recorded: Path, cause: str) -> None:
-        self.is_duplicate = _have_one_ca(directory, recorded) and not run_dir.locked_by(
-            directory / "run"
-        )
+        has_original = _have_same_ca(directory, recorded)
+        self.is_duplicate = has_original and not run_dir.locked_by(directory / "run")
         new = shlex.quote(str(directory))
         old = shlex.quote(str(recorded))
         if self.is_duplicate:
@@ -36,10 +35,14 @@ class DisplacedError(ClusterError):
 
 
 def locate(directory: Path, recorded: Path) -> Path:
-    """Return the path by which a cluster knows its data directory. Raises DisplacedError."""
+    """Return the path by which a cluster knows its data directory. Raises DisplacedError.
+
+    `directory` is where the data is, and `recorded` is the path in its cluster.json. A cluster may
+    move freely if it has neither pid files nor containers in an engine.
+    """
     if any(directory.glob("run/*.pid")):
         cause = "before `pybernetes down` had stopped the cluster"
-    elif any(any(directory.glob(f"nodes/*/{each}/*")) for each in ("docker", "cri")):
+    elif any(any(directory.glob(f"nodes/*/{runtime}/*")) for runtime in ("docker", "cri")):
         cause = "while a container engine keeps the containers of its pods"
     else:
         return directory
@@ -53,13 +56,15 @@ def locate(directory: Path, recorded: Path) -> Path:
 
 def is_recorded(directory: Path) -> bool:
     """Return whether a cluster.json names the directory that it is in."""
-    return bool(
-        json.loads((directory / "cluster.json").read_text()).get("data_dir") == str(directory)
-    )
+    saved_spec = json.loads((directory / "cluster.json").read_text())
+    return bool(saved_spec.get("data_dir") == str(directory))
 
 
-def _have_one_ca(first: Path, second: Path) -> bool:
-    """Tell an original from a new cluster in the place of a moved one."""
+def _have_same_ca(first: Path, second: Path) -> bool:
+    """Return whether two data directories have the same CA.
+
+    That tells the original of a duplicate from a new cluster in the place of a moved one.
+    """
     with suppress(OSError):
-        return len({(each / "pki/ca.crt").read_bytes() for each in (first, second)}) == 1
+        return (first / "pki/ca.crt").read_bytes() == (second / "pki/ca.crt").read_bytes()
     return False

@@ -23,7 +23,8 @@ SPECIAL = ("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
 """Unspecified, link-local, multicast and reserved addresses."""
 
 PREFIX_BITS = 16
-PODS_FIRST, SERVICES_FIRST = 244, 96
+PODS_FIRST = 244
+SERVICES_FIRST = 96
 """The second bytes of Kubernetes' default CIDRs.
 
 Further clusters count down for pods and up for Services, until the two meet.
@@ -53,34 +54,42 @@ def choose(
     """
     reservations = reserve_all(spec, [name for name in FLAGS if name in explicit_fields])
     in_use, routed = _host_networks() if spec.privileged else ([], [])
-    in_use += map(
-        ipaddress.IPv4Network,
-        (*excluded, *(getattr(spec, field) for field in FLAGS if field in explicit_fields)),
-    )
-    used = last_used or {}
-    preferred = sorted(_candidates(spec), key=lambda each: used.get(f"{each[0]}.0.0/16", 0.0))
-    candidates = [
-        {
-            name: f"{field}.0.0/16"
-            for name, field in zip(FLAGS, each, strict=True)
-            if name not in explicit_fields
-        }
-        for each in (*preferred, *(SPARE if spec.privileged else ()))
-    ]
+    explicit_cidrs = [getattr(spec, name) for name in FLAGS if name in explicit_fields]
+    in_use += map(ipaddress.IPv4Network, (*excluded, *explicit_cidrs))
+    candidates = _candidate_cidrs(spec, explicit_fields, last_used or {})
     # As a last resort, a /16 is taken out of a broader route: the longer prefix wins.
-    for used_networks in (routed, [each for each in routed if each.prefixlen >= PREFIX_BITS]):
-        for candidate in candidates:
-            networks = map(ipaddress.IPv4Network, candidate.values())
-            if any(one.overlaps(other) for one in networks for other in (*in_use, *used_networks)):
+    narrow_routes = [network for network in routed if network.prefixlen >= PREFIX_BITS]
+    for avoided in (in_use + routed, in_use + narrow_routes):
+        for cidrs in candidates:
+            networks = map(ipaddress.IPv4Network, cidrs.values())
+            if any(network.overlaps(other) for network in networks for other in avoided):
                 continue
-            cidrs: dict[str, Any] = candidate
             with suppress(ClusterError):  # reserved by another cluster
                 chosen = replace(spec, **cidrs)
                 return chosen, reservations + reserve_all(chosen, cidrs)
     raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr and --service-cidr")
 
 
-def _candidates(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
+def _candidate_cidrs(
+    spec: ClusterSpec, explicit_fields: Collection[str], last_used: Mapping[str, float]
+) -> list[dict[str, Any]]:
+    """Return the possible values for those CIDR fields that no flag has set, the best first."""
+    prefixes = _candidate_prefixes(spec)
+    candidates = [_cidr_fields(pods, services) for pods, services in prefixes]
+    candidates.sort(key=lambda cidrs: last_used.get(cidrs["pod_cidr"], 0.0))
+    if spec.privileged:
+        candidates += [_cidr_fields(pods, services) for pods, services in SPARE]
+    return [
+        {name: cidr for name, cidr in cidrs.items() if name not in explicit_fields}
+        for cidrs in candidates
+    ]
+
+
+def _cidr_fields(pod_prefix: str, service_prefix: str) -> dict[str, str]:
+    return {"pod_cidr": f"{pod_prefix}.0.0/16", "service_cidr": f"{service_prefix}.0.0/16"}
+
+
+def _candidate_prefixes(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
     """Yield the first two bytes of pod and Service networks."""
     first = 10 if spec.privileged else 127
     for number in range((PODS_FIRST - SERVICES_FIRST) // 2):
@@ -96,10 +105,12 @@ def private_pod_cidr(spec: ClusterSpec) -> str:
     if spec.has_own_pod_cidr or not spec.pod_cidr.endswith(f"/{PREFIX_BITS}"):
         return spec.pod_cidr
     in_use, routed = _host_networks()
-    others = (pods for pods, _ in (*_candidates(replace(spec, privileged=True)), *SPARE))
-    starts = (f"10.{spec.pod_cidr.split('.')[1]}", *others)
-    candidates = [ipaddress.IPv4Network(f"{each}.0.0/{PREFIX_BITS}") for each in starts]
-    free = (x for x in candidates if not any(map(x.overlaps, (*in_use, *routed))))
+    second_byte = spec.pod_cidr.split(".")[1]
+    prefix_pairs = (*_candidate_prefixes(replace(spec, privileged=True)), *SPARE)
+    prefixes = [f"10.{second_byte}", *(pods for pods, _ in prefix_pairs)]
+    candidates = [ipaddress.IPv4Network(f"{prefix}.0.0/{PREFIX_BITS}") for prefix in prefixes]
+    avoided = in_use + routed
+    free = (network for network in candidates if not any(map(network.overlaps, avoided)))
     return str(next(free, candidates[0]))
 
 
@@ -111,7 +122,7 @@ def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Ne
             for network, owner in kernel.local_networks()
             if owner or network.num_addresses == 1
         ]
-        routed = [each.network for each in kernel.specific_routes()]
+        routed = [route.network for route in kernel.specific_routes()]
     for path in RESOLV_CONFS:
         with suppress(OSError):  # most hosts have only the first
             servers = re.findall(rb"(?m)^nameserver\s+([\d.]+)", path.read_bytes())
@@ -132,7 +143,7 @@ def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, s
         # Routes to other machines are skipped: if another cluster owns them, its bridge conflicts
         # too.
         routes = [route for route in kernel.specific_routes() if route.table == RT_TABLE_MAIN]
-        used_networks = [(each.link, each.network) for each in routes if not each.is_ours]
+        used_networks = [(route.link, route.network) for route in routes if not route.is_ours]
         used_networks += [
             (link, ipaddress.IPv4Network(address.ip))
             for link, address in kernel.all_addresses()
@@ -153,8 +164,8 @@ def reserve_all(spec: ClusterSpec, names: Collection[str] = FLAGS) -> list[socke
 def are_taken(spec: ClusterSpec) -> bool:
     """Return whether a running cluster, such as a copy of this one, has its Service network."""
     try:
-        for each in reserve_all(spec, ["service_cidr"]):
-            each.close()
+        for reservation in reserve_all(spec, ["service_cidr"]):
+            reservation.close()
     except ClusterError:
         return True
     return False
@@ -182,7 +193,7 @@ def load_balancer_problems(spec: ClusterSpec) -> list[str]:
         return []
     if not spec.privileged:
         return [f"without root, {pool} must be within the Service range {services}"]
-    used_networks = {ipaddress.IPv4Network(each): "special addresses" for each in SPECIAL}
+    used_networks = {ipaddress.IPv4Network(cidr): "special addresses" for cidr in SPECIAL}
     with Netlink() as routes:
         for network, owner in routes.local_networks():
             if owner != int(services.network_address):
@@ -190,12 +201,10 @@ def load_balancer_problems(spec: ClusterSpec) -> list[str]:
     for gateway, _ in _gateways():
         used_networks.setdefault(ipaddress.IPv4Network(gateway), "a gateway")
     used_networks |= {services: "Services", ipaddress.IPv4Network(spec.pod_cidr): "pods"}
-    overlaps = [
-        f"{pool} overlaps {each} ({used_networks[each]})"
-        for each in used_networks
-        if pool.overlaps(each)
-    ]
-    return overlaps[:1]
+    for network, used_by in used_networks.items():
+        if pool.overlaps(network):
+            return [f"{pool} overlaps {network} ({used_by})"]
+    return []
 
 
 def address_towards(host: str) -> str:
@@ -217,4 +226,6 @@ def _gateways() -> Iterator[tuple[ipaddress.IPv4Address, bool]]:
     """Yield each route's gateway (0.0.0.0 if it has none), and whether it is a default route."""
     for line in Path("/proc/thread-self/net/route").read_text().splitlines()[1:]:
         _, destination, gateway, *_ = line.split()
-        yield ipaddress.IPv4Address(bytes.fromhex(gateway)[::-1]), int(destination, 16) == 0
+        address = ipaddress.IPv4Address(bytes.fromhex(gateway)[::-1])  # little-endian hex
+        is_default = int(destination, 16) == 0
+        yield address, is_default

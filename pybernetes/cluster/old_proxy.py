@@ -1,7 +1,8 @@
-"""The proxy that outlived its supervisor, as in an upgrade.
+"""Replaces a Service proxy that has outlived its supervisor, as in an upgrade.
 
-It keeps serving until its successor has its listening sockets (`services/proxy/relay/handover.py`).
-One that cannot pass them on, because it is hung or of an earlier release, is killed.
+The old proxy keeps serving until it has handed its listening sockets over to the new one
+(`services/proxy/relay/handover.py`). It is killed if it cannot do that, because it is hung or of an
+earlier release.
 """
 
 import select
@@ -25,35 +26,37 @@ CONNECT_TIMEOUT_S: Final = 5.0
 BUSY_CHECKS: Final = 45
 """How long to wait for a proxy that uses the CPU or waits for it. The supervisor is blocked."""
 UCRED: Final = struct.Struct("=3i")
+"""The result of SO_PEERCRED: pid, uid and gid."""
 
 
 def begin_handover(spec: ClusterSpec) -> socket.socket | None:
     """Prepare for a new proxy; return its connection to the serving proxy, if any. Blocks."""
-    if living := _living(spec):
+    if proxy_pids := _running_proxies(spec):
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         try:
-            _request_handover(spec, connection, living)
+            _request_handover(spec, connection, proxy_pids)
         except OSError as error:
             connection.close()
             print(f"{PROXY}: no handover ({error}); open connections break", flush=True)
         else:
             return connection
-    run_dir.end(living, 0)
+    run_dir.end(proxy_pids, grace_s=0)
     return None
 
 
-def _living(spec: ClusterSpec) -> set[int]:
+def _running_proxies(spec: ClusterSpec) -> set[int]:
     return {pid for name in NAMES if (pid := run_dir.pid_of(spec.run, name))}
 
 
-def _request_handover(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None:
+def _request_handover(spec: ClusterSpec, connection: socket.socket, proxy_pids: set[int]) -> None:
     """Return once the serving proxy has closed its status port. Raises OSError."""
     connection.settimeout(CONNECT_TIMEOUT_S)
     with socket_address(spec.run / HANDOVER_SOCKET) as address:
         connection.connect(address)
     peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
     pid, _, _ = UCRED.unpack(peer)
-    run_dir.end(living - {pid}, 0)  # the other proxy has not taken over yet, or is draining
+    # Any other proxy has not taken over yet, or is draining.
+    run_dir.end(proxy_pids - {pid}, grace_s=0)
     run_dir.write_pid(spec.run, OLD_PROXY, pid)
     _wait_for_response(connection, pid)
     if not connection.recv(1, socket.MSG_PEEK):
@@ -61,14 +64,15 @@ def _request_handover(spec: ClusterSpec, connection: socket.socket, living: set[
 
 
 def _wait_for_response(connection: socket.socket, pid: int) -> None:
-    """Raise TimeoutError if the proxy is hung."""
+    """Wait until the connection is readable. Raises TimeoutError if the proxy is hung."""
     poll = select.poll()
     idle_checks = 0
     poll.register(connection, select.POLLIN)
     for _ in range(BUSY_CHECKS):
         if poll.poll(CHECK_INTERVAL_S * 1000):
             return
-        idle_checks = 0 if thread_states(pid) & {"R", "D"} else idle_checks + 1
+        is_busy = thread_states(pid) & {"R", "D"}  # runnable, or waiting for the disk
+        idle_checks = 0 if is_busy else idle_checks + 1
         if idle_checks >= HUNG_IDLE_CHECKS:
             break
     raise TimeoutError("it is hung")
@@ -76,5 +80,5 @@ def _wait_for_response(connection: socket.socket, pid: int) -> None:
 
 def kill(spec: ClusterSpec) -> None:
     """Kill all remaining proxies, including a draining one."""
-    run_dir.end(_living(spec), 0)
+    run_dir.end(_running_proxies(spec), grace_s=0)
     run_dir.forget(spec.run, OLD_PROXY)

@@ -20,7 +20,7 @@ def default_transport(spec: ClusterSpec) -> str:
 
 
 def require_linux(what: str, alternative: str = "") -> None:
-    """Raise ClusterError on any other system."""
+    """Raise ClusterError, saying that `what` needs Linux, unless this system is Linux."""
     if not IS_LINUX:
         raise ClusterError(
             f"{what} needs Linux, and this is {sys.platform}; {alternative}run a cluster in Docker"
@@ -34,14 +34,15 @@ def adapted(spec: ClusterSpec) -> ClusterSpec:
         return spec
     if spec.runtime != "fake":
         require_linux("running real pods", "use `--runtime fake` for pods that run nothing, or ")
-    for flag, is_set in {
+    linux_only_flags = {
         "--rootless-network isolated": spec.rootless_network != HOST,
         "--ingress": spec.ingress not in ("auto", "off"),
         "--no-masquerade": spec.no_masquerade,
         "--apiserver-workers": spec.apiserver_workers > 1,
         "--transport grpcio": spec.transport == "grpcio",
         "--backup-to": spec.backup_to,
-    }.items():
+    }
+    for flag, is_set in linux_only_flags.items():
         if is_set:
             require_linux(flag)
     return replace(spec, is_loopback_only=True)

@@ -52,10 +52,14 @@ def choose(
                 continue
             port = 0 if port == KUBELET_PORT else port
         is_fixed = name.startswith(("store-", MACHINE)) and not name.endswith(METRICS_SUFFIX)
-        if not (port and (name in listening or take(port, claims) or is_fixed)):
+        # `take` comes before `is_fixed`, so that a fixed port is reserved too.
+        keeps_port = port and (name in listening or take(port, claims) or is_fixed)
+        if not keeps_port:
             well_known = WELL_KNOWN.get(name, 0) if spec.machine else 0
-            is_usual = well_known and is_free(well_known, spec.api_address)
-            port = well_known if is_usual else free_port(assigned, claims)
+            if well_known and is_free(well_known, spec.api_address):
+                port = well_known
+            else:
+                port = free_port(assigned, claims)
         new_ports[name] = port
     return {**spec.ports, **new_ports}
 
@@ -140,7 +144,8 @@ def _candidate_ports() -> Iterator[int]:
     # If nearly all ports are ephemeral, any port is as good as another.
     usable = range(PORT_RANGE.start, min(PORT_RANGE.stop, ephemeral_start)) or PORT_RANGE
     rng = random.SystemRandom()
-    step = next(
-        stride for stride in count(rng.randrange(len(usable))) if math.gcd(stride, len(usable)) == 1
-    )
-    return (usable[index % len(usable)] for index in count(rng.randrange(len(usable)), step))
+    step = rng.randrange(len(usable))
+    while math.gcd(step, len(usable)) != 1:  # only a coprime step visits every port
+        step += 1
+    start = rng.randrange(len(usable))
+    return (usable[index % len(usable)] for index in count(start, step))

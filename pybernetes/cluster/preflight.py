@@ -18,6 +18,7 @@ from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems
 from .plan import host_of
+from .settings import DEFAULTS, flag_of
 from .spec import SCALE_DOWN, ClusterError, ClusterSpec
 
 SIOCGIFFLAGS = 0x8913
@@ -32,28 +33,30 @@ def is_privileged() -> bool:
 def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
     """Raise ClusterError with every problem found. The ports of `listening` are not checked."""
     problems = [
-        *_programs(),
-        *_directory(spec),
-        *_image_store(),
-        *_loopback(),
-        *_ports(spec, listening),
-        *_networks(spec),
-        *(f"--load-balancer-cidr: {each}" for each in load_balancer_problems(spec)),
-        *_simulated(spec),
+        *_installation_problems(),
+        *_data_dir_problems(spec),
+        *_image_store_problems(),
+        *_loopback_problems(),
+        *_port_problems(spec, listening),
+        *_network_problems(spec),
+        *(f"--load-balancer-cidr: {problem}" for problem in load_balancer_problems(spec)),
+        *_simulated_config_problems(spec),
     ]
     if problems:
         raise ClusterError("\n".join(problems))
 
 
 def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
-    """Raise ClusterError for an unknown controller or an unusable file or engine, before saving."""
+    """Raise ClusterError for an unknown controller, or an unusable file or container runtime.
+
+    This runs before the spec is saved, and checks only `explicit_fields`, the settings on the
+    command line.
+    """
     for name in SCALE_DOWN:
-        is_set = name in explicit_fields and getattr(spec, name) != getattr(
-            ClusterSpec(Path()), name
-        )
+        is_set = name in explicit_fields and getattr(spec, name) != getattr(DEFAULTS, name)
         if is_set and not with_node_groups(spec).has_autoscaler:
-            flag = name.replace("_", "-")
-            raise ClusterError(f"--{flag} needs --max-nodes, or a simulated group with `max`")
+            flag = flag_of(name)
+            raise ClusterError(f"{flag} needs --max-nodes, or a simulated group with `max`")
     if "controllers" in explicit_fields:
         from pybernetes.services.controller.config import Config
 
@@ -80,7 +83,8 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
 
         from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
-        if (detection := asyncio.run(detect_runtime())).runtime != "docker":
+        detection = asyncio.run(detect_runtime())
+        if detection.runtime != "docker":
             raise ClusterError(f"--runtime docker: {Restriction(detection.reason, detection.fix)}")
     if spec.runtime == "cri" and ("runtime" in explicit_fields or "cri_socket" in explicit_fields):
         path = Path(spec.cri_socket.removeprefix("unix:"))
@@ -98,24 +102,26 @@ def check_address(spec: ClusterSpec, flag: str) -> None:
             raise ClusterError(text) from error
 
 
-def _loopback() -> list[str]:
+def _loopback_problems() -> list[str]:
     if sys.platform != "linux":
         return []
     with socket.socket() as probe:
-        request = fcntl.ioctl(probe, SIOCGIFFLAGS, struct.pack("40s", b"lo"))
-    if struct.unpack_from("16xH", request)[0] & IFF_UP:
+        # A `struct ifreq` has 40 bytes: 16 for the interface's name, and then its flags.
+        ifreq = fcntl.ioctl(probe, SIOCGIFFLAGS, struct.pack("40s", b"lo"))
+    (flags,) = struct.unpack_from("16xH", ifreq)
+    if flags & IFF_UP:
         return []
     return ["the loopback interface is down; run `ip link set lo up`"]
 
 
-def _programs() -> list[str]:
+def _installation_problems() -> list[str]:
     program = Path(sys.executable).with_name("pybernetes-store")
     if not program.exists() and not shutil.which("pybernetes-store"):
         return [f"{program} is missing: install pybernetes into this environment (make setup)"]
     return []
 
 
-def _directory(spec: ClusterSpec) -> list[str]:
+def _data_dir_problems(spec: ClusterSpec) -> list[str]:
     try:
         spec.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
         probe = spec.data_dir / "writable.partial"
@@ -129,7 +135,7 @@ def _directory(spec: ClusterSpec) -> list[str]:
     return []
 
 
-def _image_store() -> list[str]:
+def _image_store_problems() -> list[str]:
     if not os.environ.get("PYBERNETES_IMAGE_STORE"):
         return []  # the default is not used if it is unsuitable
     from pybernetes.engine.images import location
@@ -142,7 +148,7 @@ def _image_store() -> list[str]:
     return []
 
 
-def _ports(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
+def _port_problems(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
     problems = []
     required_ports = {"--api-port": 0 if spec.worker else spec.api_port, **spec.ports}
     for name, port in required_ports.items():
@@ -163,7 +169,7 @@ def _ports(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
     return problems
 
 
-def _networks(spec: ClusterSpec) -> list[str]:
+def _network_problems(spec: ClusterSpec) -> list[str]:
     """Return the problems of the pod and Service CIDRs, such as conflicting routes."""
     if spec.has_rootless_network:
         return [
@@ -194,7 +200,7 @@ def with_node_groups(spec: ClusterSpec) -> ClusterSpec:
     return replace(spec, scales_simulated=settings.is_autoscaled)
 
 
-def _simulated(spec: ClusterSpec) -> list[str]:
+def _simulated_config_problems(spec: ClusterSpec) -> list[str]:
     if not spec.simulated_config:
         return []
     from pybernetes.services.nodeagent.simulated.settings import read

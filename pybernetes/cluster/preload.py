@@ -41,7 +41,10 @@ def load(names: Iterable[str]) -> None:
 
 
 def _load_grpcio_modules() -> None:
-    """Importing is safe before a fork: grpcio starts threads with its first channel or server."""
+    """Import the modules of the grpcio transport.
+
+    That is safe before a fork: grpcio starts threads only with its first channel or server.
+    """
     for module in pkgutil.iter_modules(rpc.__path__):
         if module.name.startswith("grpcio_"):
             importlib.import_module(f"{rpc.__name__}.{module.name}")

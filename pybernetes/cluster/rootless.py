@@ -1,4 +1,4 @@
-"""Starts and stops the process that holds a rootless cluster's pod network.
+"""Starts and stops the holder: the process that keeps a rootless pod network's namespaces alive.
 
 Like a pod, and unlike a service, it keeps running when the supervisor is replaced.
 """
@@ -37,7 +37,7 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     with open(read_end, "rb") as pipe:
         try:
             gc.freeze()
-            pid = forks.fork(lambda: _hold(spec, close_inherited, write_end))
+            pid = forks.fork(lambda: _run_holder(spec, close_inherited, write_end))
         finally:
             os.close(write_end)
         response = pipe.read()
@@ -55,7 +55,8 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     return None
 
 
-def _hold(spec: ClusterSpec, close_inherited: Callable[[], None], supervisor: int) -> int:
+def _run_holder(spec: ClusterSpec, close_inherited: Callable[[], None], reply_pipe: int) -> int:
+    """In a new fork, create the network and serve it. Write READY or an error to `reply_pipe`."""
     from pybernetes.services.nodeagent.runtime.process import network_holder
 
     run_dir.write_pid(spec.run, NETWORK, os.getpid())
@@ -66,10 +67,10 @@ def _hold(spec: ClusterSpec, close_inherited: Callable[[], None], supervisor: in
     try:
         listener = network_holder.create(spec.run, spec.bridge, node, spec.service_cidr)
     except network_holder.Forbidden as error:
-        os.write(supervisor, str(error).encode())
+        os.write(reply_pipe, str(error).encode())
         return 1
-    os.write(supervisor, READY)
-    os.close(supervisor)
+    os.write(reply_pipe, READY)
+    os.close(reply_pipe)
     network_holder.serve(listener, spec.bridge)
 
 
@@ -83,18 +84,27 @@ def running(spec: ClusterSpec) -> tuple[int, RootlessNetwork] | None:
 
 def pod_cidr(spec: ClusterSpec) -> str:
     """Return the range in which a cluster's pods have their addresses now."""
-    return str(holder[1].pods) if (holder := running(spec)) else spec.pod_cidr
+    holder = running(spec)
+    if holder is None:
+        return spec.pod_cidr
+    _, network = holder
+    return str(network.pods)
 
 
 def enter(spec: ClusterSpec, process: Process) -> None:
     """In the fork of a node agent, join the holder's namespaces if its agents run there."""
-    holder = running(spec) if process.name.startswith("node-") and os.geteuid() != 0 else None
-    if holder and holder[1].has_agents:
+    if not process.name.startswith("node-") or os.geteuid() == 0:
+        return
+    holder = running(spec)
+    if holder is None:
+        return
+    holder_pid, network = holder
+    if network.has_agents:
         from pybernetes.engine.host import user_namespace
 
         # If the holder has just died, the supervisor replaces this process too.
         with suppress(FileNotFoundError, ProcessLookupError):
-            user_namespace.join(holder[0])
+            user_namespace.join(holder_pid)
 
 
 def reap(pid: int) -> None:
@@ -106,7 +116,7 @@ def reap(pid: int) -> None:
 def stop(spec: ClusterSpec) -> None:
     """Kill the holder, which destroys the pod network."""
     if pid := run_dir.pid_of(spec.run, NETWORK):
-        run_dir.end([pid], 0)
+        run_dir.end([pid], grace_s=0)
         reap(pid)
     for name in (SOCKET, SETTINGS):
         run_dir.remove_marker(spec.run / name)

@@ -121,12 +121,13 @@ def end(pids: Iterable[int], grace_s: float) -> bool:
 
     Return whether SIGKILL was needed.
     """
-    left = _signal(set(pids), (signal.SIGTERM, signal.SIGCONT) if grace_s else (), grace_s)
-    _signal(left, (signal.SIGKILL,), KILL_TIMEOUT_S)
-    return bool(left)
+    graceful_signals = (signal.SIGTERM, signal.SIGCONT) if grace_s else ()
+    survivors = _signal_and_wait(set(pids), graceful_signals, grace_s)
+    _signal_and_wait(survivors, (signal.SIGKILL,), KILL_TIMEOUT_S)
+    return bool(survivors)
 
 
-def _signal(pids: set[int], numbers: Iterable[int], wait_s: float) -> set[int]:
+def _signal_and_wait(pids: set[int], numbers: Iterable[int], wait_s: float) -> set[int]:
     """Send signals; return the processes that have not exited after `wait_s`."""
     for pid, number in product(pids, numbers):
         with suppress(ProcessLookupError):
@@ -137,7 +138,10 @@ def _signal(pids: set[int], numbers: Iterable[int], wait_s: float) -> set[int]:
 
 def end_supervisor(run: Path, supervisor: int | None, grace_s: float) -> bool:
     """Stop the supervisor; return whether it has stopped its services and cleaned up."""
-    return bool(supervisor and not end([supervisor], grace_s)) and not any(run.glob("*.pid"))
+    if not supervisor:
+        return False
+    was_killed = end([supervisor], grace_s)
+    return not was_killed and not any(run.glob("*.pid"))
 
 
 def terminate_all(run: Path, grace_s: float) -> None:

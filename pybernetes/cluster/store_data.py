@@ -27,7 +27,7 @@ def note_ready(spec: ClusterSpec, name: str) -> None:
 
 
 def flags(spec: ClusterSpec, process: Process) -> tuple[str, ...]:
-    """Return the flags to start a process with."""
+    """Return a process's flags. A store member that has lost its data is told to rejoin."""
     if process.name in lost(spec):
         return (*process.flags, "--initial-cluster-state=existing")
     return process.flags

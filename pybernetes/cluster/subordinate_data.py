@@ -1,6 +1,8 @@
 """Finds out whether a rootless cluster has lost access to the files of its subordinate IDs.
 
-No capability applies to the files of IDs that a namespace does not map (user_namespaces(7)).
+Subordinate IDs are the extra user IDs that /etc/subuid grants to a user. Files in images and PVs
+can belong to them. If the grant changes, those files are out of reach: no capability applies to the
+files of IDs that a namespace does not map (user_namespaces(7)).
 """
 
 import os
@@ -14,7 +16,7 @@ SAME_RANGE = "restore this user's former lines in /etc/subuid and /etc/subgid"
 
 
 def restriction(spec: ClusterSpec) -> Restriction | None:
-    """Return why the images and PVs that were stored with their owners cannot be used."""
+    """Return why the images and PVs with files of subordinate IDs are unusable, or None."""
     volumes = [*spec.data_dir.glob("nodes/*/local-volumes/*")]
     records = [*spec.image_store.glob("images/*.json")]
     if os.geteuid() == 0 or not (volumes or records):
@@ -25,12 +27,13 @@ def restriction(spec: ClusterSpec) -> Restriction | None:
     owners: set[int] = set()
     has_files = False
     with suppress(FileNotFoundError):  # the node has just removed one
-        has_files = any(b'-owners"' in each.read_bytes() for each in records)
-        for volume in filter(has_real_ids, volumes) if spec.runtime != "fake" else ():
+        has_files = any(b'-owners"' in record.read_bytes() for record in records)
+        real_volumes = [] if spec.runtime == "fake" else volumes
+        for volume in filter(has_real_ids, real_volumes):
             has_files = True
             with suppress(PermissionError):
                 owners.add(volume.stat().st_uid)
-                owners.update(each.lstat().st_uid for each in volume.iterdir())
+                owners.update(file.lstat().st_uid for file in volume.iterdir())
     if not has_files:
         return None
     from pybernetes.engine.host import restrictions
@@ -38,12 +41,15 @@ def restriction(spec: ClusterSpec) -> Restriction | None:
     from .host_isolation import subordinate_id_restriction
 
     first, count = map(int, subordinate_ids("/etc/subuid", os.geteuid()) or (0, 0))
-    if not count or not all(first <= each < first + count for each in owners - {os.geteuid()}):
-        found: Restriction | None = Restriction("their range is gone or has changed", SAME_RANGE)
+    is_in_range = all(first <= uid < first + count for uid in owners - {os.geteuid()})
+    if count and is_in_range:
+        obstacle = restrictions.restriction(network=False) or subordinate_id_restriction()
     else:
-        found = restrictions.restriction(network=False) or subordinate_id_restriction()
-    return found and Restriction(
+        obstacle = Restriction("their range is gone or has changed", SAME_RANGE)
+    if obstacle is None:
+        return None
+    return Restriction(
         "this cluster's images or PVs have files of subordinate IDs, which cannot be used or"
-        f" deleted: {found.cause}",
-        found.fix,
+        f" deleted: {obstacle.cause}",
+        obstacle.fix,
     )

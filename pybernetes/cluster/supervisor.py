@@ -1,5 +1,12 @@
 """The supervisor: preloads a cluster's programs, forks them and keeps them running.
 
+`Supervisor.run` has three phases:
+
+1. Start: take the cluster's lock, import the programs, and fork a child for each planned process.
+2. Supervise, until SIGTERM: read the children's reports, and restart those that exit, with a
+   back-off. `children.py` has their states. Certificate renewal and backups are polled here too.
+3. Stop: end the children and the pods, dependencies last, and undo their changes to the host.
+
 Modules are imported once per cluster, so a restart is fast. The supervisor is a plain `poll` loop
 with no event loop, threads or TLS, which would interfere with forking. It creates the services'
 listening sockets and keeps them open, so connections are not refused during a restart. Services
@@ -69,11 +76,9 @@ class Supervisor:
         sockets: Sequence[socket.socket],
         load_backups: Callable[[], Backups],
     ) -> None:
-        """The `sockets` stay open while the cluster is up; the first is the control
-        socket.
-        """
+        """The `sockets` stay open while the cluster is up. The first is the control socket."""
         self._spec = spec
-        self._held = sockets
+        self._held_sockets = sockets
         self._control = sockets[0]
         self._processes = Processes.of(processes(spec))
         self._listeners = Listeners()
@@ -82,10 +87,12 @@ class Supervisor:
         self._backups: Backups | None = None
         self._selector = selectors.PollSelector()  # an epoll would be shared with forks
         self._pipes: dict[str, int] = {}
+        """The read end of each child's pipe, by name."""
         self._watchers: list[socket.socket] = []
-        self._published = b""
+        """The clients of the control socket."""
+        self._last_status = b""
         self._must_stop = False
-        self._must_resize = False
+        self._must_reload = False
         self._check_due_s = 0.0
         self._has_network = False
         """Whether a rootless cluster's network is watched, or known to be forbidden."""
@@ -105,40 +112,44 @@ class Supervisor:
             self._watch_owner(owner)
         self._control.setblocking(False)
         self._selector.register(self._control, selectors.EVENT_READ, self._accept)
+        self._start_all(issuing)
+        gc.freeze()
+        gc.enable()
+        unused_memory.release()
+        while not self._must_stop:
+            if self._must_reload:
+                self._must_reload = False
+                self._reload()
+            else:
+                self._poll_once(CHECK_INTERVAL_S)
+                self._renewal.poll(self._spec, self._close_inherited)
+                self._poll_backups()
+        self._renewal.stop()
+        if self._backups is not None:
+            self._backups.stop()
+        self._stop_all()
+
+    def _start_all(self, issuing: Issuing) -> None:
+        """Fork all processes, as soon as their programs and certificates are there."""
         *others, last = self._processes.to_start()
         # The slowest step runs while the other programs load: the stores' election, or with a
         # single store the API server's bootstrap.
-        count = max(self._spec.stores, 2)
-        early = others[:count]
-        rest = others[count:]
-        for group, loaded in ((early, early), (rest, self._processes.children.values())):
-            preload.load(child.plan.program for child in loaded)
+        early_count = max(self._spec.stores, 2)
+        early = others[:early_count]
+        rest = others[early_count:]
+        for to_fork, to_preload in ((early, early), (rest, self._processes.children.values())):
+            preload.load(child.plan.program for child in to_preload)
             issuing.wait_for_services()
             preload.prepare_fork(self._spec.pki / "ca.crt")
-            for child in group:
+            for child in to_fork:
                 self._start(child)
-                self._poll_once(0)
+                self._poll_once(wait_s=0)
         try:
             issuing.wait()  # before the last one, so that a ready cluster has its kubeconfig
         except ClusterError:
             self._stop_all()
             raise
         self._start(last)
-        gc.freeze()
-        gc.enable()
-        unused_memory.release()
-        while not self._must_stop:
-            if self._must_resize:
-                self._must_resize = False
-                self._resize()
-            else:
-                self._poll_once(CHECK_INTERVAL_S)
-                self._renewal.poll(self._spec, lambda: self._close_inherited(""))
-                self._poll_backups()
-        self._renewal.stop()
-        if self._backups is not None:
-            self._backups.stop()
-        self._stop_all()
 
     # --- the loop ---
 
@@ -148,7 +159,8 @@ class Supervisor:
         wait_s = min(wait_s, max(0.0, due_s - time.monotonic()))
         for key, _ in self._selector.select(wait_s):
             if self._selector.get_map().get(key.fd) is key:  # not closed in this iteration
-                key.data(key.fileobj)
+                handler = key.data
+                handler(key.fileobj)
         for child in self._processes.due(time.monotonic()):
             self._start(child)
         if time.monotonic() >= self._check_due_s:
@@ -163,14 +175,16 @@ class Supervisor:
         if self._backups is not None:
             apiserver = self._processes.children.get("apiserver")
             is_ready = apiserver is not None and apiserver.state == "ready"
-            self._backups.poll(self._spec, lambda: self._close_inherited(""), is_ready=is_ready)
+            self._backups.poll(self._spec, self._close_inherited, is_ready=is_ready)
 
     def _check_liveness(self) -> None:
+        """Kill the children that hang, but not those that were paused on purpose."""
         for name, child in self._processes.children.items():
             if not child.pid or child.is_leaving:
                 continue
             states = thread_states(child.pid) if child.silent_checks or child.is_paused else set()
-            is_held = "T" in states and run_dir.pause_marker(self._spec.run, name).exists()
+            is_frozen = "T" in states  # stopped by a signal
+            is_held = is_frozen and run_dir.pause_marker(self._spec.run, name).exists()
             child.check(states, is_held=is_held)
             if child.is_hung:
                 os.kill(child.pid, signal.SIGKILL)
@@ -187,9 +201,10 @@ class Supervisor:
         self._must_stop = True
 
     def _request_reload(self, _number: int, _frame: object) -> None:
-        self._must_resize = True
+        self._must_reload = True
 
     def _watch_owner(self, owner: int) -> None:
+        """Arrange for the cluster to stop when the process `owner` exits."""
         try:
             exit_fd = exit_descriptor(owner)
         except OSError as error:  # EINVAL means an impossible pid
@@ -207,12 +222,12 @@ class Supervisor:
     # --- processes ---
 
     def _start(self, child: Child) -> None:
+        """Start a child, in place of any process that an earlier supervisor has left behind."""
         if not self._has_network and uses_network(child.plan):
             try:  # before the handover, which must not pass on the sockets of a dead network
                 self._start_network()
             except ClusterError as error:
-                child.start(0, time.monotonic())
-                self._schedule_restart(child, str(error))
+                self._fail_start(child, str(error))
                 return
         is_proxy = child.plan.name == old_proxy.PROXY
         if is_proxy and (predecessor := old_proxy.begin_handover(self._spec)):
@@ -220,7 +235,7 @@ class Supervisor:
                 self._fork(child, {activation.PREDECESSOR: predecessor})
             return
         if previous := run_dir.pid_of(self._spec.run, child.plan.name):
-            run_dir.end([previous], 0)
+            run_dir.end([previous], grace_s=0)
         self._fork(child, {})
 
     def _fork(self, child: Child, connections: dict[str, socket.socket]) -> None:
@@ -229,8 +244,7 @@ class Supervisor:
         try:
             sockets = self._listeners.of(plan)
         except ClusterError as error:  # another program took a port while it was closed
-            child.start(0, time.monotonic())
-            self._schedule_restart(child, str(error))
+            self._fail_start(child, str(error))
             return
         read_end, write_end = nonblocking_pipe()
         gc.freeze()  # pages stay shared if the GC does not visit them,
@@ -244,8 +258,7 @@ class Supervisor:
             pid = forks.fork(lambda: self._run_child(child, handoff))
         except OSError as error:  # out of memory or processes
             os.close(read_end)
-            child.start(0, time.monotonic())
-            self._schedule_restart(child, f"cannot fork: {error.strerror}")
+            self._fail_start(child, f"cannot fork: {error.strerror}")
             return
         finally:
             os.close(write_end)
@@ -255,12 +268,17 @@ class Supervisor:
         self._selector.register(exit_fd, selectors.EVENT_READ, lambda _: self._reap(child, exit_fd))
         child.start(pid, time.monotonic())
 
+    def _fail_start(self, child: Child, reason: str) -> None:
+        """Treat a child that could not be forked as one that has exited at once."""
+        child.start(0, time.monotonic())
+        self._schedule_restart(child, reason)
+
     def _start_network(self) -> None:
         """Start or adopt the holder of a rootless cluster's namespaces. Raises ClusterError."""
         if not run_dir.pid_of(self._spec.run, NETWORK):
             old_proxy.kill(self._spec)  # its sockets are in the old network namespace
         try:
-            pid = rootless.start(self._spec, lambda: self._close_inherited(""))
+            pid = rootless.start(self._spec, self._close_inherited)
             if pid is not None:
                 exit_fd = exit_descriptor(pid)
                 self._selector.register(
@@ -284,6 +302,7 @@ class Supervisor:
                 os.kill(child.pid, signal.SIGKILL)
 
     def _run_child(self, child: Child, handoff: Activation) -> int:
+        """In a new fork, run the child's program, and return its exit code."""
         spec = self._spec
         plan = child.plan
         try:  # while this fork still shares the lock, so the next supervisor finds every process
@@ -297,14 +316,14 @@ class Supervisor:
         activate = partial(activation.activate, handoff)
         return programs.run(plan.name, plan.program, flags, spec.data_dir, log, activate)
 
-    def _close_inherited(self, name: str) -> None:
-        """In a fork, close the descriptors of the supervisor and of the other services."""
+    def _close_inherited(self, name: str = "") -> None:
+        """In a fork, close the supervisor's descriptors, except the listeners of child `name`."""
         signal.set_wakeup_fd(-1)
         for key in list(self._selector.get_map().values()):
             if isinstance(key.fileobj, int):
                 os.close(key.fileobj)
-        for each in (*self._held, *self._watchers):
-            each.close()
+        for inherited_socket in (*self._held_sockets, *self._watchers):
+            inherited_socket.close()
         self._listeners.close_others(name)
         run_dir.close_inherited_lock()
 
@@ -356,7 +375,7 @@ class Supervisor:
         self._selector.unregister(descriptor)
         os.close(descriptor)
 
-    def _resize(self) -> None:
+    def _reload(self) -> None:
         """Reload cluster.json, and make the processes match it."""
         try:
             spec = load(self._spec.data_dir)
@@ -367,9 +386,9 @@ class Supervisor:
             return
         self._spec = spec
         children = self._processes.children
-        desired = {each.name: each for each in processes(spec)}
+        desired = {plan.name: plan for plan in processes(spec)}
         changed = [
-            each for name, each in children.items() if desired.get(name, each.plan) != each.plan
+            child for name, child in children.items() if desired.get(name, child.plan) != child.plan
         ]
         for child in changed:
             if child.pid and child.plan.name.startswith("node-"):
@@ -390,18 +409,18 @@ class Supervisor:
 
     def _stop_all(self) -> None:
         """Stop all processes and pods, dependencies last; undo their changes to the host."""
+        self._processes.stopping = True
+        self._publish()
+        before_pods, *after_pods = self._processes.to_stop()
+        self._stop(before_pods)
 
         def stop_services() -> None:
             for group in after_pods:
                 self._stop(group)
             old_proxy.kill(self._spec)
 
-        self._processes.stopping = True
-        self._publish()
-        before_pods, *after_pods = self._processes.to_stop()
-        self._stop(before_pods)
         try:
-            cleanup.clean(self._spec, stop_services, lambda: self._close_inherited(""))
+            cleanup.clean(self._spec, stop_services, self._close_inherited)
         finally:
             rootless.stop(self._spec)
 
@@ -410,12 +429,12 @@ class Supervisor:
         for child in group:
             child.is_leaving = True
             self._listeners.close(child.plan.name)
-        for number, grace_s in ((signal.SIGTERM, STOP_GRACE_S), (signal.SIGKILL, STOP_GRACE_S)):
+        for number in (signal.SIGTERM, signal.SIGKILL):
             running = [child for child in group if child.pid]
             for child in running:
                 os.kill(child.pid, number)
                 os.kill(child.pid, signal.SIGCONT)
-            until_s = time.monotonic() + grace_s
+            until_s = time.monotonic() + STOP_GRACE_S
             while any(child.pid for child in running) and time.monotonic() < until_s:
                 self._poll_once(max(0.0, until_s - time.monotonic()))
 
@@ -429,13 +448,13 @@ class Supervisor:
             self._watchers.append(watcher)
             # Watchers send nothing: one that is readable has disconnected.
             self._selector.register(watcher, selectors.EVENT_READ, self._drop)
-            self._send_status(watcher, self._published)
+            self._send_status(watcher, self._last_status)
 
     def _publish(self) -> None:
         status = self._processes.encode()
-        if status == self._published:
+        if status == self._last_status:
             return
-        self._published = status
+        self._last_status = status
         for watcher in list(self._watchers):
             self._send_status(watcher, status)
 

@@ -75,9 +75,10 @@ class Issuing:
 def make(
     spec: ClusterSpec, *, is_running: bool, on_services: Callable[[], object] = lambda: None
 ) -> int:
-    """Issue missing and due certificates; runs in a fork, and returns its exit code.
+    """Issue the certificates that are missing or due. Runs in a fork, and returns its exit code.
 
-    A running cluster keeps its private keys unless the CA has changed.
+    A running cluster keeps its private keys unless the CA has changed. `on_services` is called once
+    the services have their certificates.
     """
     try:
         with locked(spec):
@@ -110,10 +111,13 @@ def locked(spec: ClusterSpec) -> Iterator[None]:
 
 def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
     """Raise ClusterError where a new CA would silently replace one that clients trust."""
-    for directory in () if spec.worker else CA_NAMES:
+    if spec.worker:
+        return
+    for directory in CA_NAMES:
         cert = spec.pki / directory / "ca.crt"
         key = spec.pki / directory / "ca.key"
-        if (is_running or cert.exists()) and not (cert.exists() and key.exists()):
+        must_exist = is_running or cert.exists()
+        if must_exist and not (cert.exists() and key.exists()):
             raise ClusterError(
                 f"{key if cert.exists() else cert} is missing: restore it, or replace the CAs as"
                 " docs/security.md describes"
@@ -121,6 +125,7 @@ def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
 
 
 def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> None:
+    """Install any pending rotation phase, issue the certificates, and write checked.json."""
     from . import rotation_state
 
     since = SystemClock().now()
@@ -128,7 +133,7 @@ def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: b
         require_cas(spec, is_running=is_running)
         until = _issue(spec, on_services, is_running=is_running)
     times = {"since": since.timestamp(), "until": until.timestamp()}
-    check = {"wanted": _spec_digest(spec), "files": _files(spec), **times}
+    check = {"wanted": _spec_digest(spec), "files": _file_stats(spec), **times}
     replace_file(spec.pki / CHECK_FILE, orjson.dumps(check))
 
 
@@ -140,20 +145,21 @@ def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: 
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
     if not is_running:
         make_signing_key(spec.pki / SIGNING_KEY)
-    for each in sorted(certificates(spec), key=lambda each: each.file_name == ADMIN):
-        if each.file_name == ADMIN:
+    admin_last = sorted(certificates(spec), key=lambda subject: subject.file_name == ADMIN)
+    for subject in admin_last:
+        if subject.file_name == ADMIN:
             on_services()
-        directory_of_ca = spec.pki / each.authority
+        directory_of_ca = spec.pki / subject.authority
         files = issue(
-            make_ca(directory_of_ca, name=CA_NAMES[each.authority]),
-            each.user,
-            each.groups,
-            each.hosts,
+            make_ca(directory_of_ca, name=CA_NAMES[subject.authority]),
+            subject.user,
+            subject.groups,
+            subject.hosts,
             directory_of_ca,
-            file_name=each.file_name,
+            file_name=subject.file_name,
             lifetime=lifetime,
             keep_key=is_running,
-            is_rsa=each.file_name == ADMIN,
+            is_rsa=subject.file_name == ADMIN,
         )
         renewals.append(renewal_time(files.cert, lifetime))
     from .. import kubeconfig  # loads YAML, which the services need not wait for
@@ -190,23 +196,24 @@ def _server(spec: ClusterSpec) -> int | str:
     return spec.api_port if is_loopback else f"{spec.api_address}:{spec.api_port}"
 
 
-def _files(spec: ClusterSpec) -> list[list[int | str]]:
+def _file_stats(spec: ClusterSpec) -> list[list[int | str]]:
     """Return the stat data of the certificates, keys and kubeconfig, to detect changes."""
     everything = sorted(spec.pki.rglob("*"))
     pki_files = [
         path for path in everything if path.suffix in (".crt", ".key") or path.name == ROTATION
     ]
-    return [_state(each) for each in (spec.kubeconfig, *pki_files)]
+    return [_stat_of(file) for file in (spec.kubeconfig, *pki_files)]
 
 
-def _state(file: Path) -> list[int | str]:
+def _stat_of(file: Path) -> list[int | str]:
     stat = file.stat()
     return [str(file), stat.st_ino, stat.st_size, stat.st_mtime_ns]
 
 
 def _is_current(spec: ClusterSpec) -> bool:
+    """Return whether checked.json still holds: for this spec, these files and this time."""
     try:
-        files = _files(spec)
+        files = _file_stats(spec)
     except FileNotFoundError:
         return False
     check = _last_check(spec)

@@ -1,4 +1,7 @@
-"""The cluster's PKI: one certificate authority (CA), and one certificate for each identity."""
+"""Creates CAs, keys and certificates, with the cryptography package.
+
+That package is slow to import, so most callers import this module only when they need it.
+"""
 
 import ipaddress
 from collections.abc import Sequence
@@ -34,7 +37,7 @@ PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """The cluster's certificate authority."""
+    """A CA: its certificate, its private key, and the file with the certificate."""
 
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey
@@ -236,10 +239,10 @@ def has_other_issuer(pem: bytes, authority: Authority) -> bool:
 
 def renewal_time(file: Path, lifetime: timedelta = CERTIFICATE_VALIDITY) -> datetime:
     """Return when a certificate is due for renewal."""
-    return _due(x509.load_pem_x509_certificate(file.read_bytes()), lifetime)
+    return _renewal_time_of(x509.load_pem_x509_certificate(file.read_bytes()), lifetime)
 
 
-def _due(certificate: x509.Certificate, lifetime: timedelta) -> datetime:
+def _renewal_time_of(certificate: x509.Certificate, lifetime: timedelta) -> datetime:
     return certificate.not_valid_after_utc - min(RENEW_BEFORE, lifetime / 2)
 
 
@@ -268,6 +271,7 @@ def _is_reusable(
     now: datetime,
     lifetime: timedelta,
 ) -> bool:
+    """Return whether `file` has a certificate for `key` that needs no renewal."""
     try:
         chain = x509.load_pem_x509_certificates(file.read_bytes())
     except (FileNotFoundError, ValueError):
@@ -283,13 +287,15 @@ def _is_current(
     now: datetime,
     lifetime: timedelta,
 ) -> bool:
-    certificate, *rest = chain
-    if b"".join(each.public_bytes(serialization.Encoding.PEM) for each in rest) != authority.chain:
+    """Return whether a certificate has this CA, these SANs and this lifetime, and is not due."""
+    certificate, *intermediates = chain
+    chain_pem = b"".join(ca.public_bytes(serialization.Encoding.PEM) for ca in intermediates)
+    if chain_pem != authority.chain:
         return False
-    actual: set[x509.GeneralName] = set()
+    actual_sans: set[x509.GeneralName] = set()
     try:
         certificate.verify_directly_issued_by(authority.certificate)
-        actual.update(
+        actual_sans.update(
             certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         )
     except x509.ExtensionNotFound:
@@ -299,8 +305,9 @@ def _is_current(
     desired_sans = {_general_name(san) for san in sans}
     not_before = certificate.not_valid_before_utc
     not_after = certificate.not_valid_after_utc
-    is_current = not_before <= now < _due(certificate, lifetime)
-    return actual == desired_sans and is_current and not_after - not_before <= lifetime + BACKDATE
+    is_current = not_before <= now < _renewal_time_of(certificate, lifetime)
+    fits_lifetime = not_after - not_before <= lifetime + BACKDATE
+    return actual_sans == desired_sans and is_current and fits_lifetime
 
 
 def _builder(

@@ -1,6 +1,16 @@
-"""The phases of a rotation, and what each does to the key files. Pure.
+"""The phases of a key rotation, and what each does to the key files. Pure.
 
-Each file is a list of PEM blocks. The first one signs, and all are trusted.
+A rotation replaces CAs or the service account key without downtime. Each key file is a list of PEM
+blocks. The first block signs, and all are trusted.
+
+    phase    blocks      entered by
+    TRUST    old, new    `pybernetes rotate start`
+    SIGN     new, old    the same command, once the new keys are distributed
+    DROP     new         `pybernetes rotate finish`
+    DONE     new         the same command, once the old keys are removed
+
+Until DROP, a new CA also has a cross-signed certificate, signed by the old CA, for clients that
+trust only the old one.
 """
 
 import re
@@ -59,11 +69,11 @@ def blocks(pem: str) -> list[str]:
 
 def begin(state: State, keys: tuple[str, ...], new: Mapping[str, str], now: str) -> State:
     """Return the first phase, in which the `new` keys and certificates are trusted too."""
-    added = {
-        name: pem if name.endswith(CROSS_SIGNED) else "".join([*blocks(state.files[name]), pem])
-        for name, pem in new.items()
-    }
-    return State(state.serial + 1, TRUST, keys, now, files={**state.files, **added})
+    files = dict(state.files)
+    for name, pem in new.items():
+        old_blocks = [] if name.endswith(CROSS_SIGNED) else blocks(state.files[name])
+        files[name] = "".join([*old_blocks, pem])
+    return State(serial=state.serial + 1, phase=TRUST, keys=keys, since=now, files=files)
 
 
 def advance(state: State, now: str) -> State:
@@ -72,20 +82,23 @@ def advance(state: State, now: str) -> State:
     files = dict(state.files)
     for name in (name for key in state.keys for name in FILES[key]):
         pem_blocks = blocks(files[name])
-        if phase == SIGN:
+        if phase == SIGN:  # the new block moves to the front
             files[name] = "".join([*pem_blocks[-1:], *pem_blocks[:-1]])
+        elif name.endswith(CROSS_SIGNED):
+            files[name] = ""
         else:
-            files[name] = "" if name.endswith(CROSS_SIGNED) else "".join(pem_blocks[:1])
+            files[name] = "".join(pem_blocks[:1])
     remaining = blocks(files["ca.crt"])
-    dropped = "".join(each for each in blocks(state.files["ca.crt"]) if each not in remaining)
+    dropped = "".join(ca for ca in blocks(state.files["ca.crt"]) if ca not in remaining)
     serial = state.serial + 1
     return replace(state, serial=serial, phase=phase, since=now, dropped=dropped, files=files)
 
 
 def summary(state: State) -> dict[str, object]:
     """Return the rotation's part of `pybernetes status --json`; empty if none is in progress."""
-    fields = {"phase": state.phase, "keys": state.keys, "since": state.since}
-    return {} if state.phase == DONE else dict(fields)
+    if state.phase == DONE:
+        return {}
+    return {"phase": state.phase, "keys": state.keys, "since": state.since}
 
 
 def describe(state: State) -> str:

@@ -20,26 +20,32 @@ CA_WARNING_DAYS = 365
 
 
 class Renewal:
-    """Forks a process that issues certificates whenever they are due by the wall clock."""
+    """Forks a process that issues certificates whenever they are due by the wall clock.
+
+    The supervisor calls `poll` regularly. At most one fork runs at a time, and a failed one is
+    retried after a delay.
+    """
 
     def __init__(self) -> None:
         self._valid_between = (0.0, 0.0)
-        self._worker = 0
+        self._issuer_pid = 0
+        """The pid of the running fork, or 0."""
         self._retry_at_s = 0.0
 
     def poll(self, spec: ClusterSpec, close_inherited: Callable[[], None]) -> None:
-        """Start or reap the worker; never blocks. `close_inherited` runs first in the fork."""
+        """Start or reap the fork, without blocking. `close_inherited` runs first in the fork."""
         if spec.worker:  # a worker's machine agent gets certificates from the control plane
             return
-        if self._worker:
-            pid, status = os.waitpid(self._worker, os.WNOHANG)
+        if self._issuer_pid:
+            pid, status = os.waitpid(self._issuer_pid, os.WNOHANG)
             if pid == 0:
                 return
-            self._worker = 0
+            self._issuer_pid = 0
             if status == 0:
                 self._retry_at_s = 0.0
         if self._is_current() or time.monotonic() < self._retry_at_s:
             return
+        # The fork or another process may have renewed the certificates since the last look.
         self._valid_between = certificates.valid_between(spec)
         if self._is_current():
             return
@@ -50,19 +56,20 @@ class Renewal:
             return certificates.make(spec, is_running=True)
 
         try:
-            self._worker = forks.fork(renew)
+            self._issuer_pid = forks.fork(renew)
         except OSError as error:
             print(f"cannot renew certificates: cannot fork: {error.strerror}")
 
     def stop(self) -> None:
-        """Kill the worker, if there is one; the next start finishes its work."""
-        if self._worker:
-            os.kill(self._worker, signal.SIGKILL)
-            forks.wait(self._worker)
-            self._worker = 0
+        """Kill the fork, if there is one. The next start finishes its work."""
+        if self._issuer_pid:
+            os.kill(self._issuer_pid, signal.SIGKILL)
+            forks.wait(self._issuer_pid)
+            self._issuer_pid = 0
 
     def _is_current(self) -> bool:
-        return self._valid_between[0] <= SystemClock().now().timestamp() < self._valid_between[1]
+        since, until = self._valid_between
+        return since <= SystemClock().now().timestamp() < until
 
 
 def expiry(spec: ClusterSpec) -> dict[str, str]:
@@ -71,13 +78,12 @@ def expiry(spec: ClusterSpec) -> dict[str, str]:
         spec.pki / certificate.authority / f"{certificate.file_name}.crt"
         for certificate in subjects.certificates(spec)
     )
-    cas = (
-        spec.pki / directory / "ca.crt" for directory in ([""] if spec.worker else plan.CA_NAMES)
-    )
-    return {"expires": _earliest(leaves), "ca_expires": _earliest(cas)}
+    ca_directories = [""] if spec.worker else plan.CA_NAMES
+    cas = (spec.pki / directory / "ca.crt" for directory in ca_directories)
+    return {"expires": _earliest_expiry(leaves), "ca_expires": _earliest_expiry(cas)}
 
 
-def _earliest(files: Iterable[Path]) -> str:
+def _earliest_expiry(files: Iterable[Path]) -> str:
     import ssl  # with the transport, it would double the startup time of every command
 
     from pybernetes.formats.x509 import end_of

@@ -1,8 +1,14 @@
-"""A machine's rotation state, pki/rotation.json, and the key files that follow it.
+"""A machine's progress in a key rotation (pki/rotation.json), and the key files that follow it.
 
-A phase is installed by saving it with the content of its files, writing those, reissuing the
-certificates, and saving it without the files. After a crash, all but the first step are repeated.
-Writers hold the lock of pki/. A worker has only a copy of the control plane's state.
+A phase of the rotation (see `phases`) is installed in four steps:
+
+1. Save the state, with the content of its key files.
+2. Write those files.
+3. Reissue the certificates.
+4. Save the state without the files, which marks the phase as installed.
+
+After a crash, all but the first step are repeated. Writers hold the lock of pki/. A worker machine
+has only a copy of the control plane's state.
 """
 
 from collections.abc import Iterator

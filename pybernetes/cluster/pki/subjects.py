@@ -43,11 +43,11 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
     """Return every certificate on this machine."""
     if spec.worker:
         return worker_certificates(spec, "")
-    local = (LOOPBACK, "localhost")
-    machine = (spec.api_address,) if spec.machine else ()
+    local_hosts = (LOOPBACK, "localhost")
+    machine_hosts = (spec.api_address,) if spec.machine else ()
     service_names = ("kubernetes", "kubernetes.default", "kubernetes.default.svc")
     apiserver_hosts = (
-        *local,
+        *local_hosts,
         *service_names,
         f"kubernetes.default.svc.{spec.cluster_domain}",
         spec.kubernetes_address,
@@ -62,7 +62,7 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
             Certificate(
                 f"store-{i}",
                 member_name(spec, i),
-                hosts=(*local, f"store-{i}", *machine),
+                hosts=(*local_hosts, f"store-{i}", *machine_hosts),
                 authority=STORE_CA_DIRECTORY,
             )
             for i in range(1, spec.stores + 1)
@@ -71,20 +71,22 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
         Certificate(STORE_PROBE, "kube-etcd-healthcheck-client", authority=STORE_CA_DIRECTORY),
         Certificate("apiserver", "kube-apiserver", ("system:masters",), apiserver_hosts),
         *(
-            Certificate(each, f"system:{name}", hosts=(*local, f"{name}.kube-system.svc"))
-            for name, each in COMPONENTS.items()
+            Certificate(
+                file_name, f"system:{name}", hosts=(*local_hosts, f"{name}.kube-system.svc")
+            )
+            for name, file_name in COMPONENTS.items()
         ),
         *(
             Certificate(
                 f"node-{i}",
                 f"system:node:{spec.node_name(i)}",
                 ("system:nodes",),
-                (*local, spec.node_name(i), spec.node_ip(i)),
+                (*local_hosts, spec.node_name(i), spec.node_ip(i)),
             )
             for i in range(1, spec.node_slots + 1)
         ),
         *(
-            Certificate(name, f"system:{user}", ("system:masters",), hosts=local)
+            Certificate(name, f"system:{user}", ("system:masters",), hosts=local_hosts)
             for name, user in ((SIMULATED, "simulated-nodes"), (AUTOSCALER, "cluster-autoscaler"))
             if name in listeners(spec)
         ),

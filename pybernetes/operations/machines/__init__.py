@@ -1,1 +1,16 @@
-"""Multi-machine clusters: tokens, joining and leaving, and the agent on each machine."""
+"""Multi-machine clusters: tokens, joining and leaving, and the agent on each machine.
+
+A machine is a control-plane machine or a worker. Each runs an agent, which reports to the Machines
+service, a gRPC service on every control-plane machine. The roster has a record of each machine.
+
+    core                    the records, their states, and the rules for changing them; start here
+    roster                  stores the records in a Secret
+    agent, client, local    the agent, its calls to the Machines service, and its files
+    server, service         the Machines service
+    worker_certificates     issues the certificates of workers
+    tokens, token_text      join tokens
+    join, leave, removal    add and remove machines
+    store_members, quorum   change and protect the membership of the store
+    fencing                 stops the control planes that a restore has replaced
+    listing, health, peers  find out and show the state of the machines
+"""

@@ -1,6 +1,16 @@
-"""The process `machine`: keeps a machine's list of API servers and its certificates current.
+"""The machine agent, which the supervisor runs on each machine of a multi-machine cluster.
 
-On a control-plane machine it also serves the Machines service.
+The agent long-polls the control plane with Sync. Each request reports the machine's status, and
+the reply decides what happens before the next request:
+
+    the machine was removed    stop the machine and its pods; the polling ends
+    servers or certificates    save them in the files that the services read
+    a higher epoch             the cluster was restored: restart the node agent and the proxy
+    an error                   log it, and wait a moment
+
+The agent is ready after its first reply. On a control-plane machine it also serves the Machines
+service, which is the other side of Sync. If that machine is fenced, because the cluster was
+restored elsewhere, the agent does not poll, and only passes that news on.
 """
 
 import asyncio
@@ -51,6 +61,7 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
     polls: set[asyncio.Timeout] = set()
 
     def report_now() -> None:
+        """Interrupt the current long poll, so that a new report is sent."""
         while polls:
             polls.pop().reschedule(asyncio.get_running_loop().time())
 
@@ -94,7 +105,7 @@ async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Time
             calls.save(spec, request, reply)
             if reply.epoch > spec.epoch:
                 spec = _follow_restore(spec, reply.epoch)
-        except TimeoutError:
+        except TimeoutError:  # `report_now` has interrupted the poll
             continue
         except (ApiError, ClusterError, OSError) as error:
             log.warning("cannot sync with the control plane", error=str(error))
@@ -107,8 +118,9 @@ async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Time
 def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:
     """Restart a worker's services, not its pods: in an external etcd, revisions go backwards."""
     log.info("the cluster was restored; restarting the node agent and the proxy", epoch=epoch)
-    services = run_dir.running_pids(spec.run).items()
-    run_dir.end([pid for name, pid in services if name.startswith(("node-", "proxy"))], 0)
+    pids = run_dir.running_pids(spec.run)
+    services = [pid for name, pid in pids.items() if name.startswith(("node-", "proxy"))]
+    run_dir.end(services, grace_s=0)
     (spec.pki / ROTATION).unlink(missing_ok=True)  # the backup may be from an earlier phase
     spec = replace(load(spec.data_dir) or spec, epoch=epoch)
     save(spec)

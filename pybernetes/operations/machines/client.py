@@ -1,4 +1,10 @@
-"""Calls the Machines service."""
+"""Calls the Machines service of the control-plane machines, and saves what it returns.
+
+A worker renews its certificates through Sync: it sends the files that it has, and the reply has
+those that must change. An empty certificate in a reply asks for a new key. The worker then sends
+the public key in place of that certificate, and keeps using the old key until the new certificate
+arrives.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
@@ -84,7 +90,8 @@ def report(spec: ClusterSpec) -> pb.Report:
         rotation=rotation_state.installed(spec),
     )
     if not spec.worker:
-        machine_report.api_port, machine_report.port = spec.api_port, spec.ports["machine"]
+        machine_report.api_port = spec.api_port
+        machine_report.port = spec.ports["machine"]
         machine_report.peer_port = spec.ports["store-1-peer"] if spec.stores else 0
     return machine_report
 
@@ -94,22 +101,25 @@ def certificates(spec: ClusterSpec) -> dict[str, bytes]:
     if not spec.worker:
         return {}
     files = {CA: (spec.pki / CA).read_bytes()}
-    for each in subjects.certificates(spec):
-        path = spec.pki / f"{each.file_name}.crt"
-        files[path.name] = _new_public_key(path) if _next_key(path).exists() else path.read_bytes()
+    for certificate in subjects.certificates(spec):
+        path = spec.pki / f"{certificate.file_name}.crt"
+        files[path.name] = (
+            _ensure_next_key(path) if _next_key_file(path).exists() else path.read_bytes()
+        )
     rotation = spec.pki / plan.ROTATION
     return {**files, plan.ROTATION: rotation.read_bytes() if rotation.exists() else b""}
 
 
-def _next_key(certificate: Path) -> Path:
+def _next_key_file(certificate: Path) -> Path:
     """Return the file of the private key that waits for a certificate of a new CA."""
     return certificate.with_suffix(".next.key")
 
 
-def _new_public_key(certificate: Path) -> bytes:
+def _ensure_next_key(certificate: Path) -> bytes:
+    """Generate the next key for a certificate unless it exists, and return the public key."""
     from pybernetes.cluster.pki import issuer  # loads the cryptography package
 
-    return issuer.public_key(_next_key(certificate))
+    return issuer.public_key(_next_key_file(certificate))
 
 
 def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> None:
@@ -126,14 +136,16 @@ def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> Non
         if not content and name == plan.ROTATION:
             path.unlink(missing_ok=True)
         elif not content:
-            _new_public_key(path)
+            _ensure_next_key(path)
         else:
-            if _next_key(path).exists() and request.certificates[name] == _new_public_key(path):
-                _next_key(path).rename(path.with_suffix(".key"))
+            if _next_key_file(path).exists() and request.certificates[name] == _ensure_next_key(
+                path
+            ):
+                _next_key_file(path).rename(path.with_suffix(".key"))
             replace_file(path, content, 0o644)
     save_servers(spec, reply.servers)
 
 
 def save_servers(spec: ClusterSpec, servers: Iterable[pb.Server]) -> None:
     """Save the addresses of the control-plane machines. Raises OSError."""
-    local.save_servers(spec, [(each.api, each.machines) for each in servers])
+    local.save_servers(spec, [(server.api, server.machines) for server in servers])

@@ -1,4 +1,19 @@
-"""The machines of a cluster, and the rules for adding and removing one. Pure."""
+"""The records of a cluster's machines, and the pure rules for changing them.
+
+A record moves through these states:
+
+    (none)      -> Joining      `admit`: the machine has called Join
+    (none)      -> Member       `register`: a control-plane machine adds itself
+    Joining     -> Member       `reported`: its agent has sent the first report
+    Member      -> Leaving      `begin_leaving`; `cancel_leaving` undoes it
+    Leaving     -> Removed      `forget`: a tombstone stays, so the machine stops if it comes back
+    Member      -> MustRejoin   `register`: the cluster was restored on another machine
+    MustRejoin  -> Joining      `admit`
+
+The epoch is a number that grows with each restore. A control-plane machine from an earlier epoch is
+unfenced until it has learned of the new one, and so has stopped its control plane. A subnet is the
+number of a /24 in the pod network. Most rules return `Changes`, which `roster.change` stores.
+"""
 
 import hashlib
 import ipaddress
@@ -54,7 +69,7 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unfenced: str = ""
     """The address of the machine's Machines service, until it acknowledges a higher epoch."""
     awaits_node: bool = False
-    """It has joined, and its Node has not been seen yet."""
+    """Whether the machine has joined, and its Node has not been seen yet."""
 
     @property
     def role(self) -> str:
@@ -87,7 +102,7 @@ def id_of(secret: str) -> str:
 
 def present(machines: Machines) -> dict[str, Machine]:
     """Return the machines that have not been removed, by ID, sorted by name."""
-    remaining = ((id, each) for id, each in machines.items() if each.state != REMOVED)
+    remaining = ((id, machine) for id, machine in machines.items() if machine.state != REMOVED)
     return dict(sorted(remaining, key=lambda item: item[1].name))
 
 
@@ -98,19 +113,19 @@ def register(machines: Machines, id: str, local_machine: Machine) -> Changes:
     of its epoch: the others must rejoin, or are removed if it has their name or address.
     """
     is_recorded = id in machines and machines[id].epoch >= local_machine.epoch
-    if is_recorded or any(each.epoch > local_machine.epoch for each in machines.values()):
+    if is_recorded or any(machine.epoch > local_machine.epoch for machine in machines.values()):
         return {}
     changes = {id: local_machine}
-    for other, each in present(machines).items():
-        if other == id or each.epoch >= local_machine.epoch:
+    for other_id, machine in present(machines).items():
+        if other_id == id or machine.epoch >= local_machine.epoch:
             continue
-        is_same_address = each.report.address == local_machine.report.address
-        is_server = each.is_control_plane and not is_same_address
-        unfenced = f"{each.report.address}:{each.report.port}" if is_server else ""
-        if is_same_address or each.name == local_machine.name:
-            changes[other] = Machine(name=each.name, state=REMOVED, unfenced=unfenced)
+        is_same_address = machine.report.address == local_machine.report.address
+        is_server = machine.is_control_plane and not is_same_address
+        unfenced = f"{machine.report.address}:{machine.report.port}" if is_server else ""
+        if is_same_address or machine.name == local_machine.name:
+            changes[other_id] = Machine(name=machine.name, state=REMOVED, unfenced=unfenced)
         elif is_server:
-            changes[other] = replace(each, state=MUST_REJOIN, unfenced=unfenced)
+            changes[other_id] = replace(machine, state=MUST_REJOIN, unfenced=unfenced)
     return changes
 
 
@@ -125,8 +140,8 @@ def fenced(machines: Machines, reached: Container[str]) -> Changes:
 
 def servers(machines: Machines) -> list[Machine]:
     """Return the control-plane machines that clients should use, by name."""
-    members = (each for each in present(machines).values() if each.state == MEMBER)
-    return [each for each in members if each.is_control_plane]
+    members = (machine for machine in present(machines).values() if machine.state == MEMBER)
+    return [machine for machine in members if machine.is_control_plane]
 
 
 def check_report(report: Report, *, is_control_plane: bool) -> None:
@@ -138,7 +153,8 @@ def check_report(report: Report, *, is_control_plane: bool) -> None:
     if address.is_loopback or address.is_unspecified or address.is_multicast:
         raise BadRequest(f"address: Invalid value: other machines cannot reach {address}")
     ports = (report.api_port, report.port, report.peer_port)
-    if not all(0 <= each <= PORT_MAX for each in ports) or (is_control_plane and 0 in ports[:2]):
+    lacks_server_port = is_control_plane and 0 in (report.api_port, report.port)
+    if lacks_server_port or not all(0 <= port <= PORT_MAX for port in ports):
         raise BadRequest(f"ports: Invalid value: {ports}: must be 1 to {PORT_MAX}")
     for text in (report.version, report.certificates_expire, report.last_backup):
         if len(text) > TEXT_MAX or not text.isprintable():
@@ -161,7 +177,7 @@ def admit(
     if problems := machine_name_problems(requested.name):
         raise BadRequest(f"--machine-name: Invalid value: {requested.name!r}: {problems[0]}")
     check_report(requested.report, is_control_plane=requested.is_control_plane)
-    others = [each for other, each in present(machines).items() if other != id]
+    others = [machine for other, machine in present(machines).items() if other != id]
     _require_unique(requested, others)
     if (recorded := machines.get(id)) is not None:
         return _readmit(recorded, requested)
@@ -185,11 +201,11 @@ def replaced_by(machines: Machines, requested: Machine, nodes: Container[str]) -
     """
     return [
         id
-        for id, each in present(machines).items()
-        if _collides(requested, each)
-        and (requested.is_control_plane or not each.is_control_plane)
-        and not (each.awaits_node or each.state == JOINING)
-        and not any(name in nodes for name in each.node_names)
+        for id, machine in present(machines).items()
+        if _collides(requested, machine)
+        and (requested.is_control_plane or not machine.is_control_plane)
+        and not (machine.awaits_node or machine.state == JOINING)
+        and not any(name in nodes for name in machine.node_names)
     ]
 
 
@@ -213,6 +229,7 @@ def _require_unique(requested: Machine, others: Iterable[Machine]) -> None:
 
 
 def _readmit(recorded: Machine, requested: Machine) -> Machine:
+    """Return the new record of a known machine that joins again. Raises ApiError."""
     if recorded.state in (LEAVING, REMOVED):
         raise Forbidden(f"{recorded.name} is leaving or was removed; run `pybernetes leave` first")
     if (recorded.name, recorded.role) != (requested.name, requested.role):
@@ -240,13 +257,18 @@ def reported(machines: Machines, id: str, report: Report) -> Changes:
         return {}
     changed = replace(machine, state=MEMBER, report=report, unfenced="")
     if report.address != machine.report.address:
-        _require_unique(changed, (each for other, each in present(machines).items() if other != id))
+        _require_unique(
+            changed, (record for other, record in present(machines).items() if other != id)
+        )
     return {} if changed == machine else {id: changed}
 
 
 def free_subnet(preferred: int, others: Iterable[Machine], used_subnets: Iterable[int] = ()) -> int:
-    """Return a subnet for a machine. Higher ones are for nodes with a bootstrap kubeconfig."""
-    used = (each.subnet + i for each in others for i in range(each.nodes))
+    """Return the `preferred` subnet if it is free, or else the lowest free one.
+
+    The subnets above NODES_MAX are for nodes with a bootstrap kubeconfig. Raises Forbidden.
+    """
+    used = (machine.subnet + i for machine in others for i in range(machine.nodes))
     free = set(range(1, NODES_MAX + 1)).difference(used, used_subnets)
     if not free:
         raise Forbidden(f"the cluster is full: it can have {NODES_MAX} machines")
@@ -271,7 +293,9 @@ def cancel_leaving(machines: Machines, id: str) -> Changes:
 
 def forget(machines: Machines, id: str, now: str) -> Changes:
     """Return the changes that replace a machine's record with a tombstone."""
-    removed = [other for other, each in machines.items() if each.state == REMOVED and other != id]
+    removed = [
+        other for other, record in machines.items() if record.state == REMOVED and other != id
+    ]
     removed.sort(key=lambda other: machines[other].removed_at, reverse=True)
     machine = machines[id]
     tombstone = Machine(
@@ -281,4 +305,5 @@ def forget(machines: Machines, id: str, now: str) -> Changes:
         epoch=machine.epoch,
         unfenced=machine.unfenced,
     )
-    return {**dict.fromkeys(removed[REMOVED_MAX - 1 :]), id: tombstone}
+    oldest_tombstones = removed[REMOVED_MAX - 1 :]
+    return {**dict.fromkeys(oldest_tombstones), id: tombstone}

@@ -1,8 +1,9 @@
 """Stops the control planes that a restore or a quorum recovery has replaced.
 
-Control-plane machines keep exchanging their epochs, with each other and with those from before a
-restore. The side with the lower epoch is fenced: it stops its control plane, and keeps its pods
-and its data until it rejoins.
+A cluster's epoch is a number that grows with each restore or recovery. Control-plane machines keep
+exchanging their epochs, with each other and with the machines from before a restore. The side with
+the lower epoch is fenced: it stops its control plane, and keeps its pods and its data until it
+rejoins.
 """
 
 import os
@@ -60,7 +61,10 @@ class Fence:
         return pb.FenceReply(epoch=self.known)
 
     async def exchange(self, servers: Iterable[str], removed: Iterable[str]) -> set[str]:
-        """Call these machines concurrently; return those that acknowledge this epoch."""
+        """Call all these addresses concurrently, and return those that acknowledge this epoch.
+
+        The machines at the addresses in `removed` are also told that the cluster has removed them.
+        """
         reached: set[str] = set()
 
         async def call(server: str, *, is_removed: bool) -> None:
@@ -75,13 +79,17 @@ class Fence:
             if reply.epoch.number == self._spec.epoch:
                 reached.add(server)
 
-        removed_ids = set(removed)
+        removed_servers = set(removed)
         async with TaskGroup() as tasks:
-            for server in {*servers, *removed_ids} - {local.own_server(self._spec)}:
-                tasks.create_task(call(server, is_removed=server in removed_ids))
+            for server in {*servers, *removed_servers} - {local.own_server(self._spec)}:
+                tasks.create_task(call(server, is_removed=server in removed_servers))
         return reached
 
     def _learn(self, epoch: pb.Epoch, *, is_removed: bool) -> None:
+        """Fence this machine if another machine's epoch is the highest so far.
+
+        If a restored cluster has removed this machine, stop its pods too.
+        """
         spec = self._spec
         if is_removed and epoch.number > spec.epoch:
             log.error("the restored cluster has removed this machine; stopping it and its pods")
@@ -95,7 +103,7 @@ class Fence:
         except OSError as error:  # a read-only disk must not leave a second cluster running
             log.error("cannot record that; killing the supervisor", error=str(error))
             if supervisor := run_dir.locked_by(spec.run):
-                run_dir.end([supervisor], 0)
+                run_dir.end([supervisor], grace_s=0)
         self.known = epoch
         enforce(spec)
 
@@ -117,7 +125,10 @@ class Fenced(MachinesServicer):
 
 
 def enforce(spec: ClusterSpec) -> None:
-    """Make the processes match the cluster.json of a fenced machine."""
+    """Stop a fenced machine's control plane, by making its supervisor reload cluster.json.
+
+    Without a supervisor, the processes are killed directly.
+    """
     if supervisor := run_dir.locked_by(spec.run):
         os.kill(supervisor, signal.SIGUSR1)
     else:

@@ -23,17 +23,17 @@ PROBE_S: Final = 4.0
 
 async def problems(spec: ClusterSpec, client: ObjectsClient, machines: Machines) -> dict[str, str]:
     """Return a sentence for each machine that is out of service, by name. Raises ApiError."""
-    serving = await _serving(client)
+    serving = await _serving_addresses(client)
     async with TaskGroup() as tasks:
         probes = {
-            each.name: tasks.create_task(_problem(spec, each))
-            for each in core.servers(machines)
-            if each.report.address not in serving
+            machine.name: tasks.create_task(_probe(spec, machine))
+            for machine in core.servers(machines)
+            if machine.report.address not in serving
         }
     return {name: probe.result() for name, probe in probes.items() if probe.result()}
 
 
-async def _serving(client: ObjectsClient) -> set[str]:
+async def _serving_addresses(client: ObjectsClient) -> set[str]:
     """Return the addresses of the API servers that hold a lease, with a linearizable read."""
     try:
         endpoints = await client.get(Endpoints, "kubernetes", "default")
@@ -42,12 +42,15 @@ async def _serving(client: ObjectsClient) -> set[str]:
     return {address.ip for subset in endpoints.subsets for address in subset.addresses}
 
 
-async def _problem(spec: ClusterSpec, machine: Machine) -> str:
+async def _probe(spec: ClusterSpec, machine: Machine) -> str:
+    """Read through a machine's API server. Return why that fails, or an empty string."""
     name = machine.name
     report = machine.report
     async with dial(f"{report.address}:{report.api_port}", fencing.credentials(spec)) as channel:
         try:
-            await _serving(ObjectsClient(channel, field_manager="probe", timeout_s=PROBE_S))
+            await _serving_addresses(
+                ObjectsClient(channel, field_manager="probe", timeout_s=PROBE_S)
+            )
         except ApiError as error:
             if error.message == NO_QUORUM:
                 return f"{name} is cut off from the store, so its API server refuses requests."

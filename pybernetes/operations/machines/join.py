@@ -1,5 +1,11 @@
 """`pybernetes join`: registers this machine, and fills its data directory.
 
+1. Download the cluster's CA without trusting the server, and check it against the fingerprint in
+   the join token. A machine that rejoins needs no token, and uses the CA that it has.
+2. Call Join, which returns the cluster's settings and, for a control-plane machine, its keys.
+3. If the cluster's epoch has grown, it was restored: set this machine's old store data aside.
+4. On a worker, call Sync to have its certificates issued.
+
 Every step can be repeated. The secret is saved before the first call, so the cluster recognizes a
 machine whose join was interrupted.
 """
@@ -58,9 +64,10 @@ class JoinOptions:
 
 
 def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str]) -> None:
-    """Register, and save the files that `up` needs. `explicit_fields` override the cluster's.
+    """Register this machine with a cluster, and save the files that `up` needs.
 
-    Raises ClusterError, OSError.
+    `explicit_fields` names the settings that the user gave, which override the cluster's. Raises
+    ClusterError, OSError.
     """
     target = options.target
     with temporary_directory(prefix="pybernetes-join-") as scratch:
@@ -91,6 +98,7 @@ def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str
 
 
 def _is_new(spec: ClusterSpec) -> bool:
+    """Return whether this machine has yet to complete its first join."""
     return (spec.data_dir / local.JOINING).exists()
 
 
@@ -159,6 +167,10 @@ async def _join(
     tls: TlsFiles | Path,
     cluster_id: str,
 ) -> None:
+    """Call the Machines service, and save what it returns.
+
+    If `cluster_id` is not empty, a cluster with another ID refuses the join.
+    """
     is_new = _is_new(spec)
     target = options.target
     request = pb.JoinRequest(
@@ -183,8 +195,10 @@ async def _join(
         calls.save_servers(spec, reply.servers)
         if spec.worker:
             keys = {
-                f"{each.file_name}.crt": issuer.public_key(spec.pki / f"{each.file_name}.key")
-                for each in subjects.certificates(spec)
+                f"{certificate.file_name}.crt": issuer.public_key(
+                    spec.pki / f"{certificate.file_name}.key"
+                )
+                for certificate in subjects.certificates(spec)
             }
             (spec.pki / plan.ROTATION).unlink(missing_ok=True)  # a restore may have undone it
             sync = pb.SyncRequest(
@@ -219,6 +233,7 @@ def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
 def _install(
     spec: ClusterSpec, reply: pb.JoinReply, explicit_fields: frozenset[str]
 ) -> ClusterSpec:
+    """Write the files in the reply, and return the spec with the cluster's settings."""
     settings = {
         name: value
         for name, value in orjson.loads(reply.settings).items()
@@ -229,9 +244,9 @@ def _install(
     environment = spec.environment
     if reply.files:  # the variables come with the keys
         environment = control_plane_files.with_variables(environment, installed.environment)
-        running = launch.read(spec).settings
+        launch_settings = launch.read(spec).settings
         launch.replace_settings(
-            spec, control_plane_files.with_variables(running, installed.environment)
+            spec, control_plane_files.with_variables(launch_settings, installed.environment)
         )
     spec = replace(
         installed,

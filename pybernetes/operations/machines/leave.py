@@ -25,9 +25,10 @@ PROBE_TIMEOUT_S: Final = 1.0
 async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
     """Notify the cluster that this machine is leaving. Raises ApiError, OSError."""
     servers = [spec.fenced_by] if spec.fenced_by else local.read_servers(local.servers_file(spec))
-    others = [each for each in servers if spec.worker or each != local.own_server(spec)]
+    others = [server for server in servers if spec.worker or server != local.own_server(spec)]
     request = pb.LeaveRequest(secret=local.secret(spec), has_stopped=has_stopped)
-    target = ",".join(others) or calls.all_servers(spec)  # which may yet learn of a new machine
+    # Without other servers, follow the file of servers, which may yet gain a new machine.
+    target = ",".join(others) or calls.all_servers(spec)
     async with calls.connect(target, spec.pki / calls.CA) as client:
         try:
             await client.call(client.stub.Leave, request, RETRY_S)
@@ -59,7 +60,7 @@ async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
         raise ClusterError(f"{name} is this machine; run `pybernetes leave`")
     async with connect(spec.kubeconfig) as client, store_members.connect(spec) as store:
         machines = core.present(await roster.read(client))
-        ids = {each.name: id for id, each in machines.items()}
+        ids = {machine.name: id for id, machine in machines.items()}
         if name not in ids:
             raise ClusterError(f"there is no machine {name!r}; the cluster has {', '.join(ids)}")
         node_ip = replace(spec, first_subnet=machines[ids[name]].subnet).node_ip(1)
@@ -74,9 +75,10 @@ async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
 async def _is_running(client: ObjectsClient, name: str, node_ip: str) -> bool:
     """Probe the node agent's port: a Node stays Ready long after its machine has died."""
     try:
-        port = (await client.get(Node, name)).status.daemon_endpoints.kubelet_endpoint.port
-        address = (node_ip, port)
-        (await asyncio.to_thread(socket.create_connection, address, PROBE_TIMEOUT_S)).close()
+        node = await client.get(Node, name)
+        address = (node_ip, node.status.daemon_endpoints.kubelet_endpoint.port)
+        connection = await asyncio.to_thread(socket.create_connection, address, PROBE_TIMEOUT_S)
+        connection.close()
     except (NotFound, OSError):
         return False
     return True

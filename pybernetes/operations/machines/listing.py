@@ -1,4 +1,4 @@
-"""The machines in the output of `pybernetes status` and `pybernetes why`."""
+"""Lists a cluster's machines for the output of `pybernetes status` and `pybernetes why`."""
 
 import asyncio
 from collections.abc import Iterator
@@ -26,19 +26,21 @@ HEAD = ("MACHINE", "ROLE", "STATE", "ADDRESS", "VERSION", "CERTIFICATES EXPIRE",
 
 
 async def observe(spec: ClusterSpec) -> Json:
-    """Return `machines`, or `machines_error` if the control plane does not list them."""
+    """Return a listing: JSON with the key `machines`, or `machines_error` if the call fails."""
     if spec.fenced_by:
         return {"machines_error": local.fenced_text(spec), "fenced_by": spec.fenced_by}
     try:
         reply = await _list(spec)
     except (Unavailable, Timeout) as error:
-        return {"machines_error": f"Cannot list the machines: {await _outage(spec) or error}"}
+        return {
+            "machines_error": f"Cannot list the machines: {await _describe_outage(spec) or error}"
+        }
     except (ApiError, OSError) as error:
         return {"machines_error": f"Cannot list the machines: {error}"}
     tree = MessageToDict(
         reply, always_print_fields_with_no_presence=True, preserving_proto_field_name=True
     )
-    return {"machines": [{**each.pop("report"), **each} for each in tree["machines"]]}
+    return {"machines": [{**machine.pop("report"), **machine} for machine in tree["machines"]]}
 
 
 async def _list(spec: ClusterSpec) -> pb.ListMachinesReply:
@@ -60,17 +62,17 @@ async def _list(spec: ClusterSpec) -> pb.ListMachinesReply:
 
     others = local.read_servers(local.servers_file(spec))[1:]
     async with TaskGroup() as tasks:
-        asked = [tasks.create_task(ask(calls.all_servers(spec), 0))]
-        asked += [tasks.create_task(ask(server, RETRY_S)) for server in others]
-        for each in asyncio.as_completed(asked):
-            if (reply := await each) is not None:
-                for task in asked:
+        attempts = [tasks.create_task(ask(calls.all_servers(spec), 0))]
+        attempts += [tasks.create_task(ask(server, RETRY_S)) for server in others]
+        for attempt in asyncio.as_completed(attempts):
+            if (reply := await attempt) is not None:
+                for task in attempts:
                     task.cancel()
                 return reply
     raise failures[0]
 
 
-async def _outage(spec: ClusterSpec) -> str:
+async def _describe_outage(spec: ClusterSpec) -> str:
     """Return which control-plane machines this one cannot reach; empty if it reaches all."""
     servers = dict.fromkeys(local.read_servers(local.servers_file(spec)), "control plane")
     with suppress(ClusterError, OSError):  # the addresses are enough without the names
@@ -85,13 +87,17 @@ async def _outage(spec: ClusterSpec) -> str:
 def problems(listing: Json) -> dict[str, str]:
     """Return what is wrong with the control planes in the result of `observe`, by machine."""
     return {
-        each["name"]: each["problem"] for each in listing.get("machines", ()) if each["problem"]
+        machine["name"]: machine["problem"]
+        for machine in listing.get("machines", ())
+        if machine["problem"]
     }
 
 
 def is_healthy(listing: Json) -> bool:
     """Return whether all machines in the result of `observe` are Ready."""
-    return "machines" in listing and all(each["state"] == "Ready" for each in listing["machines"])
+    return "machines" in listing and all(
+        machine["state"] == "Ready" for machine in listing["machines"]
+    )
 
 
 def lines(listing: Json) -> Iterator[str]:
@@ -103,22 +109,25 @@ def lines(listing: Json) -> Iterator[str]:
         return
     rows = (
         (
-            each["name"],
-            each["role"] + (" (leader)" if each["is_leader"] else ""),
-            *(each[key] or "-" for key in ("state", "address", "version")),
-            *(each[key] or "-" for key in ("certificates_expire", "last_backup")),
+            machine["name"],
+            machine["role"] + (" (leader)" if machine["is_leader"] else ""),
+            *(machine[key] or "-" for key in ("state", "address", "version")),
+            *(machine[key] or "-" for key in ("certificates_expire", "last_backup")),
         )
-        for each in listing["machines"]
+        for machine in listing["machines"]
     )
     yield from table(HEAD, rows)
     for problem in problems(listing).values():
         yield from (problem, ADVICE)
-    former = [each for each in listing["machines"] if each["state"] == MUST_REJOIN]
-    current = [each for each in listing["machines"] if each not in former]
-    for server in [each for each in current if each["port"]][: bool(former)]:
+    former = [machine for machine in listing["machines"] if machine["state"] == MUST_REJOIN]
+    current = [machine for machine in listing["machines"] if machine not in former]
+    servers = [machine for machine in current if machine["port"]]
+    if former and servers:
+        server = servers[0]
         command = local.rejoin_command(f"{server['address']}:{server['port']}")
         yield f"Run `{command}` on each machine that must rejoin, or `pybernetes remove` it here."
-    if unfenced := ", ".join(each["name"] for each in former if each["is_unfenced"]):
+    if unfenced := ", ".join(machine["name"] for machine in former if machine["is_unfenced"]):
         yield f"Not reached since the restore, so they may still run the old cluster: {unfenced}"
-    if sum(bool(each["peer_port"]) for each in current) == 2:
+    store_members = [machine for machine in current if machine["peer_port"]]
+    if len(store_members) == 2:
         yield "With two control-plane machines, the API stops if either fails. Add a third."

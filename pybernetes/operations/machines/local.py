@@ -1,4 +1,10 @@
-"""A machine's own files: its secret, the control-plane machines it knows, and markers."""
+"""The files that a machine of a multi-machine cluster keeps in its data directory.
+
+They hold its secret, the addresses of the control-plane machines, and markers of its membership.
+Each control-plane machine has two addresses: that of its API server, and that of its Machines
+service, through which machines join and report. A machine is fenced if it has stopped its control
+plane because the cluster was restored elsewhere.
+"""
 
 import os
 import secrets
@@ -63,16 +69,19 @@ def save_servers(spec: ClusterSpec, servers: Iterable[tuple[str, str]]) -> None:
     # Workers start at different servers, which spreads the load.
     ordered = sorted(servers)
     first = spec.first_subnet % max(1, len(ordered))
-    ordered = sorted(ordered[first:] + ordered[:first], key=lambda each: each[1] != local_server)
-    api = [each for each, machines in ordered if machines != local_server]
+    rotated = ordered[first:] + ordered[:first]
+    own = [(api, service) for api, service in rotated if service == local_server]
+    others = [(api, service) for api, service in rotated if service != local_server]
+    api_addresses = [api for api, _ in others]
     if not spec.worker:
-        api.insert(0, f"{LOOPBACK}:{spec.ports['apiserver-grpc']}")
-    _save(spec.api_servers_file, api)
-    _save(servers_file(spec), [machines for _, machines in ordered])
+        api_addresses.insert(0, f"{LOOPBACK}:{spec.ports['apiserver-grpc']}")
+    _save(spec.api_servers_file, api_addresses)
+    _save(servers_file(spec), [service for _, service in own + others])
 
 
 def _save(file: Path, addresses: list[str]) -> None:
-    content = "".join(f"{each}\n" for each in addresses).encode()
+    """Write a list of addresses, unless it is empty or unchanged."""
+    content = "".join(f"{address}\n" for address in addresses).encode()
     if addresses and not (file.exists() and file.read_bytes() == content):
         replace_file(file, content)
 
@@ -82,10 +91,11 @@ def prepare(spec: ClusterSpec) -> None:
     if spec.worker:
         return
     make_secret(spec)
-    api = read_servers(spec.api_servers_file)[1:]
-    machines = read_servers(servers_file(spec))[1:]
-    _save(spec.api_servers_file, [f"{LOOPBACK}:{spec.ports['apiserver-grpc']}", *api])
-    if not machines and not spec.store_peers:
+    # The first address in each file is this machine's own.
+    other_api_servers = read_servers(spec.api_servers_file)[1:]
+    other_machines = read_servers(servers_file(spec))[1:]
+    _save(spec.api_servers_file, [f"{LOOPBACK}:{spec.ports['apiserver-grpc']}", *other_api_servers])
+    if not other_machines and not spec.store_peers:
         _save(servers_file(spec), [own_server(spec)])
 
 
@@ -137,8 +147,8 @@ def stop_removed(spec: ClusterSpec) -> None:
 def kill_control_plane(spec: ClusterSpec, *more: str) -> None:
     """Kill the control plane of a machine without a supervisor, and the processes `more`."""
     prefixes = ("store-", "apiserver", "scheduler", "controller", *more)
-    living = run_dir.running_pids(spec.run).items()
-    run_dir.end([pid for name, pid in living if name.startswith(prefixes)], 0)
+    pids = run_dir.running_pids(spec.run)
+    run_dir.end([pid for name, pid in pids.items() if name.startswith(prefixes)], grace_s=0)
 
 
 def new_cluster_id() -> str:

@@ -1,4 +1,7 @@
-"""Probes a cluster's other control-plane machines."""
+"""Probes a cluster's other control-plane machines.
+
+In this module, `servers` maps the host:port of a server to the name of its machine.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -16,12 +19,12 @@ CONNECT_TIMEOUT_S = 2.0
 
 
 def servers(spec: ClusterSpec, *rosters: Machines) -> dict[str, str]:
-    """Return the names of the other control-plane machines, by their Machines service."""
+    """Return the other control-plane machines' names, by the address of their Machines service."""
     return {
-        f"{each.report.address}:{each.report.port}": each.name
+        f"{machine.report.address}:{machine.report.port}": machine.name
         for machines in rosters
-        for each in core.present(machines).values()
-        if each.is_control_plane and each.report.address != spec.api_address
+        for machine in core.present(machines).values()
+        if machine.is_control_plane and machine.report.address != spec.api_address
     }
 
 
@@ -35,16 +38,16 @@ def responding(servers: Mapping[str, str]) -> dict[str, str]:
 
     No TLS: their CA may be newer than the backup's.
     """
-    return asyncio.run(_matching(servers, _responds))
+    return asyncio.run(_filter_servers(servers, _accepts_connection))
 
 
 async def silent(servers: Mapping[str, str]) -> dict[str, str]:
     """Return the servers that accept no connection."""
-    live = await _matching(servers, _responds)
+    live = await _filter_servers(servers, _accepts_connection)
     return {server: name for server, name in servers.items() if server not in live}
 
 
-async def _responds(server: str) -> bool:
+async def _accepts_connection(server: str) -> bool:
     host, _, port = server.partition(":")
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
@@ -62,18 +65,20 @@ def with_quorum(spec: ClusterSpec, servers: Mapping[str, str]) -> dict[str, str]
         request = pb.ListMachinesRequest(secret=local.secret(spec))
         async with calls.connect(server, spec.pki / calls.CA) as client:
             try:
-                await client.call(client.stub.List, request, 0)
+                await client.call(client.stub.List, request, retry_s=0)
             # any other error, such as for a removed machine, needed a quorum
             except ApiError as error:
                 return not isinstance(error, Unavailable | Timeout)
         return True
 
-    return asyncio.run(_matching(responding(servers), has_quorum))
+    return asyncio.run(_filter_servers(responding(servers), has_quorum))
 
 
-async def _matching(
+async def _filter_servers(
     servers: Mapping[str, str], test: Callable[[str], Awaitable[bool]]
 ) -> dict[str, str]:
+    """Test all servers concurrently, and return those that pass."""
+
     async def run(server: str) -> bool:
         return await test(server)
 

@@ -27,9 +27,9 @@ def require_spare_member(spec: ClusterSpec) -> None:
     if len(servers) < MEMBERS_MIN:
         return
     healthy = peers.with_quorum(spec, dict.fromkeys(servers, ""))
-    is_healthy = {each: each in healthy for each in servers}
+    is_healthy = {server: server in healthy for server in servers}
     if would_lose_quorum(local_server, is_healthy):
-        down = sorted(each.rpartition(":")[0] for each in servers if not is_healthy[each])
+        down = sorted(server.rpartition(":")[0] for server in servers if not is_healthy[server])
         raise ClusterError(
             f"restarting this machine would lose the store's quorum: {len(down)} of"
             f" {len(servers)} control-plane machines did not respond ({', '.join(down)})."

@@ -1,4 +1,8 @@
-"""Removes a machine from the cluster. Both steps can be repeated, and raise ApiError."""
+"""Removes a machine from the cluster, for `pybernetes leave` and `pybernetes remove`.
+
+`begin` takes the machine out of service while it may still run. `complete` deletes what is left
+once its pods have stopped. Both steps can be repeated, and raise ApiError.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -17,19 +21,19 @@ from .store_members import StoreMembers
 
 
 async def begin(client: ObjectsClient, store: StoreMembers | None, id: str) -> core.Machine:
-    """Remove its store member and cordon its Nodes; return its record.
+    """Remove a machine's store member and cordon its Nodes. Return the machine's record.
 
     A live member must still run: with two members, the removal needs its vote. If the store
     refuses, the machine stays in service.
     """
-    machines = await roster.change(client, lambda found: core.begin_leaving(found, id))
+    machines = await roster.change(client, lambda current: core.begin_leaving(current, id))
     machine = machines[id]
     if machine.state != core.REMOVED:  # otherwise its name may be another machine's by now
         if store is not None and machine.peer:
             try:
                 await store.remove(machine.peer)
             except Conflict:
-                await roster.change(client, lambda found: core.cancel_leaving(found, id))
+                await roster.change(client, lambda current: core.cancel_leaving(current, id))
                 raise await _quorum_error(machines) from None
         for name in machine.node_names:
             with suppress(NotFound):
@@ -38,7 +42,7 @@ async def begin(client: ObjectsClient, store: StoreMembers | None, id: str) -> c
 
 
 async def _quorum_error(machines: core.Machines) -> Conflict:
-    silent = await peers.silent({each.peer: each.name for each in core.servers(machines)})
+    silent = await peers.silent({server.peer: server.name for server in core.servers(machines)})
     names = peers.describe(silent) or "another control-plane machine"
     return Conflict(
         f"the store would lose its quorum, because it cannot reach its member on {names}; start or"
@@ -47,12 +51,15 @@ async def _quorum_error(machines: core.Machines) -> Conflict:
 
 
 async def complete(client: ObjectsClient, store: StoreMembers | None, id: str) -> None:
-    """Also delete its Nodes and their pods, and revoke its access. Its pods must have stopped."""
+    """Do what `begin` does, then delete the machine's Nodes and pods, and revoke its access.
+
+    Its pods must have stopped.
+    """
     machine = await begin(client, store, id)
     if machine.state != core.REMOVED:
         await revoke(client, id, machine.node_names)
         now = timestamps.format(SystemClock().now())
-        await roster.change(client, lambda found: core.forget(found, id, now))
+        await roster.change(client, lambda current: core.forget(current, id, now))
 
 
 async def revoke(client: ObjectsClient, id: str, nodes: Sequence[str]) -> None:

@@ -1,4 +1,4 @@
-"""Reads and changes the records of all machines, which are the keys of one Secret.
+"""Reads and changes the roster: a Secret that has the record of each machine under its ID.
 
 One object makes names, addresses and subnets unique without a lock. It is a Secret because writing
 it admits a node, as writing a bootstrap token does.
@@ -73,6 +73,7 @@ async def change(client: ObjectsClient, decide: Callable[[Machines], Changes]) -
         changes = {id: new for id, new in decide(machines).items() if new != machines.get(id)}
         if not changes:
             return machines
+        # In a merge patch, None deletes the key.
         data = {
             id: new and b64encode(msgspec.json.encode(new)).decode() for id, new in changes.items()
         }
@@ -85,7 +86,7 @@ async def change(client: ObjectsClient, decide: Callable[[Machines], Changes]) -
                 "data": data,
             }
             return decode(await client.patch(Secret, NAME, patch, NAMESPACE))
-        except (AlreadyExists, Conflict):
+        except (AlreadyExists, Conflict):  # another writer came first, so decide again
             continue
 
 

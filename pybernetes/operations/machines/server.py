@@ -1,4 +1,8 @@
-"""The port of the Machines service: gRPC, and the CA for machines that do not have it yet."""
+"""Starts the Machines service and its background tasks, in the agent of a control-plane machine.
+
+One port serves both gRPC and a plain GET of the CA certificate, which a joining machine does not
+have yet.
+"""
 
 import asyncio
 import random
@@ -45,7 +49,10 @@ async def start(
     resources: AsyncExitStack,
     on_new_keys: Callable[[], None],
 ) -> run.Service:
-    """Serve; calls are refused until the store and the API are available. Raises OSError."""
+    """Start the service, which refuses calls until the store and the API are available.
+
+    `on_new_keys` is called after a key rotation has installed keys on this machine. Raises OSError.
+    """
     tls = fencing.credentials(spec)
     channel = await resources.enter_async_context(dial(f"file:{spec.api_servers_file}", tls))
     client = ObjectsClient(channel, field_manager="pybernetes-machine", timeout_s=API_TIMEOUT_S)
@@ -71,7 +78,10 @@ async def start(
 
 
 async def start_fenced(spec: ClusterSpec, tasks: asyncio.TaskGroup) -> run.Service:
-    """Serve only Fence, which reports the higher epoch. Raises OSError."""
+    """Start the service of a machine whose cluster was restored elsewhere; see `fencing`.
+
+    It serves only Fence, which tells other machines of the restore. Raises OSError.
+    """
     rpc, running = await _listen(spec, fencing.Fenced(spec), tasks, lambda: None)
     rpc.set_serving(True)
     return running
@@ -129,6 +139,7 @@ async def _label_node(client: ObjectsClient, name: str) -> None:
 
 
 async def _register(service: Service, rpc: RpcServer) -> None:
+    """Retry the service's registration until it succeeds, then report the server as healthy."""
     delay_s = RETRY_FIRST_S
     while True:
         try:

@@ -1,4 +1,13 @@
-"""pybernetes.machines.v1.Machines, which every control-plane machine serves."""
+"""The gRPC service pybernetes.machines.v1.Machines, which every control-plane machine serves.
+
+A new machine calls Join. From then on its agent long-polls Sync, to report its status and to
+receive the addresses of the control-plane machines and, on a worker, new certificates. Leave
+removes the caller, and List serves `pybernetes status`. A machine authenticates with a random
+secret, whose hash is its ID.
+The handlers apply the rules of `core` to the roster, a Secret with a record of each machine. The
+epoch is a number that grows with each restore of the cluster. Control-plane machines compare their
+epochs with Fence, and a machine that is behind is fenced: it stops its control plane.
+"""
 
 import asyncio
 import ipaddress
@@ -45,7 +54,7 @@ class Service(MachinesServicer):
         store: StoreMembers | None,
         records: Informer[Secret],
     ) -> None:
-        """`records` follows the roster's Secret."""
+        """The informer `records` must watch the roster's Secret."""
         self._spec = spec
         self._client = client
         self._store = store
@@ -53,12 +62,16 @@ class Service(MachinesServicer):
         """The roster, which may be stale."""
         self._servers: list[pb.Server] = []
         self._changed = asyncio.Event()
+        """Set and then replaced by `wake`. A waiter that holds the old event misses no change."""
         self._is_registered = False
         self._fence = fencing.Fence(spec)
         records.add_handler(lambda _old, new: self._update(roster.decode(new)))
 
     async def register(self) -> None:
-        """Prepare to serve; see `core.register`."""
+        """Add this machine to the roster if necessary, and start to accept calls.
+
+        After a restore, this also removes the machines whose name or address it has taken.
+        """
         spec = self._spec
         id = core.id_of(local.secret(self._spec))
         local_machine = Machine(
@@ -67,32 +80,32 @@ class Service(MachinesServicer):
             is_control_plane=True,
             subnet=spec.first_subnet,
             nodes=spec.nodes,
-            report=_report(calls.report(spec)),
+            report=_decode_report(calls.report(spec)),
             epoch=spec.epoch,
         )
         if self._store is not None:
             await self._store.advertise(local_machine.peer)
         before = await roster.read(self._client)
-        for other, after in core.register(before, id, local_machine).items():
-            if after is not None and after.state == core.REMOVED:
+        for other_id, new_record in core.register(before, id, local_machine).items():
+            if new_record is not None and new_record.state == core.REMOVED:
                 nodes = [
                     name
-                    for name in before[other].node_names
+                    for name in before[other_id].node_names
                     if name not in local_machine.node_names
                 ]
-                await removal.revoke(self._client, other, nodes)
-        await roster.change(self._client, lambda found: core.register(found, id, local_machine))
+                await removal.revoke(self._client, other_id, nodes)
+        await roster.change(self._client, lambda current: core.register(current, id, local_machine))
         self._is_registered = True
 
     async def keep_fencing(self) -> None:
         """Exchange epochs with the other control-plane machines, present and former, forever."""
         while True:
             changed = self._changed
-            former = [each for each in self._machines.values() if each.unfenced]
-            servers = [each.unfenced for each in former if each.state != core.REMOVED]
+            former = [machine for machine in self._machines.values() if machine.unfenced]
+            servers = [machine.unfenced for machine in former if machine.state != core.REMOVED]
             servers += local.read_servers(local.servers_file(self._spec))
-            servers += [each.machines for each in self._servers]
-            removed = {each.unfenced for each in former}.difference(servers)
+            servers += [server.machines for server in self._servers]
+            removed = {machine.unfenced for machine in former}.difference(servers)
             reached = await self._fence.exchange(servers, removed)
             if core.fenced(self._machines, reached):
                 try:
@@ -109,9 +122,9 @@ class Service(MachinesServicer):
             changed = self._changed
             async with TaskGroup() as tasks:
                 waits = [
-                    tasks.create_task(self._record_node(id, each.name))
-                    for id, each in self._machines.items()
-                    if each.awaits_node
+                    tasks.create_task(self._record_node(id, machine.name))
+                    for id, machine in self._machines.items()
+                    if machine.awaits_node
                 ]
                 await changed.wait()
                 for wait in waits:
@@ -119,6 +132,7 @@ class Service(MachinesServicer):
 
     async def _record_node(self, id: str, name: str) -> None:
         selector = f"metadata.name={name}"
+        """Wait until the Node `name` exists, and note that in its machine's record."""
         exists = asyncio.Event()
         nodes = Informer(self._client, Node, field_selector=selector, rng=random.Random())
         nodes.add_handler(lambda _old, _new: exists.set())
@@ -144,17 +158,21 @@ class Service(MachinesServicer):
         self._changed = asyncio.Event()
 
     def _update(self, machines: Machines) -> None:
-        def states(found: Machines) -> dict[str, str]:
-            return {id: each.state for id, each in found.items()}
+        """Cache a new roster. Wake the waiters if a server or a machine's state has changed."""
 
-        before = self._servers, states(self._machines)
-        self._machines, self._servers = machines, self._servers_of(machines)
+        def states(records: Machines) -> dict[str, str]:
+            return {id: machine.state for id, machine in records.items()}
+
+        old_servers = self._servers
+        old_states = states(self._machines)
+        self._servers = self._servers_of(machines)
+        self._machines = machines
         roster.save_copy(self._spec, machines)
-        if before != (self._servers, states(machines)):
+        if self._servers != old_servers or states(machines) != old_states:
             self.wake()
 
     async def Join(self, request: pb.JoinRequest, context: Context) -> pb.JoinReply:
-        """Add a machine."""
+        """Add the calling machine to the roster, and return what it needs to start."""
         self._require_registered()
         if len(request.secret) < SECRET_CHARACTERS_MIN:
             raise BadRequest(f"secret: must have at least {SECRET_CHARACTERS_MIN} characters")
@@ -171,7 +189,7 @@ class Service(MachinesServicer):
                 " `pybernetes leave`, or `pybernetes down --purge` if it is that cluster's"
                 " only control-plane machine, which deletes that cluster"
             )
-        report = _report(request.report)
+        report = _decode_report(request.report)
         requested = Machine(
             name=request.name,
             state=core.JOINING,
@@ -180,9 +198,8 @@ class Service(MachinesServicer):
             report=report if self._store else msgspec.structs.replace(report, peer_port=0),
             epoch=spec.epoch,
         )
-        is_node = peer_identity(context) == Identity(
-            f"system:node:{requested.name}", ("system:nodes",)
-        )
+        node_identity = Identity(f"system:node:{requested.name}", ("system:nodes",))
+        is_node = peer_identity(context) == node_identity
         machines = await self._admit(id, requested, is_node=is_node)
         machine = machines[id]
         log.info("machine joins", name=machine.name, role=machine.role, address=report.address)
@@ -209,14 +226,16 @@ class Service(MachinesServicer):
         client = self._client
         before = await roster.read(client)
         node_list = await client.list(Node)
-        nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in node_list.items}
+        nodes = {
+            node.metadata.name: _subnet_number(spec, node.spec.pod_cidr) for node in node_list.items
+        }
 
         def admit(current: Machines) -> core.Changes:
             return {id: core.admit(current, id, requested, nodes, is_node=is_node)}
 
         if id not in before and (replaced := core.replaced_by(before, requested, nodes)):
             # A join that is refused for another reason must remove nothing.
-            admit({other: each for other, each in before.items() if other not in replaced})
+            admit({other: machine for other, machine in before.items() if other not in replaced})
             for other in replaced:
                 log.info("removing a machine whose Node was deleted", name=before[other].name)
                 await removal.complete(client, self._store, other)
@@ -225,10 +244,12 @@ class Service(MachinesServicer):
     async def Sync(self, request: pb.SyncRequest, context: Context) -> pb.SyncReply:
         """Record a report, and wait until there is an update for the machine."""
         id, machines = await self._authenticate(request.secret)
+        # A worker may be behind: the reply gives it the new epoch.
         is_behind = request.epoch < self._spec.epoch and machines[id].is_control_plane
-        if machines[id].state != core.REMOVED and (is_behind or request.epoch > self._spec.epoch):
+        is_ahead = request.epoch > self._spec.epoch
+        if machines[id].state != core.REMOVED and (is_behind or is_ahead):
             raise Unavailable(f"{self._spec.machine} is on the other side of a restore")
-        report = _report(request.report)
+        report = _decode_report(request.report)
         core.check_report(report, is_control_plane=machines[id].is_control_plane)
         if machines[id].state == core.JOINING and self._store and machines[id].peer:
             await self._store.promote(machines[id].peer)
@@ -238,7 +259,8 @@ class Service(MachinesServicer):
             )
         changed = self._changed
         reply = self._sync_reply(id, machines, request)
-        if reply == pb.SyncReply(servers=request.servers) and request.wait_seconds > 0:
+        is_up_to_date = reply == pb.SyncReply(servers=request.servers)
+        if is_up_to_date and request.wait_seconds > 0:
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(request.wait_seconds, WAIT_MAX_S)):
                     await changed.wait()
@@ -264,10 +286,11 @@ class Service(MachinesServicer):
         """Remove the calling machine."""
         id, machines = await self._authenticate(request.secret)
         name = machines[id].name
-        if name == self._spec.machine and any(
-            each.name != name for each in core.servers(await roster.read(self._client))
-        ):  # without its store member, this server could not finish
-            raise Unavailable(f"{name} must leave through another control-plane machine")
+        if name == self._spec.machine:
+            servers = core.servers(await roster.read(self._client))
+            if any(server.name != name for server in servers):
+                # Without its store member, this server could not finish the removal.
+                raise Unavailable(f"{name} must leave through another control-plane machine")
         step = removal.complete if request.has_stopped else removal.begin
         await step(self._client, self._store, id)
         log.info("machine leaves", name=name, has_stopped=request.has_stopped)
@@ -280,20 +303,21 @@ class Service(MachinesServicer):
         if id not in machines:
             raise Unauthorized("this machine was removed from the cluster")
         nodes = (await self._client.list(Node)).items
-        ready = {each.metadata.name for each in nodes if is_ready(each)}
+        ready = {node.metadata.name for node in nodes if is_ready(node)}
         leader = await self._store.leader() if self._store else ""
         problems = await health.problems(self._spec, self._client, machines)
         reply = pb.ListMachinesReply()
-        for each in machines.values():
-            readiness = "Ready" if each.name in ready and each.name not in problems else "NotReady"
+        for machine in machines.values():
+            is_healthy = machine.name in ready and machine.name not in problems
+            readiness = "Ready" if is_healthy else "NotReady"
             reply.machines.add(
-                name=each.name,
-                role=each.role,
-                state=readiness if each.state == core.MEMBER else each.state,
-                is_leader=bool(leader) and each.peer == leader,
-                report=pb.Report(**msgspec.structs.asdict(each.report)),
-                is_unfenced=bool(each.unfenced),
-                problem=problems.get(each.name, ""),
+                name=machine.name,
+                role=machine.role,
+                state=readiness if machine.state == core.MEMBER else machine.state,
+                is_leader=bool(leader) and machine.peer == leader,
+                report=pb.Report(**msgspec.structs.asdict(machine.report)),
+                is_unfenced=bool(machine.unfenced),
+                problem=problems.get(machine.name, ""),
             )
         return reply
 
@@ -306,10 +330,10 @@ class Service(MachinesServicer):
         )
         return [
             pb.Server(
-                api=f"{machine.address}:{machine.api_port}",
-                machines=f"{machine.address}:{machine.port}",
+                api=f"{report.address}:{report.api_port}",
+                machines=f"{report.address}:{report.port}",
             )
-            for machine in reports
+            for report in reports
         ]
 
     def _require_registered(self) -> None:
@@ -326,11 +350,11 @@ class Service(MachinesServicer):
         return id, machines
 
 
-def _report(message: pb.Report) -> core.Report:
+def _decode_report(message: pb.Report) -> core.Report:
     return core.Report(**{name: getattr(message, name) for name in core.Report.__struct_fields__})
 
 
-def _subnet(spec: ClusterSpec, cidr: str) -> int:
+def _subnet_number(spec: ClusterSpec, cidr: str) -> int:
     """Return which /24 of the pod network a Node's CIDR starts in; 0 if it is outside."""
     pods = ipaddress.ip_network(spec.pod_cidr)
     first = cidr.partition("/")[0]

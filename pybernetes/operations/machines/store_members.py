@@ -22,7 +22,11 @@ UNHEALTHY: Final = "etcdserver: unhealthy cluster"
 
 
 class StoreMembers:
-    """Members are identified by their peer address, host:port. Methods raise Unavailable."""
+    """A client for the membership of the store. Its methods raise Unavailable.
+
+    A member is identified by its peer address, host:port. A new member starts as a learner, which
+    receives the log but does not vote.
+    """
 
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._cluster = ClusterStub(channel)
@@ -41,7 +45,9 @@ class StoreMembers:
                     )
             request = pb.MemberAddRequest(peerURLs=[SCHEME + peer], isLearner=True)
             await _call(self._cluster.MemberAdd, request)
-        return [f"{each.ID:x}={address}" for address, each in members.items() if address != peer]
+        return [
+            f"{member.ID:x}={address}" for address, member in members.items() if address != peer
+        ]
 
     async def promote(self, peer: str) -> None:
         """Make a learner a voter; that is refused until it has caught up."""
@@ -64,25 +70,22 @@ class StoreMembers:
 
     async def advertise(self, peer: str) -> None:
         """Set the address of this machine's member, which was on loopback in a local cluster."""
-        local_member_id = (
-            await _call(self._maintenance.Status, pb.StatusRequest())
-        ).header.member_id
-        if local_member_id not in (
-            each.ID for address, each in (await self._members()).items() if address == peer
-        ):
+        status = await _call(self._maintenance.Status, pb.StatusRequest())
+        local_member_id = status.header.member_id
+        members = await self._members()
+        if peer not in members or local_member_id != members[peer].ID:
             request = pb.MemberUpdateRequest(ID=local_member_id, peerURLs=[SCHEME + peer])
             await _call(self._cluster.MemberUpdate, request)
 
     async def leader(self) -> str:
-        """Return the leader; empty if there is none."""
-        leader = (await _call(self._maintenance.Status, pb.StatusRequest())).leader
-        return next(
-            (address for address, each in (await self._members()).items() if leader == each.ID), ""
-        )
+        """Return the peer address of the leader, or an empty string if there is no leader."""
+        status = await _call(self._maintenance.Status, pb.StatusRequest())
+        members = await self._members()
+        return next((peer for peer, member in members.items() if status.leader == member.ID), "")
 
     async def _members(self) -> dict[str, pb.Member]:
         reply = await _call(self._cluster.MemberList, pb.MemberListRequest(linearizable=True))
-        return {each.peerURLs[0].removeprefix(SCHEME): each for each in reply.members}
+        return {member.peerURLs[0].removeprefix(SCHEME): member for member in reply.members}
 
 
 @asynccontextmanager

@@ -30,7 +30,7 @@ WORKER = "worker"
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """The stored record of a token."""
+    """The record of a token, as its Secret holds it."""
 
     id: str
     role: str
@@ -54,10 +54,10 @@ async def create(client: ObjectsClient, spec: ClusterSpec, role: str, ttl: timed
     )
     expiration = timestamps.format(SystemClock().now() + ttl)
     data = {"role": role, "expiration": expiration, "hash": _hash(token)}
-    for each in await _all(client):
-        if each.has_expired:
+    for record in await _list_records(client):
+        if record.has_expired:
             with suppress(NotFound):
-                await client.delete(Secret, PREFIX + each.id, NAMESPACE)
+                await client.delete(Secret, PREFIX + record.id, NAMESPACE)
     tree = {"metadata": {"name": PREFIX + token.id}, "type": TYPE, "stringData": data}
     await client.create(Secret, tree, NAMESPACE)
     return token
@@ -65,12 +65,12 @@ async def create(client: ObjectsClient, spec: ClusterSpec, role: str, ttl: timed
 
 async def valid(client: ObjectsClient) -> list[Stored]:
     """Return the tokens that have not expired. Raises ApiError."""
-    return [each for each in await _all(client) if not each.has_expired]
+    return [record for record in await _list_records(client) if not record.has_expired]
 
 
 async def revoke(client: ObjectsClient, id: str) -> None:
     """Delete a token. Machines that have joined with it stay. Raises ApiError, ClusterError."""
-    if id not in {each.id for each in await _all(client)}:
+    if id not in {record.id for record in await _list_records(client)}:
         raise ClusterError(f"there is no token {id!r}; `pybernetes token list` shows the IDs")
     await client.delete(Secret, PREFIX + id, NAMESPACE)
 
@@ -85,7 +85,7 @@ async def check(
         secret = await client.get(Secret, PREFIX + token.id, NAMESPACE)
     except (ClusterError, NotFound):
         raise unknown from None
-    stored = _stored(secret)
+    stored = _decode_record(secret)
     if secret.type != TYPE or not hmac.compare_digest(stored.hash.encode(), _hash(token).encode()):
         raise unknown
     if stored.has_expired:
@@ -99,15 +99,21 @@ async def check(
         )
 
 
-async def _all(client: ObjectsClient) -> list[Stored]:
+async def _list_records(client: ObjectsClient) -> list[Stored]:
     secret_list = await client.list(Secret, NAMESPACE, field_selector=f"type={TYPE}")
-    return [_stored(each) for each in secret_list.items]
+    return [_decode_record(secret) for secret in secret_list.items]
 
 
-def _stored(secret: Secret) -> Stored:
-    values = (b64decode(secret.data.get(key, "")) for key in ("role", "expiration", "hash"))
-    texts = (each.decode(errors="replace") for each in values)
-    return Stored(secret.metadata.name.removeprefix(PREFIX), *texts)
+def _decode_record(secret: Secret) -> Stored:
+    def text_of(key: str) -> str:
+        return b64decode(secret.data.get(key, "")).decode(errors="replace")
+
+    return Stored(
+        id=secret.metadata.name.removeprefix(PREFIX),
+        role=text_of("role"),
+        expiration=text_of("expiration"),
+        hash=text_of("hash"),
+    )
 
 
 def _fingerprints(spec: ClusterSpec) -> list[str]:
