@@ -47,7 +47,7 @@ nav:
       - Testing: [testing.md, operators.md, operator-faults.md, explore.md, operator-tutorial.md, kuttl.md, ci.md, kind.md, envtest.md, simulation.md]
       - Applications: [development-loop.md, build.md, workloads.md, pods.md, images.md, storage.md, scheduling.md, devices.md, crds.md, client.md]
       - Networking: [networking.md, ingress.md, network-policy.md]
-      - Operations: [operations.md, deployment.md, runbook.md, backup.md, copies.md, monitoring.md, security.md, pod-security.md]
+      - Operations: [operations.md, upgrading.md, deployment.md, runbook.md, backup.md, copies.md, monitoring.md, security.md, pod-security.md]
   - Reference:
       - Interfaces: [public-api.md, cli.md, python-api.md, grpc.md, metrics.md, state-metrics.md]
       - Components: [apiserver.md, store.md, nodes.md, node-autoscaling.md, runtimes.md]
