@@ -12,11 +12,18 @@ Below `__main__` and `app`, which wires the parts together, the layers are, from
     devices, volumes            what a pod needs before it starts
     runtime                     processes, Docker or CRI behind one protocol
     cgroups, host               resource limits; disks, processes and log links
-    boundaries                  errors
+    boundaries                  error handling that keeps one pod's failure from the others
     config, core                flags; pure decisions such as `core/pods/decide.py`
 
-The process runtime stores images and runs containers with `pybernetes.engine` (ADR 23). A
-DRA claim's preparation is recorded on disk before the driver is called.
+To follow a pod, start at `pods/worker.py`. Each of its syncs observes the runtime, asks
+`core/pods/decide.py` for a plan, performs the plan's steps, and reports the pod's status.
+
+Three terms are used throughout. A *run* is one execution of a container: each restart is a new run,
+with the next *attempt* number. The *release* is the version of Kubernetes that the cluster
+emulates. In docstrings, "Differs:" marks a deviation from the kubelet.
+
+The process runtime stores images and runs containers with `pybernetes.engine` (ADR 23). The
+preparation of a ResourceClaim is recorded on disk before its DRA driver is called.
 
 The agent connects pods to a bridge (ADR 24), and publishes their host ports on its Node, for the
 proxy to listen on (ADR 25). In a rootless cluster, one process holds the network namespaces and

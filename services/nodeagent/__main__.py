@@ -18,8 +18,12 @@ def main() -> int:
 
 
 async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
+    """Start the agent, or carry out `--cleanup` or `--stop-pods` and exit."""
     config = with_cluster_settings(config)
-    if config.cleanup or config.stop_pods:
-        await (cleanup if config.cleanup else power_off)(config, SystemClock())
+    if config.cleanup:
+        await cleanup(config, SystemClock())
+        return Service(once=True)
+    if config.stop_pods:
+        await power_off(config, SystemClock())
         return Service(once=True)
     return await start(config, tasks, resources)

@@ -1,16 +1,23 @@
-"""Composition root of the node agent."""
+"""The composition root of the node agent: builds its parts, connects them and starts their tasks.
+
+`start` is called by `__main__`, and by programs that embed an agent. Parts that need each other are
+first built, and then connected by assigning callbacks.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
+
+import grpc
 
 from pybernetes.api.core_v1 import Node, Pod, Service
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.clock import SystemClock, cluster_clock
+from pybernetes.component.clock import Clock, SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.rpc.progress import Progress, serve_progress
@@ -19,16 +26,17 @@ from pybernetes.component.run import DRAIN_GRACE_S
 from pybernetes.component.run import Service as Running
 from pybernetes.linux.rootless_network import RootlessNetwork, moved
 
-from .boundaries import restarted
-from .cgroups.pods import open_groups
+from .boundaries import run_with_retries
+from .cgroups.pods import PodGroups, open_groups
 from .config import Config
+from .core.node.settings import Settings
 from .core.pods.restarts import Backoff
 from .devices import drivers as dra
 from .devices.pods import PodDevices
 from .host import private_dirs
 from .host.machine import allocatable_of
 from .http.serve import Drain, serve
-from .node.credentials import credentials_of, renew_certs
+from .node.credentials import Credentials, credentials_of, renew_certs
 from .node.evictions import Evictions
 from .node.heartbeat import Heartbeat
 from .node.host_ports import HostPorts
@@ -57,6 +65,26 @@ from .volumes.sources import Sources
 from .volumes.tokens import Tokens
 
 
+class _Shared(NamedTuple):
+    """The configuration, connections and clocks that the agent's parts share."""
+
+    config: Config
+    settings: Settings
+    """The KubeletConfiguration."""
+    credentials: Credentials
+    channel: grpc.aio.Channel
+    client: ObjectsClient
+    informers: Informers
+    recorder: EventRecorder
+    groups: PodGroups
+    """The cgroups of the node's pods."""
+    runtime: ContainerRuntime
+    clock: Clock
+    """The cluster's clock, which a test may advance."""
+    real_clock: Clock
+    """The host's clock, for certificates and tokens."""
+
+
 async def start(
     config: Config,
     tasks: asyncio.TaskGroup,
@@ -64,79 +92,110 @@ async def start(
     extension: Extension | None = None,
 ) -> Running:
     """Start the container runtime, the pod manager, the heartbeat and the kubelet API."""
-    clock = cluster_clock()
-    real = SystemClock()
-    ids = SystemIds()
-    progress = Progress()
-    private_dirs.protect(config)
-    config = (credentials := await credentials_of(config, real)).applied(config)
-    channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
-    client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
-    config, name = overlaid(_located(config), settings := read(config.config)), config.node_name
-    resources.callback((groups := open_groups(config, settings)).release)
-    runtime = await choose(config, clock, settings, groups)
-    resources.push_async_callback(runtime.close)
-    recorder = EventRecorder(client, component="kubelet", clock=clock, ids=ids, host=name)
-    informers = Informers(client, tasks, managed_fields=False)
-    freezer = _thawed(runtime, config)
-    pods = informers.of(Pod, field_selector=f"spec.nodeName={name}")
+    shared = await _open_shared(config, tasks, resources)
+    config = shared.config
+    settings = shared.settings
+    client = shared.client
+    informers = shared.informers
+    recorder = shared.recorder
+    runtime = shared.runtime
+    clock = shared.clock
+
+    freezer = Freezer(runtime, config.data_dir)
+    freezer.thaw()  # the previous agent may have died while pods were frozen
+    pods = informers.of(Pod, field_selector=f"spec.nodeName={config.node_name}")
     services = informers.of(Service)
-    local = LocalVolumes(client, informers, config, freezer)
-    addresses = AddressPool(config.pod_cidr)
+    local_volumes = LocalVolumes(client, informers, config, freezer)
     sources = Sources(informers)
-    tokens = Tokens(client, real)
+    tokens = Tokens(client, shared.real_clock)
     allocatable = allocatable_of(config, settings)
-    actions = PodActions(
-        config=config,
-        runtime=runtime,
-        prober=Prober(runtime, config.release, freezer),
-        references=ReferenceReader(client, services, tokens, sources, allocatable),
-        volumes=(volumes := PodVolumes(config, client, runtime, recorder)),
-        devices=(devices := PodDevices(client, config)),
-        recorder=recorder,
-        addresses=addresses,
-        groups=groups,
-        policies=(gate := PolicyGate(config, runtime, client)),
-        backoff=Backoff(max_s=int(settings.crash_loop_back_off.max_container_restart_period)),
-        seccomp_default=settings.seccomp_default,
-    )
+    references = ReferenceReader(client, services, tokens, sources, allocatable)
+    gate = PolicyGate(config, runtime, client)
+    actions = _build_actions(shared, references, freezer, gate)
     actions = _with_simulator(actions, client, informers, pods)
     manager = PodManager(pods, actions, client, clock, tasks, extension)
     _follow_dependencies(actions, sources, client, informers, manager.on_dependency_change)
-    plugins = Plugins(config, {csi.TYPE: volumes.drivers, dra.TYPE: devices.drivers})
+    drivers = actions.volumes.drivers
+    plugins = Plugins(config, {csi.TYPE: drivers, dra.TYPE: actions.devices.drivers})
+
     await runtime.start(manager.on_change)
-    annotations = {**credentials.annotations(), **await enforce_size(groups, runtime)}
-    serve_progress(progress, server := RpcServer(config.listen, credentials.serving))
-    statistics = Statistics(config, runtime, groups, manager.pods, clock, manager.observed)
-    images = ImageGarbageCollector(config, settings, runtime, clock)
-    evictions = Evictions(config, settings, statistics, images, manager.workers, recorder, clock)
+    annotations = {**shared.credentials.annotations(), **await enforce_size(shared.groups, runtime)}
+    server = RpcServer(config.listen, shared.credentials.serving)
+    serve_progress(client.progress, server)
+    statistics = Statistics(config, runtime, shared.groups, manager.pods, clock, manager.observed)
+    evictions = _build_evictions(shared, statistics, manager)
     manager.host = partial(evictions.host, supports_strict_groups=runtime.supports_strict_groups)
-    stop_serving = await serve(
-        settings, actions, manager, statistics, evictions, credentials, server, client, real, tasks
-    )
+    stop_serving = await _serve_api(shared, actions, manager, statistics, evictions, server, tasks)
+
     informers.start()
-    _keep(tasks, "runtime-events", runtime.run_events)
+    _keep_running(tasks, "runtime-events", runtime.run_events)
     tasks.create_task(recorder.run(), name="events")
     tasks.create_task(manager.run(), name="pods")
-    _keep(tasks, "static-pods", partial(follow_static, config, settings, manager.follow_static))
-    tasks.create_task(local.run(), name="local-volumes")
-    _keep(tasks, "plugins", plugins.run)
-    tasks.create_task(devices.run(), name="devices")
-    tasks.create_task(volumes.drivers.run(informers), name="csi-limits")
-    host_ports = HostPorts(manager.pods, addresses, shares_network=runtime.shares_network)
+    read_manifests = partial(follow_static, config, settings, manager.follow_static)
+    _keep_running(tasks, "static-pods", read_manifests)
+    tasks.create_task(local_volumes.run(), name="local-volumes")
+    _keep_running(tasks, "plugins", plugins.run)
+    tasks.create_task(actions.devices.run(), name="devices")
+    tasks.create_task(drivers.run(informers), name="csi-limits")
+
+    host_ports = HostPorts(manager.pods, actions.addresses, shares_network=runtime.shares_network)
     if extension is not None:
         host_ports.fixed = extension.host_ports
         tasks.create_task(extension.run(pods, MirrorReporter(actions, client)), name="extension")
     heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
-    _connect(heartbeat, manager, actions, gate, tokens, annotations, informers)
+    _connect_heartbeat(heartbeat, manager, actions, gate, tokens, annotations, informers)
+    freezer.pods = manager.pods
     tasks.create_task(evictions.run(), name="evictions")
-    _keep(tasks, "cgroups", partial(groups.run, manager.pods))
+    _keep_running(tasks, "cgroups", partial(shared.groups.run, manager.pods))
     tasks.create_task(heartbeat.run(), name="heartbeat")
-    _keep(tasks, "certificates", partial(renew_certs, credentials, config, client, channel, real))
-    return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
+    rotate_certificates = partial(
+        renew_certs, shared.credentials, config, client, shared.channel, shared.real_clock
+    )
+    _keep_running(tasks, "certificates", rotate_certificates)
+    return _service_handle(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
 
 
-def _located(config: Config) -> Config:
+async def _open_shared(
+    config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack
+) -> _Shared:
+    """Complete the configuration, and open the API connection, the cgroups and the runtime."""
+    clock = cluster_clock()
+    real_clock = SystemClock()
+    ids = SystemIds()
+    progress = Progress()
+    private_dirs.protect(config)
+
+    credentials = await credentials_of(config, real_clock)
+    config = credentials.applied(config)
+    channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
+    client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
+
+    config = _with_rootless_ranges(config)
+    settings = read(config.config)
+    config = overlaid(config, settings)
+
+    groups = open_groups(config, settings)
+    resources.callback(groups.release)
+    runtime = await choose(config, clock, settings, groups)
+    resources.push_async_callback(runtime.close)
+    return _Shared(
+        config=config,
+        settings=settings,
+        credentials=credentials,
+        channel=channel,
+        client=client,
+        recorder=EventRecorder(
+            client, component="kubelet", clock=clock, ids=ids, host=config.node_name
+        ),
+        informers=Informers(client, tasks, managed_fields=False),
+        groups=groups,
+        runtime=runtime,
+        clock=clock,
+        real_clock=real_clock,
+    )
+
+
+def _with_rootless_ranges(config: Config) -> Config:
     """Return the config with the range that this node's pods have in a rootless pod network."""
     holder = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
     if holder is None:
@@ -145,14 +204,69 @@ def _located(config: Config) -> Config:
     return replace(config, cluster_cidr=str(pods), pod_cidr=moved(config.pod_cidr, pods))
 
 
-def _thawed(runtime: ContainerRuntime, config: Config) -> Freezer:
-    (freezer := Freezer(runtime, config.data_dir)).thaw()
-    return freezer
+def _build_actions(
+    shared: _Shared, references: ReferenceReader, freezer: Freezer, gate: PolicyGate
+) -> PodActions:
+    config = shared.config
+    backoff_max_s = int(shared.settings.crash_loop_back_off.max_container_restart_period)
+    return PodActions(
+        config=config,
+        runtime=shared.runtime,
+        prober=Prober(shared.runtime, config.release, freezer),
+        references=references,
+        volumes=PodVolumes(config, shared.client, shared.runtime, shared.recorder),
+        devices=PodDevices(shared.client, config),
+        recorder=shared.recorder,
+        addresses=AddressPool(config.pod_cidr),
+        groups=shared.groups,
+        policies=gate,
+        backoff=Backoff(max_s=backoff_max_s),
+        seccomp_default=shared.settings.seccomp_default,
+    )
 
 
-def _keep(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
-    """Start a loop that opens files, and so can fail on a host that is out of descriptors."""
-    tasks.create_task(restarted(name, run), name=name)
+def _build_evictions(shared: _Shared, statistics: Statistics, manager: PodManager) -> Evictions:
+    return Evictions(
+        config=shared.config,
+        settings=shared.settings,
+        statistics=statistics,
+        images=ImageGarbageCollector(shared.config, shared.settings, shared.runtime, shared.clock),
+        workers=manager.workers,
+        recorder=shared.recorder,
+        clock=shared.clock,
+    )
+
+
+async def _serve_api(
+    shared: _Shared,
+    actions: PodActions,
+    manager: PodManager,
+    statistics: Statistics,
+    evictions: Evictions,
+    server: RpcServer,
+    tasks: asyncio.TaskGroup,
+) -> Drain:
+    """Start the kubelet API; return the function that drains it."""
+    return await serve(
+        settings=shared.settings,
+        actions=actions,
+        pods=manager,
+        statistics=statistics,
+        evictions=evictions,
+        credentials=shared.credentials,
+        rpc=server,
+        client=shared.client,
+        clock=shared.real_clock,
+        tasks=tasks,
+    )
+
+
+def _keep_running(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
+    """Start a loop, and restart it after each error that is not a bug.
+
+    This is for loops that open files, which can fail on a host that is out of descriptors.
+    """
+    tasks.create_task(run_with_retries(name, run), name=name)
 
 
 def _with_simulator(
@@ -166,8 +280,8 @@ def _with_simulator(
     config = actions.config
     runtime = actions.runtime
     simulator = Simulator(config, runtime, client, informers, pods, actions.addresses)
-    kind = InstantProber if config.skip_probe_delays else NoProber
-    prober = kind(runtime, config.release, actions.prober.freezer)
+    prober_class = InstantProber if config.skip_probe_delays else NoProber
+    prober = prober_class(runtime, config.release, actions.prober.freezer)
     return replace(actions, prober=prober, simulator=simulator)
 
 
@@ -179,7 +293,9 @@ def _follow_dependencies(
     on_change: Callable[[str], None],
 ) -> None:
     """Have everything that a pod waits for call `on_change` with its UID."""
-    sources.on_change = actions.volumes.on_change = actions.devices.on_change = on_change
+    sources.on_change = on_change
+    actions.volumes.on_change = on_change
+    actions.devices.on_change = on_change
     config = actions.config
     references = actions.references
     if not config.release.disables("ClusterTrustBundleProjection"):
@@ -194,7 +310,7 @@ def _follow_dependencies(
         )
 
 
-def _connect(
+def _connect_heartbeat(
     heartbeat: Heartbeat,
     manager: PodManager,
     actions: PodActions,
@@ -203,6 +319,8 @@ def _connect(
     annotations: dict[str, str | None],
     informers: Informers,
 ) -> None:
+    """Connect the heartbeat to the parts that contribute to the Node object or depend on it."""
+
     def refresh_tokens(node: Node) -> None:
         for uid in tokens.follow(node, manager.running):
             manager.on_dependency_change(uid)
@@ -212,14 +330,17 @@ def _connect(
     own_node = informers.of(Node, field_selector=f"metadata.name={name}")
     heartbeat.watched_node = partial(own_node.get, "", name)
     heartbeat.has_csi_drivers = actions.volumes.drivers.has_any
-    heartbeat.on_node, tokens.on_refreshed = refresh_tokens, heartbeat.poke
+    heartbeat.on_node = refresh_tokens
+    tokens.on_refreshed = heartbeat.poke
     heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
     heartbeat.on_registered = manager.resync_static
-    actions.prober.freezer.pods = manager.pods
-    heartbeat.devices, devices.plugins.on_capacity = devices.plugins.counts, heartbeat.poke
+    heartbeat.devices = devices.plugins.counts
+    devices.plugins.on_capacity = heartbeat.poke
 
 
-def _running(shutdown: Shutdown, stop_serving: Drain) -> Running:
+def _service_handle(shutdown: Shutdown, stop_serving: Drain) -> Running:
+    """Return the service's handle. Its drain runs the node shutdown, then stops the kubelet API."""
+
     async def drain() -> None:
         await shutdown.run()
         await stop_serving(DRAIN_GRACE_S / 2)

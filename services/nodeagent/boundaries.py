@@ -1,7 +1,8 @@
-"""Error boundaries: one pod's trouble stays with that pod, and the host's ends no loop.
+"""Error boundaries, which keep an error of one pod or of the host from stopping the agent.
 
-`contained` surrounds one attempt at something, such as a probe or a sync. `restarted` surrounds a
-whole task. Both log a traceback only for a bug, not for an error of the host or the runtime.
+`contain_errors` surrounds one attempt at something, such as a probe or a sync. `run_with_retries`
+surrounds a whole task. Both log a traceback only for a bug, not for an error of the host or the
+runtime.
 """
 
 import asyncio
@@ -28,47 +29,54 @@ log = get_logger("errors")
 
 
 def raise_if_exhausted(error: BaseException) -> None:
-    """Raise a lack of descriptors or memory, which says nothing about the file or peer."""
+    """Re-raise an error if it means that descriptors or memory ran out.
+
+    Callers use this before they blame the file or the peer, about which such an error says nothing.
+    """
     if isinstance(error, OSError) and error.errno in EXHAUSTED:
         raise error
 
 
 @contextmanager
-def contained(
+def contain_errors(
     what: str,
     on_error: Callable[[str], object] = lambda _text: None,
     *,
     passing: Errors = (),
     **fields: object,
 ) -> Iterator[None]:
-    """Log an error of the block and give its text to `on_error`, unless its type is `passing`.
+    """Suppress an error of the block: log it, and give its text to `on_error`.
+
+    Errors of the types in `passing` are raised instead. `what` names the operation in the log
+    entry, and `fields` are added to that entry.
 
     A cancellation of the task always propagates, even if a cleanup replaced it with an error. A
     CancelledError that nobody requested, as from a cancelled future, counts as an error.
     """
     task = asyncio.current_task()
     assert task is not None
-    requests = task.cancelling()
+    earlier_cancellations = task.cancelling()
     try:
         yield
     except (Exception, asyncio.CancelledError) as error:
-        is_cancelled = task.cancelling() > requests
+        is_cancelled = task.cancelling() > earlier_cancellations
         if is_cancelled and isinstance(error, asyncio.CancelledError):
             raise
         causes = leaves(error)
-        passed = next((each for each in causes if isinstance(each, passing)), None)
+        passed = next((cause for cause in causes if isinstance(cause, passing)), None)
         if passed is not None and not is_cancelled:
             raise passed from passed.__cause__
         text = str(causes[0]) or type(causes[0]).__name__
-        is_bug = any(isinstance(each, BUGS) for each in causes)
-        (log.exception if is_bug else log.warning)(f"{what} failed", why=text, **fields)
+        is_bug = any(isinstance(cause, BUGS) for cause in causes)
+        write_log = log.exception if is_bug else log.warning
+        write_log(f"{what} failed", why=text, **fields)
         if is_cancelled:
             raise asyncio.CancelledError from error
         on_error(text)
 
 
-def raising(error_of: Callable[[str], Exception]) -> Callable[[str], None]:
-    """Return an `on_error` that converts the error."""
+def raise_as(error_of: Callable[[str], Exception]) -> Callable[[str], None]:
+    """Return an `on_error` callback that raises `error_of(text)` in place of the original error."""
 
     def on_error(text: str) -> None:
         raise error_of(text)
@@ -76,7 +84,7 @@ def raising(error_of: Callable[[str], Exception]) -> Callable[[str], None]:
     return on_error
 
 
-async def restarted(
+async def run_with_retries(
     what: str,
     work: Callable[[], Awaitable[T]],
     on_error: Callable[[str], object] = lambda _text: None,
@@ -91,7 +99,7 @@ async def restarted(
     results: list[T] = []
 
     async def attempt() -> None:
-        with contained(what, on_error, passing=passing, **fields):
+        with contain_errors(what, on_error, passing=passing, **fields):
             results.append(await work())
 
     loop = asyncio.get_running_loop()
@@ -104,6 +112,7 @@ async def restarted(
             return results[0]
         if task.cancelled():
             log.error(f"{what} was cancelled", **fields)
-        failures = 0 if loop.time() - started_s > RESTART_MAX_S else failures
+        if loop.time() - started_s > RESTART_MAX_S:  # a long attempt resets the backoff
+            failures = 0
         await asyncio.sleep(doubled_s(failures, initial_s=RESTART_INITIAL_S, max_s=RESTART_MAX_S))
         failures += 1

@@ -119,7 +119,10 @@ class Config(ComponentOptions):
 
     @property
     def is_rootless(self) -> bool:
-        """`auto` is for the command lines of releases that lacked the flag."""
+        """Whether the node is rootless. With `auto`, a loopback node IP means that it is.
+
+        `auto` exists for the command lines of releases that lacked the flag.
+        """
         if self.rootless == "auto":
             return IPv4Address(self.node_ip).is_loopback
         return self.rootless == "always"
@@ -160,10 +163,11 @@ class Config(ComponentOptions):
                     parse(text)
         if self.pod_manifest_path and self.pod_manifest_path.is_file():
             raise ValueError(f"--pod-manifest-path: {self.pod_manifest_path} is not a directory")
+        # These flags are parsed here only for their errors.
         parse_mounts(self.extra_mounts)
         sources.mirrors(self.registry_mirrors)
         if self.images not in sources.MODES:
-            supported = ", ".join(f'"{each}"' for each in sources.MODES)
+            supported = ", ".join(f'"{mode}"' for mode in sources.MODES)
             raise ValueError(
                 f'--images: Unsupported value: "{self.images}": supported values: {supported}'
             )

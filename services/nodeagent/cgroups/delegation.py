@@ -17,24 +17,24 @@ from pybernetes.machinery.host_restrictions import Restriction
 
 MOUNT: Final = Path("/sys/fs/cgroup")
 LEAF: Final = "init"
-"""The leaf cgroup for the processes of a cgroup v2 that must delegate controllers to its
-children.
-"""
-_SCOPE: Final = re.compile(rf"(.*/pybernetes-[0-9a-f]+-\d+\.scope)(/{LEAF})?")
+"""The child that takes a v2 cgroup's processes, so that the cgroup can delegate controllers."""
+_SCOPE: Final = re.compile(rf"(?P<scope>.*/pybernetes-[0-9a-f]+-\d+\.scope)(/{LEAF})?")
 
 
 def own_cgroup() -> str:
     """Return the cgroup v2 of this process; empty if there is none."""
     try:
-        return f"\n{Path('/proc/self/cgroup').read_text()}".partition("\n0::")[2].strip()
+        text = Path("/proc/self/cgroup").read_text()
     except FileNotFoundError:
         return ""
+    _, _, path = f"\n{text}".partition("\n0::")  # the line of cgroup v2 comes last
+    return path.strip()
 
 
 def own_scope() -> str:
     """Return the cgroup of the cluster's scope, if this process is one of its services."""
     match = _SCOPE.fullmatch(own_cgroup())
-    return match[1] if match else ""
+    return match["scope"] if match else ""
 
 
 def user_manager() -> Path:
@@ -57,12 +57,13 @@ def is_lingering() -> bool:
 
 
 def scope_restriction() -> Restriction | None:
-    """Return why a rootless cluster that this process starts gets no scope."""
+    """Return why a rootless cluster that this process starts gets no scope; None if it gets one."""
     if host_ids().uid == 0:
         return host_restrictions.CGROUPS_READ_ONLY
     if not (os.path.isdir("/run/systemd/system") and (MOUNT / "cgroup.controllers").exists()):
         return host_restrictions.NO_DELEGATION
-    # From cron or a service, the scope would end with some unrelated login.
+    # Without lingering, the user's systemd stops at the last logout. So a cluster that cron or a
+    # service has started would stop with some unrelated login session.
     is_logged_in = own_cgroup().startswith(f"/user.slice/user-{host_ids().uid}.slice/")
     if not (user_manager().is_dir() and (is_logged_in or is_lingering())):
         return host_restrictions.NO_USER_MANAGER
@@ -84,7 +85,7 @@ def restriction(*, is_privileged: bool) -> Restriction | None:
         return host_restrictions.NOT_DELEGATED if missing_controllers(user_manager()) else None
     is_v2 = (MOUNT / "cgroup.controllers").exists()
     roots = [MOUNT] if is_v2 else [MOUNT / "cpu", MOUNT / "memory"]
-    if not all(os.access(each, os.W_OK) for each in roots if each.exists()):
+    if not all(os.access(root, os.W_OK) for root in roots if root.exists()):
         return host_restrictions.CGROUPS_READ_ONLY
     is_missing = missing_controllers(MOUNT) if is_v2 else not all(map(Path.exists, roots))
     return host_restrictions.NO_CONTROLLERS if is_missing else None

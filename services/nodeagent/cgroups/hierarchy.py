@@ -39,9 +39,7 @@ allow only threaded children.
 """
 IO_V1: Final = "blkio"
 IO_V2: Final = "io"
-"""The cgroup v2 io controller, used only for accounting; limits still apply if it is not
-delegated.
-"""
+"""The I/O controller is used only for accounting, so limits apply even if it is not delegated."""
 KILL_TIMEOUT_S: Final = 2.0
 """How long to wait for killed processes to leave their cgroup."""
 POLL_INTERVAL_S: Final = 0.002
@@ -141,6 +139,7 @@ class V2:
 
         The cgroup of a container or a systemd scope must be emptied first.
         """
+        # Every cgroup but the host's root has the file `cgroup.type`.
         must_be_empty = path == self._mount.path and (path / "cgroup.type").exists()
         deadline_s = time.monotonic() + KILL_TIMEOUT_S
         while True:
@@ -159,15 +158,15 @@ class V2:
     def change(self, group: str, values: Values) -> None:
         path = _cgroup_dir(self._mount, group)
         controllers = _read(path / "cgroup.controllers").split()
-        for each in settings_v2(values):
-            if each.controller in controllers:
-                _write(path, each)
+        for setting in settings_v2(values):
+            if setting.controller in controllers:
+                _write(path, setting)
 
     def remove(self, group: str) -> None:
         _remove([_cgroup_dir(self._mount, group)])
 
     def children(self, group: str) -> set[str]:
-        return _groups(_cgroup_dir(self._mount, group))
+        return _child_names(_cgroup_dir(self._mount, group))
 
     def directory(self, group: str) -> Path:
         return _cgroup_dir(self._mount, group)
@@ -215,20 +214,26 @@ class V1:
         self.change(group, values)
 
     def change(self, group: str, values: Values) -> None:
-        for each in settings_v1(values):
-            if each.controller in self._mounts:
-                _write(_cgroup_dir(self._mounts[each.controller], group), each)
+        for setting in settings_v1(values):
+            if setting.controller in self._mounts:
+                _write(_cgroup_dir(self._mounts[setting.controller], group), setting)
 
     def missing_controllers(self) -> set[str]:
         return {"cpu", "memory"} - self._mounts.keys()
 
     def remove(self, group: str) -> None:
-        # `directory` is removed last: its lock also protects those of the other controllers.
-        paths = (_cgroup_dir(mount, group) for mount in self._distinct())
-        _remove(sorted(paths, key=self.directory(group).__eq__))
+        # `directory` is removed last: the agent locks it, and that lock also protects the cgroup's
+        # directories of the other controllers.
+        locked = self.directory(group)
+        paths = (_cgroup_dir(mount, group) for mount in self._distinct_mounts())
+        _remove(sorted(paths, key=lambda path: path == locked))
 
     def children(self, group: str) -> set[str]:
-        return {name for mount in self._distinct() for name in _groups(_cgroup_dir(mount, group))}
+        return {
+            name
+            for mount in self._distinct_mounts()
+            for name in _child_names(_cgroup_dir(mount, group))
+        }
 
     def directory(self, group: str) -> Path:
         return min(
@@ -236,7 +241,7 @@ class V1:
         )
 
     def has_processes(self, group: str) -> bool:
-        return any(_has_processes(_cgroup_dir(mount, group)) for mount in self._distinct())
+        return any(_has_processes(_cgroup_dir(mount, group)) for mount in self._distinct_mounts())
 
     def usage(self, group: str, only: Container[str] = ()) -> Usage | None:
         contents = {
@@ -254,8 +259,10 @@ class V1:
         paths = {
             _cgroup_dir(self._mounts[name], group) for name in CONTROLLERS if name in self._mounts
         }
-        if IO_V1 in self._mounts and (io := _cgroup_dir(self._mounts[IO_V1], group)).is_dir():
-            paths.add(io)
+        if IO_V1 in self._mounts:
+            io_dir = _cgroup_dir(self._mounts[IO_V1], group)
+            if io_dir.is_dir():
+                paths.add(io_dir)
         return sorted(str(path / PROCESSES) for path in paths)
 
     def oom_kill_file(self, group: str) -> str:
@@ -270,7 +277,7 @@ class V1:
                 return _relative(self._mounts["cpuacct"], path)
         return ""
 
-    def _distinct(self) -> Iterable[Mount]:
+    def _distinct_mounts(self) -> Iterable[Mount]:
         return {mount.path: mount for mount in self._mounts.values()}.values()
 
 
@@ -279,16 +286,19 @@ def find(mountinfo: str) -> Hierarchy:
     v1_mounts: dict[str, Mount] = {}
     v2_mount: Mount | None = None
     for line in mountinfo.splitlines():
+        # ID PARENT DEVICE ROOT PATH ... - TYPE SOURCE OPTIONS
         left, _, right = line.partition(" - ")
         root, path = left.split()[3:5]
         kind, _, options = right.split()[:3]
         if kind == "cgroup2":
             v2_mount = v2_mount or Mount(Path(path), root)
         elif kind == "cgroup":
-            names = (each for each in options.split(",") if each not in ("rw", "ro"))
+            names = (option for option in options.split(",") if option not in ("rw", "ro"))
             v1_mounts |= {name: Mount(Path(path), root) for name in names}
     if "memory" in v1_mounts or "cpu" in v1_mounts:
-        return V1(v1_mounts | ({"unified": v2_mount} if v2_mount else {}))
+        if v2_mount:
+            v1_mounts["unified"] = v2_mount
+        return V1(v1_mounts)
     if v2_mount is None:
         raise Unavailable("no cgroup file system is mounted")
     return V2(v2_mount)
@@ -300,7 +310,9 @@ def _cgroup_dir(mount: Mount, group: str) -> Path:
 
 def _relative(mount: Mount, path: str) -> str:
     """Return a cgroup path relative to the mount; a container may see only a subtree."""
-    return path if mount.root == "/" else path.removeprefix(mount.root) or "/"
+    if mount.root == "/":
+        return path
+    return path.removeprefix(mount.root) or "/"
 
 
 def _write(path: Path, setting: Setting) -> None:
@@ -332,22 +344,22 @@ def _move_processes(source: Path, target: Path) -> None:
             (target / PROCESSES).write_text(pid)
 
 
-def _groups(path: Path) -> set[str]:
+def _child_names(path: Path) -> set[str]:
     try:
         with os.scandir(path) as entries:
-            return {each.name for each in entries if each.is_dir(follow_symlinks=False)}
+            return {entry.name for entry in entries if entry.is_dir(follow_symlinks=False)}
     except FileNotFoundError:
         return set()
 
 
 def _has_processes(path: Path) -> bool:
-    return any(_read(each / PROCESSES) for each in _deepest_first(path))
+    return any(_read(cgroup / PROCESSES) for cgroup in _deepest_first(path))
 
 
 def _remove(paths: Iterable[Path]) -> None:
     """Remove cgroups, deepest first; kill their processes and wait for them to exit."""
     deadline_s = time.monotonic() + KILL_TIMEOUT_S
-    for path in [each for top in paths for each in _deepest_first(top)]:
+    for path in [cgroup for top in paths for cgroup in _deepest_first(top)]:
         while True:
             try:
                 path.rmdir()
@@ -363,7 +375,7 @@ def _remove(paths: Iterable[Path]) -> None:
 
 
 def _deepest_first(path: Path) -> Iterator[Path]:
-    for name in sorted(_groups(path)):
+    for name in sorted(_child_names(path)):
         yield from _deepest_first(path / name)
     yield path
 

@@ -19,7 +19,7 @@ from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
 
-from ..boundaries import contained, restarted
+from ..boundaries import contain_errors, run_with_retries
 from ..core.devices.allocation import HEALTHY, registration_error
 
 CONNECT_TIMEOUT_S: Final = 10.0
@@ -141,7 +141,7 @@ class Registration(pb_grpc.RegistrationServicer):
             async with TaskGroup() as tasks:
                 accept = partial(asyncio.get_running_loop().sock_accept, listener)
                 while True:
-                    peer = first or (await restarted("accepting a device plugin", accept))[0]
+                    peer = first or (await run_with_retries("accepting a device plugin", accept))[0]
                     first = None
                     tasks.create_task(_forward(peer, path), name="device-plugin-registration")
         finally:
@@ -151,7 +151,7 @@ class Registration(pb_grpc.RegistrationServicer):
 
 
 async def _forward(peer: socket.socket, path: str) -> None:
-    with peer, contained("device plugin registration"), socket.socket(socket.AF_UNIX) as inner:
+    with peer, contain_errors("device plugin registration"), socket.socket(socket.AF_UNIX) as inner:
         inner.setblocking(False)
         await asyncio.get_running_loop().sock_connect(inner, path)
         await relay(SocketPipe(peer), SocketPipe(inner))

@@ -22,7 +22,7 @@ from pybernetes.rules import device_claims
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
-from ..boundaries import restarted
+from ..boundaries import run_with_retries
 from ..config import Config
 from ..core.devices import cdi
 from ..core.devices.health import UNKNOWN, DeviceKey, Health, PreparedDevice, statuses
@@ -97,7 +97,7 @@ class PodDevices:
         """
         async with TaskGroup() as self._tasks:
             if self._is_needed:
-                serving = restarted("device-plugins", self.plugins.run)
+                serving = run_with_retries("device-plugins", self.plugins.run)
                 self._tasks.create_task(serving, name="device-plugins")
             if self._config.release.serves("resource.k8s.io", "resourceslices"):
                 await PublishedSlices(self._client, self._config, self.drivers).run()

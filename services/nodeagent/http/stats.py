@@ -14,7 +14,7 @@ from pybernetes.linux.pids import read_proc_file
 
 from ..config import Config
 from ..core.http.cadvisor import (
-    NODE,
+    NODE_LABELS,
     Group,
     cadvisor_metrics,
     disk_metrics,
@@ -74,7 +74,9 @@ class StatsProvider:
             memory_bytes=measurement.node.memory_bytes,
             working_set_bytes=measurement.node.memory_bytes,
         )
-        groups = [Group(labels=NODE, usage=node, started_at=_booted_at(), traffic=traffic[""])]
+        groups = [
+            Group(labels=NODE_LABELS, usage=node, started_at=_booted_at(), traffic=traffic[""])
+        ]
         for pod in pods:
             if container_usage := usage.get(pod.metadata.uid):
                 pod_usage = self._statistics.usage_of_pod(pod) or total(container_usage.values())

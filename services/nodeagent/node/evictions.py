@@ -17,7 +17,7 @@ from pybernetes.logs import get_logger
 from pybernetes.rules.pod_resources import amounts
 from pybernetes.tasks import until_tick_s
 
-from ..boundaries import contained
+from ..boundaries import contain_errors
 from ..config import Config
 from ..core.node.settings import Settings
 from ..core.pods.admission import Host, is_terminal
@@ -100,7 +100,7 @@ class Evictions:
             return
         while True:
             evicted: Sequence[PodWorker] = ()
-            with contained("eviction check"):
+            with contain_errors("eviction check"):
                 evicted = await self._synchronize()
             if evicted:
                 await self._wait_for_termination(evicted)
@@ -144,7 +144,7 @@ class Evictions:
         if now_s < self._storage_check_at_s:
             return ()
         self._storage_check_at_s = now_s + STORAGE_INTERVAL_S
-        pods = [each.pod for each in workers.values() if eviction.limits_storage(each.pod)]
+        pods = [each.pod for each in workers.values() if eviction.has_storage_limits(each.pod)]
         if not pods:
             return ()
         stats = {each.pod_ref.uid: each for each in await self._statistics.pods(pods)}
@@ -189,7 +189,7 @@ class Evictions:
     async def _remove_dead_containers(self) -> None:
         for worker in [*self._workers()]:
             if worker.observed and eviction.has_dead_containers(worker.pod, worker.observed):
-                with contained("container removal", pod=worker.pod.metadata.name):
+                with contain_errors("container removal", pod=worker.pod.metadata.name):
                     await self._images.remove_containers(worker.pod.metadata.uid)
                 worker.poke()
 

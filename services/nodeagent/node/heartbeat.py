@@ -31,7 +31,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import until_tick_s
 
-from ..boundaries import BUGS, contained
+from ..boundaries import BUGS, contain_errors
 from ..config import Config
 from ..core.node import report
 from ..core.node.conditions import conditions, events
@@ -209,7 +209,7 @@ class Heartbeat:
                 meta = ObjectMeta(name=node.metadata.name, uid=node.metadata.uid)
                 self.node_ref = self._evictions.node_ref = Node(metadata=meta)
             # The status needs files and the runtime. Without the Lease, all pods would be evicted.
-            with contained("node status", passing=(ApiError, *BUGS)):
+            with contain_errors("node status", passing=(ApiError, *BUGS)):
                 await self._update_status(node)
                 check = _Check(node, inputs, self._clock.monotonic_s())
         await self._renew(node, self._clock.now())

@@ -1,9 +1,13 @@
-"""Carries out the steps of a pod's plan: networks, volumes, containers, hooks, events."""
+"""The operations on a pod's sandbox and containers, with their volumes, hooks and events.
+
+A pod's worker calls them through `steps.py`, to carry out the plan of a sync.
+"""
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from socket import gethostname
 from typing import TYPE_CHECKING
@@ -15,7 +19,7 @@ from pybernetes.rules.node_selectors import pod_selects
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import in_thread
 
-from ..boundaries import contained, restarted
+from ..boundaries import contain_errors, run_with_retries
 from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.images.pull_secrets import logins_of
@@ -23,7 +27,7 @@ from ..core.node.features import as_supported
 from ..core.pods import environment as env
 from ..core.pods.admission import needs_affinity_check
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
-from ..core.pods.identity import identity_of, is_strict
+from ..core.pods.identity import has_strict_groups, identity_of
 from ..core.pods.observed import UNKNOWN_CODE, Observed
 from ..core.pods.plan import ResizeContainer, StartContainer, StopContainer
 from ..core.pods.resize import (
@@ -33,7 +37,7 @@ from ..core.pods.resize import (
     with_effective_resources,
 )
 from ..core.pods.resolver import resolver_of
-from ..core.pods.restarts import NOT_MOUNTED, PULL_FAILED, Backoff, restarts
+from ..core.pods.restarts import NOT_MOUNTED, PULL_FAILED, Backoff, should_restart
 from ..core.pods.security import is_privileged, security_of
 from ..core.pods.stop_order import spec_grace_s
 from ..core.resources.oom import oom_score
@@ -86,19 +90,22 @@ class PodActions:
     simulator: "Simulator | None" = None
     """Set for the fake runtime."""
 
-    def supported(self, pod: Pod) -> Pod:
-        """Return a pod without the settings that the release ignores."""
+    def without_unsupported(self, pod: Pod) -> Pod:
+        """Return a pod without the settings that the emulated Kubernetes release ignores."""
         return as_supported(pod, self.config.release)
 
     async def observe(self, pod: Pod) -> Observed:
-        """Return a pod's state."""
+        """Return a pod's state in the runtime. Kubernetes: `GetPodStatus`."""
         observed = await self.runtime.inspect(pod.metadata.uid)
-        if self.simulator is not None:  # its containers outlast a reboot
+        if self.simulator is not None:  # simulated containers outlast a reboot
             return observed
-        return termination.corrected(self.pod_dir(pod), pod, observed)
+        return termination.correct_for_reboot(self.pod_dir(pod), pod, observed)
 
     async def create_sandbox(self, pod: Pod) -> None:
-        """Create the pod's devices, cgroup and network. Raises StartError or Rejected."""
+        """Create the pod's devices, cgroup and network. Raises StartError or Rejected.
+
+        Kubernetes: `createPodSandbox`.
+        """
         uid = pod.metadata.uid
         spec = pod.spec
         await self._check_affinity(pod)
@@ -127,7 +134,7 @@ class PodActions:
             hostname = gethostname() if spec.host_network else kernel_name(pod, name)
         except ValueError as error:
             raise StartError("FailedCreatePodSandBox", str(error)) from error
-        handler = await self._handler(spec.runtime_class_name)
+        handler = await self._resolve_handler(spec.runtime_class_name)
         await self.volumes.clear_memory(pod)
         await self.runtime.create_sandbox(
             SandboxConfig(
@@ -158,7 +165,7 @@ class PodActions:
                 text = "node(s) didn't match Pod's node affinity/selector"
                 raise Rejected(f"Predicate NodeAffinity failed: {text}", "NodeAffinity")
 
-    async def _handler(self, runtime_class: str | None) -> str:
+    async def _resolve_handler(self, runtime_class: str | None) -> str:
         """Return the runtime handler of a RuntimeClass. Raises StartError."""
         if not runtime_class:
             return ""
@@ -166,7 +173,7 @@ class PodActions:
         if resolved is None:
             text = f'failed to get sandbox runtime: RuntimeClass "{runtime_class}" not found'
             raise StartError("FailedCreatePodSandBox", text)
-        if all(resolved.handler != each.name for each in self.runtime.handlers):
+        if all(resolved.handler != handler.name for handler in self.runtime.handlers):
             text = (
                 f'failed to get sandbox runtime: no runtime for "{resolved.handler}" is configured'
             )
@@ -174,7 +181,10 @@ class PodActions:
         return resolved.handler
 
     async def start_container(self, pod: Pod, step: StartContainer, ip: str) -> None:
-        """Start a container. Raises StartError with the waiting reason for its status."""
+        """Start a container. Raises StartError with the waiting reason for its status.
+
+        Kubernetes: `startContainer`.
+        """
         references = await self.references.read(pod, fresh=step.attempt == 0)
         try:
             await self._start_container(pod, step, references, ip)
@@ -186,7 +196,7 @@ class PodActions:
     async def _start_container(
         self, pod: Pod, step: StartContainer, references: env.References, ip: str
     ) -> None:
-        container = _container(self.supported(pod), step.name)
+        container = _container(self.without_unsupported(pod), step.name)
         is_creation_reported = False  # a runtime may report it, with more detail
 
         def emit(reason: str, message: str) -> None:
@@ -199,11 +209,13 @@ class PodActions:
             self.event(pod, container.name, type_, reason, message)
 
         try:
-            async with self.prober.freezer.changing(pod.metadata.uid):  # as by `fsGroup`
-                config = await self._config_of(pod, container, step.attempt, references, ip)
+            # The pod must not be frozen for a volume copy while its volumes are set up, because
+            # that may change their files, as `fsGroup` does.
+            async with self.prober.freezer.changing(pod.metadata.uid):
+                config = await self._prepare_container(pod, container, step.attempt, references, ip)
         except env.NotMounted as error:
             raise StartError(NOT_MOUNTED, str(error), event="FailedMount") from error
-        except env.ConfigError as error:  # as in the kubelet, the image does not wait for that
+        except env.ConfigError as error:  # as in the kubelet, the image is pulled regardless
             await self.runtime.pull(self._image_config(pod, container, references), emit)
             raise StartError("CreateContainerConfigError", str(error)) from error
         try:
@@ -216,31 +228,34 @@ class PodActions:
         emit("Created", "Container created")
         self.event(pod, container.name, "Normal", "Started", "Container started")
         hook = container.lifecycle.post_start if container.lifecycle else None
-        if hook is not None and not await self._hook(pod, container, "PostStartHook", hook, ip):
+        if hook is not None and not await self._run_hook(pod, container, "PostStartHook", hook, ip):
             stop = StopContainer(container.name, spec_grace_s(pod), "FailedPostStartHook")
             await self.stop_containers(pod, [stop], ip)
 
-    async def _config_of(
+    async def _prepare_container(
         self, pod: Pod, container: Container, attempt: int, references: env.References, ip: str
     ) -> ContainerConfig:
-        """Mount a container's volumes and return its runtime config. Raises ConfigError."""
+        """Mount a container's volumes and return its runtime config. Raises ConfigError.
+
+        Kubernetes: `generateContainerConfig`.
+        """
         target = target_of(pod, container.name)
         if target and (await self.runtime.inspect(pod.metadata.uid)).newest(target) is None:
             raise env.ConfigError(f"unable to find target container {target}")
-        files = await in_thread(env_files.read, self.pod_dir(pod), container)
-        references = replace(references, files=files)
+        env_file_texts = await in_thread(env_files.read, self.pod_dir(pod), container)
+        references = replace(references, files=env_file_texts)
         # As in the kubelet, the error of a volume comes before that of a variable.
         ready_volumes = await self.volumes.set_up(pod, references, ip)
         variables = env.environment(pod, container, references, self.config.node_ip, ip)
         bound = await self.volumes.bind(pod, container, variables, ready_volumes)
-        termination_mounts = termination.mount(
+        termination_mounts = termination.create_message_file(
             self.pod_dir(pod), container, attempt, bound.mounts, self.runtime.owners
         )
-        names, edits = await self.devices.edits(pod, container)
+        cdi_names, edits = await self.devices.edits(pod, container)
         device_mounts = [
-            BoundMount(each.source, each.target, each.read_only) for each in edits.mounts
+            BoundMount(mount.source, mount.target, mount.read_only) for mount in edits.mounts
         ]
-        if points := mount_points.nested(pod, container, bound.mounts):
+        if points := mount_points.find_nested(pod, container, bound.mounts):
             await in_thread(mount_points.create, points)
         command, arguments = env.command(container, variables)
         identity = identity_of(pod, container)
@@ -254,13 +269,13 @@ class PodActions:
             working_dir=container.working_dir,
             mounts=[*bound.mounts, *termination_mounts, *device_mounts],
             devices={**bound.devices, **edits.devices},
-            cdi_devices=names,
+            cdi_devices=cdi_names,
             annotations=edits.annotations,
             user=identity.user,
             group=identity.group,
             groups=[*identity.groups, *edits.groups],
-            strict_groups=is_strict(pod),
-            runs_once=not restarts(container, pod.spec.restart_policy, UNKNOWN_CODE),
+            strict_groups=has_strict_groups(pod),
+            runs_once=not should_restart(container, pod.spec.restart_policy, UNKNOWN_CODE),
             tty=container.tty,
             stdin=container.stdin,
             stdin_once=container.stdin_once,
@@ -289,11 +304,11 @@ class PodActions:
         """Return the data of the pod's imagePullSecrets."""
         if self.config.release.disables("1.37"):  # later releases warn only after a failed pull
             self._warn_of_pull_secrets(pod, references)
-        names = [each.name for each in pod.spec.image_pull_secrets]
+        names = [secret.name for secret in pod.spec.image_pull_secrets]
         return [env.secret_data(references, name, optional=True) for name in names]
 
     def _warn_of_pull_secrets(self, pod: Pod, references: env.References) -> None:
-        names = [each.name for each in pod.spec.image_pull_secrets]
+        names = [secret.name for secret in pod.spec.image_pull_secrets]
         missing = ", ".join(name for name in names if references.secrets.get(name) is None)
         if missing:
             text = (
@@ -303,7 +318,10 @@ class PodActions:
             self.event(pod, "", "Warning", "FailedToRetrieveImagePullSecret", text)
 
     async def stop_containers(self, pod: Pod, steps: Sequence[StopContainer], ip: str) -> None:
-        """Stop containers concurrently within their grace period: preStop, SIGTERM, SIGKILL."""
+        """Stop containers concurrently within their grace period: preStop, SIGTERM, SIGKILL.
+
+        Kubernetes: `killContainersWithSyncResult`.
+        """
         stopped = {step.name: asyncio.Event() for step in steps}
         async with TaskGroup() as tasks:
             for step in steps:
@@ -319,7 +337,10 @@ class PodActions:
         before: Sequence[asyncio.Event],
         stopped: asyncio.Event,
     ) -> None:
-        """Stop one container, waiting within the grace period for those `before` it."""
+        """Stop one container, waiting within the grace period for those `before` it.
+
+        Kubernetes: `killContainer`.
+        """
         container = _container(pod, step.name)
         self.event(pod, step.name, "Normal", "Killing", step.message)
         deadline_s = asyncio.get_running_loop().time() + step.grace_s
@@ -328,19 +349,23 @@ class PodActions:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(deadline_s):
                     if hook is not None:
-                        await self._hook(pod, container, "PreStopHook", hook, ip)
-                    for each in before:
-                        await each.wait()
+                        await self._run_hook(pod, container, "PreStopHook", hook, ip)
+                    for predecessor in before:
+                        await predecessor.wait()
         remaining_s = max(GRACE_MIN_S, deadline_s - asyncio.get_running_loop().time())
         await self.runtime.stop_container(pod.metadata.uid, step.name, remaining_s)
         stopped.set()
 
     async def resize_container(self, pod: Pod, step: ResizeContainer) -> None:
-        """Update a running container's limits. Raises StartError if that is not possible."""
+        """Update a running container's limits. Raises StartError if that is not possible.
+
+        Kubernetes: `updateContainerResources`.
+        """
         run = (await self.runtime.inspect(pod.metadata.uid)).newest(step.name)
         usage = await in_thread(self.groups.usage, run) if run else None
         used = usage.memory_bytes if usage else 0
-        if text := memory_decrease_error(step.name, run.limits if run else None, step.limits, used):
+        current = run.limits if run else None
+        if text := memory_decrease_error(step.name, current, step.limits, used):
             raise StartError("ResizeError", text, event="ResizeError")
         await self.runtime.resize_container(pod.metadata.uid, step.name, step.limits)
 
@@ -398,46 +423,39 @@ class PodActions:
         self.addresses.release(pod.metadata.uid)
         self.references.forget(pod.metadata.uid)
 
-    async def _hook(
+    async def _run_hook(
         self, pod: Pod, container: Container, name: str, hook: LifecycleHandler, ip: str
     ) -> bool:
-        """Return whether a hook succeeded. One that the node could not run is tried again."""
+        """Run a hook; return whether it succeeded. One that the node could not run is retried."""
 
         def emit(reason: str, message: str) -> None:
             self.event(pod, "", "Warning", reason, message)
 
         errors: list[str] = []
+        run_once = partial(hooks.perform, self.prober, pod.metadata.uid, container, hook, ip, emit)
 
-        def errored(text: str) -> None:
+        def on_error(text: str) -> None:
             errors.append(text)
             message = f"{name} could not be run, will retry: {text}"
             self.event(pod, container.name, "Warning", f"Failed{name}", message)
 
         async def perform() -> bool:
-            is_last = len(errors) >= HOOK_RETRIES_MAX
-            with contained("hook", pod=pod.metadata.name) if is_last else nullcontext():
-                return await hooks.perform(self.prober, pod.metadata.uid, container, hook, ip, emit)
+            if len(errors) < HOOK_RETRIES_MAX:
+                return await run_once()
+            with contain_errors(
+                "hook", pod=pod.metadata.name
+            ):  # no more retries: an error is a failure
+                return await run_once()
             return False
 
-        if await restarted("hook", perform, errored, passing=(), pod=pod.metadata.name):
+        if await run_with_retries("hook", perform, on_error, passing=(), pod=pod.metadata.name):
             return True
         self.event(pod, container.name, "Warning", f"Failed{name}", f"{name} failed")
         return False
 
     def event(self, pod: Pod, name: str, type_: str, reason: str, text: str) -> None:
         """Emit an event for a container, or for the pod if `name` is empty."""
-        spec = pod.spec
-        names = {
-            "initContainers": [each.name for each in spec.init_containers],
-            "containers": [each.name for each in spec.containers],
-            "ephemeralContainers": [each.name for each in spec.ephemeral_containers],
-        }
-        paths = [
-            f"spec.{field}{{{name}}}"
-            for field, container_names in names.items()
-            if name in container_names
-        ]
-        self.recorder.event(pod, type_, reason, text, field_path="".join(paths))
+        self.recorder.event(pod, type_, reason, text, field_path=_field_path(pod.spec, name))
 
     def pod_dir(self, pod: Pod) -> Path:
         """Return the pod's directory in the agent's data directory."""
@@ -453,6 +471,17 @@ class PodActions:
         return result.resolver.text
 
 
+def _field_path(spec: PodSpec, name: str) -> str:
+    """Return a container's path for events, such as `spec.containers{web}`; "" if it is absent."""
+    names_by_field = {
+        "initContainers": [container.name for container in spec.init_containers],
+        "containers": [container.name for container in spec.containers],
+        "ephemeralContainers": [container.name for container in spec.ephemeral_containers],
+    }
+    fields = [field for field, names in names_by_field.items() if name in names]
+    return "".join(f"spec.{field}{{{name}}}" for field in fields)
+
+
 def _hosts(pod: Pod, name: Name, ip: str, *, shares_network: bool) -> str:
     node_hosts = HOSTS.read_text() if pod.spec.host_network else ""
     return hosts(pod, name, ip, node_hosts, shares_network=shares_network)
@@ -460,8 +489,8 @@ def _hosts(pod: Pod, name: Name, ip: str, *, shares_network: bool) -> str:
 
 def _sysctls(spec: PodSpec) -> dict[str, str]:
     sysctls = spec.security_context.sysctls if spec.security_context else ()
-    return {each.name: each.value for each in sysctls}
+    return {sysctl.name: sysctl.value for sysctl in sysctls}
 
 
 def _container(pod: Pod, name: str) -> Container:
-    return next(each for each in all_containers(pod) if each.name == name)
+    return next(container for container in all_containers(pod) if container.name == name)

@@ -38,12 +38,11 @@ class AddressPool:
             return next_free(self._cidr, used, self._last)
 
     def avoid(self, published: Iterable[str]) -> None:
-        """Skip these addresses until all others have been used once.
-
-        An address that a pod has kept across the restart is not skipped after its release.
+        """Skip the addresses in pods' statuses until all others have been used once.
 
         After a reboot, EndpointSlices list the pods' old addresses as ready for a while. Another
-        pod with such an address would get their traffic.
+        pod with such an address would get their traffic. This does not apply to an address that
+        its pod has kept across the agent's restart.
         """
         self._avoided = set(published) - set(self._by_pod.values())
 
@@ -62,6 +61,7 @@ class AddressPool:
         address = self._by_pod.pop(uid, None)
         if address is None:
             return
-        if self._avoided:  # otherwise it would be reused before those, which have been free longer
+        # Otherwise this address would be reused before the avoided ones, which were freed earlier.
+        if self._avoided:
             self._avoided.add(address)
         self.on_change()

@@ -34,8 +34,8 @@ OPERATIONS: Final = {
 }
 """The metric label of each step, named as in CRI."""
 
-OPERATIONS_S: Final = tuple(0.005 * 2.5**power for power in range(14))
-STARTS_S: Final = (
+OPERATION_BUCKETS_S: Final = tuple(0.005 * 2.5**power for power in range(14))
+START_BUCKETS_S: Final = (
     0.5,
     1,
     2,
@@ -62,22 +62,22 @@ STARTS_S: Final = (
     2700,
     3600,
 )
-PROBE: Final = ("probe_type", "container", "pod", "namespace")
+PROBE_LABELS: Final = ("probe_type", "container", "pod", "namespace")
 SUCCESSFUL = "successful"
 FAILED = "failed"
 
 ProbeLabels = tuple[str, str, str, str]
-"""Label values for `PROBE`."""
+"""Label values for `PROBE_LABELS`."""
 
 
 class Counts:
     """The metrics of one node since its agent started."""
 
     def __init__(self) -> None:
-        self._operations = Timings(OPERATIONS_S)
+        self._operations = Timings(OPERATION_BUCKETS_S)
         self._errors: Counter[tuple[str, ...]] = Counter()
         self._syncs = Timings(DEFAULT_BUCKETS_S)
-        self._starts = Timings(STARTS_S)
+        self._starts = Timings(START_BUCKETS_S)
         self._probes: Counter[tuple[str, ...]] = Counter()
         self._probe_times = Timings(DEFAULT_BUCKETS_S)
         self._terminations: Counter[tuple[str, ...]] = Counter()
@@ -86,11 +86,14 @@ class Counts:
     @contextmanager
     def sandbox(self, pod: Pod) -> Iterator[None]:
         """Count the creation of a sandbox with a user namespace, and its error."""
-        self._user_namespaced["total"] += pod.spec.host_users is False
+        has_user_namespace = pod.spec.host_users is False
+        if has_user_namespace:
+            self._user_namespaced["total"] += 1
         try:
             yield
         except Exception:
-            self._user_namespaced["errors_total"] += pod.spec.host_users is False
+            if has_user_namespace:
+                self._user_namespaced["errors_total"] += 1
             raise
 
     @contextmanager
@@ -100,22 +103,22 @@ class Counts:
             try:
                 yield
             except Exception:
-                self.failed(name)
+                self.record_error(name)
                 raise
 
-    def failed(self, name: str) -> None:
+    def record_error(self, name: str) -> None:
         """Count an error of a runtime operation."""
-        self._errors[name,] += 1
+        self._errors[(name,)] += 1
 
     def record_sync(self, kind: str, duration_s: float) -> None:
         """Record a pod sync of type `create`, `sync` or `kill`."""
         self._syncs.add((kind,), duration_s)
 
-    def started(self, duration_s: float) -> None:
+    def record_start(self, duration_s: float) -> None:
         """Record the time from first seeing a pod until it runs."""
         self._starts.add((), duration_s)
 
-    def terminated(self, runs: Iterable[tuple[str, str, str]]) -> None:
+    def record_terminations(self, runs: Iterable[tuple[str, str, str]]) -> None:
         """Count container terminations by container type, exit code and reason."""
         self._terminations.update(runs)
 
@@ -141,7 +144,7 @@ class Counts:
             f"{operations}_total",
             "Container runtime operations.",
             by_type,
-            [(labels, each.count) for labels, each in durations],
+            [(labels, histogram.count) for labels, histogram in durations],
         )
         errors = [(labels, self._errors[labels]) for labels, _ in durations]
         yield labelled(
@@ -183,10 +186,10 @@ class Counts:
 
     def probes(self) -> "Iterator[Metric]":
         """Yield the probe metrics."""
-        labels = (*PROBE, "pod_uid", "result")
+        labels = (*PROBE_LABELS, "pod_uid", "result")
         yield labelled("prober_probe_total", "Probes.", labels, self._probes.items())
         name = "prober_probe_duration_seconds"
-        yield labelled_histogram(name, "Probe latency.", PROBE, self._probe_times.items())
+        yield labelled_histogram(name, "Probe latency.", PROBE_LABELS, self._probe_times.items())
 
 
 def probe_labels(pod: Pod, container: str, kind: Kind) -> ProbeLabels:

@@ -1,4 +1,4 @@
-"""Reads the env files that containers reference."""
+"""Reads the files in a pod's volumes that `fileKeyRef` environment variables refer to."""
 
 import os
 import stat
@@ -15,13 +15,13 @@ BYTES_MAX = 1 << 20
 
 def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
     """Return the contents of the existing files, by volume and path. Raises ConfigError."""
-    sources = [each.value_from for each in container.env if each.value_from is not None]
+    sources = [variable.value_from for variable in container.env if variable.value_from is not None]
     contents: dict[tuple[str, str], str] = {}
-    for ref in (each.file_key_ref for each in sources if each.file_key_ref is not None):
+    for ref in (source.file_key_ref for source in sources if source.file_key_ref is not None):
         volume = ref.volume_name
         path = ref.path
         try:
-            contents[volume, path] = _text(root / volume, path)
+            contents[volume, path] = _read_text(root / volume, path)
         except FileNotFoundError:
             continue
         except (OSError, UnicodeDecodeError) as error:
@@ -29,7 +29,7 @@ def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
     return contents
 
 
-def _text(volume: Path, path: str) -> str:
+def _read_text(volume: Path, path: str) -> str:
     descriptor = open_inside(volume, path)
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):

@@ -12,9 +12,7 @@ from .reporter import MirrorReporter
 
 
 class Extension(Protocol):
-    """An extension that adds host ports, and mirror pods for processes that the agent does
-    not run.
-    """
+    """Adds host ports, and mirror pods for processes that the agent does not run."""
 
     @property
     def host_ports(self) -> Sequence[Claim]:

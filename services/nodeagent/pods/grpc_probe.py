@@ -13,7 +13,9 @@ from ..boundaries import raise_if_exhausted
 from ..runtime.connections import SocketFor, reachable
 
 SERVING = health_pb2.HealthCheckResponse.SERVING
-_STATUS_NAMES = {y: x for x, y in health_pb2.HealthCheckResponse.ServingStatus.items()}
+_STATUS_NAMES = {
+    number: name for name, number in health_pb2.HealthCheckResponse.ServingStatus.items()
+}
 
 
 async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
@@ -28,6 +30,7 @@ async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
 
 
 async def _check(action: GRPCAction, address: str, target: str) -> str:
+    """Call the health service at `address`, which leads to the `target` that messages name."""
     async with dial(address, None, keepalive=False) as channel:
         stub: Any = health_pb2_grpc.HealthStub(channel)
         request = health_pb2.HealthCheckRequest(service=action.service or "")
@@ -40,7 +43,9 @@ async def _check(action: GRPCAction, address: str, target: str) -> str:
                     f" (grpc.health.v1.Health): {error.details()}"
                 )
             if error.code() is grpc.StatusCode.UNAVAILABLE:
-                socket.socket().close()  # raises EMFILE, which a channel reports only as text
+                # The agent itself may be out of descriptors, which a channel reports only as
+                # text. Opening a socket raises EMFILE in that case.
+                socket.socket().close()
                 return f'failed to connect service "{target}": {error.details()}'
             return f"error: health rpc probe failed: {error.details()}"
     if response.status == SERVING:

@@ -27,7 +27,10 @@ async def perform(
     ip: str,
     emit: Callable[[str, str], None],
 ) -> bool:
-    """Run a hook to completion; return whether it succeeded. `emit` records an event."""
+    """Run a hook to completion; return whether it succeeded. `emit` records an event.
+
+    Kubernetes: the handler runner's `Run`.
+    """
     failure = ""
     if hook.sleep is not None:
         await asyncio.sleep(hook.sleep.seconds)
@@ -50,7 +53,10 @@ async def _http_get(
     ip: str,
     emit: Callable[[str, str], None],
 ) -> str:
-    """Send an httpGet hook; return an error message, or "" for a response of any status."""
+    """Send an httpGet hook; return an error message, or "" for a response of any status.
+
+    Kubernetes: `runHTTPHandler`.
+    """
     agent = f"kube-lifecycle/{prober.release.name}"
     try:
         port = port_number(container, action.port)

@@ -1,6 +1,8 @@
 """The HTTP GET of a probe or a hook, as the kubelet sends it.
 
-A client library would cost every node agent 100 ms and 10 MiB.
+This is a small HTTP client of its own, because importing a library would cost every node agent
+100 ms and 10 MiB. A response's *head* is its status line and its headers.
+
 Source: Kubernetes, pkg/probe/http/http.go and request.go.
 """
 
@@ -27,11 +29,13 @@ WARNING: Final = range(300, 400)
 REDIRECTS: Final = (301, 302, 303, 307, 308)
 REDIRECTS_MAX: Final = 10
 REDIRECT_CHARACTERS_MAX: Final = 16 << 10
-"""Differs: a redirect between longer URLs is not followed, since `urljoin` keeps the last 128."""
+"""Differs: a redirect between longer URLs is not followed, since `urljoin` caches 128 URLs."""
 INFORMATIONAL: Final = frozenset(range(100, 200)) - {101}
 """The statuses that precede the final response."""
-_STATUS_LINE: Final = re.compile(r"HTTP/([0-9]\.[0-9]) +([0-9]{3})(?: .*)?")
-_FIELD: Final = re.compile(r"([-!#$%&'*+.^_`|~0-9A-Za-z ]+):([^\x00-\x08\x0a-\x1f\x7f]*)")
+_STATUS_LINE: Final = re.compile(r"HTTP/(?P<version>[0-9]\.[0-9]) +(?P<status>[0-9]{3})(?: .*)?")
+_FIELD: Final = re.compile(
+    r"(?P<name>[-!#$%&'*+.^_`|~0-9A-Za-z ]+):(?P<value>[^\x00-\x08\x0a-\x1f\x7f]*)"
+)
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 NOT_TLS_REASONS: Final = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE")
 """The OpenSSL error reasons for a non-TLS response."""
@@ -76,8 +80,11 @@ def url_of(action: HTTPGetAction, ip: str, port: int) -> str:
 async def get(
     socket_for: SocketFor, action: HTTPGetAction, ip: str, port: int, agent: str
 ) -> Response:
-    """Send the request, following redirects to the same host. Raises ProbeError."""
-    first = url = url_of(action, ip, port)
+    """Send the request, following redirects to the same host. Raises ProbeError.
+
+    Kubernetes: `DoHTTPProbe`, `RedirectChecker`.
+    """
+    first_url = url = url_of(action, ip, port)
     headers = {"User-Agent": agent} | headers_of(action, url)
     for name in UNSET_IF_EMPTY:
         if headers.get(name) == "":
@@ -93,7 +100,7 @@ async def get(
             if urlsplit(location).scheme:  # only a relative redirect keeps the probe's Host
                 headers.pop("Host", None)
             url = urljoin(url, location)
-            if urlsplit(url).hostname != urlsplit(first).hostname:
+            if urlsplit(url).hostname != urlsplit(first_url).hostname:
                 return response
     except ssl.SSLError as error:
         error_type = NotSecure if error.reason in NOT_TLS_REASONS else ProbeError
@@ -113,11 +120,11 @@ async def get(
 def headers_of(action: HTTPGetAction, url: str) -> dict[str, str]:
     """Return the request headers; the probe's override the defaults. Raises ProbeError."""
     custom: dict[str, str] = {}
-    for each in action.http_headers:
-        if any(char in each.name + each.value for char in "\r\n\0"):
-            raise ProbeError(f'Get "{url}": invalid header field value for "{each.name}"')
-        name = each.name.title()
-        custom[name] = f"{custom[name]}, {each.value}" if name in custom else each.value
+    for header in action.http_headers:
+        if any(char in header.name + header.value for char in "\r\n\0"):
+            raise ProbeError(f'Get "{url}": invalid header field value for "{header.name}"')
+        name = header.name.title()
+        custom[name] = f"{custom[name]}, {header.value}" if name in custom else header.value
     return DEFAULT_HEADERS | custom
 
 
@@ -157,7 +164,7 @@ async def _read_response(stream: asyncio.StreamReader) -> Response:
     status, head = await _read_head(stream)
     while status in INFORMATIONAL:
         status, head = await _read_head(stream)
-    if status < 200:
+    if status < 200:  # 101 Switching Protocols has no body
         return Response(status)
     reader = ResponseReader(head_bytes_max=len(head))
     body = b""
@@ -176,46 +183,74 @@ async def _read_response(stream: asyncio.StreamReader) -> Response:
 async def _read_head(reader: asyncio.StreamReader) -> tuple[int, bytes]:
     """Read a head as leniently as Go; return its status and a strict form. Raises ValueError.
 
-    llhttp would fail healthy containers for a bare LF, a folded line or a repeated Content-Length.
+    The strict form is for llhttp, which parses the body. Given the original, it would fail healthy
+    containers for a bare LF, a folded line or a repeated Content-Length.
     """
-    first = await _read_line(reader)
-    if not (status := _STATUS_LINE.fullmatch(first)):
-        raise ValueError(f'malformed HTTP response "{first}"')
-    lines: list[str] = []
+    first_line = await _read_line(reader)
+    match = _STATUS_LINE.fullmatch(first_line)
+    if not match:
+        raise ValueError(f'malformed HTTP response "{first_line}"')
+    fields = _parse_fields(_unfold(await _read_header_lines(reader)))
+    return int(match["status"]), _strict_head(match["version"], match["status"], fields)
+
+
+async def _read_header_lines(reader: asyncio.StreamReader) -> list[str]:
+    """Read up to the empty line that ends a head. Raises ValueError if that is too far."""
+    lines = []
     size = 0
     while line := await _read_line(reader):
-        if (size := size + len(line)) > HEAD_BYTES_MAX:
+        size += len(line)
+        if size > HEAD_BYTES_MAX:
             raise ValueError(f"server response headers exceeded {HEAD_BYTES_MAX} bytes")
-        if line[0] in " \t" and lines:
-            lines[-1] += f" {line.strip()}"
-        else:
-            lines.append(line)
-    return int(status[2]), _strict_head(status[1], status[2], lines)
+        lines.append(line)
+    return lines
 
 
 async def _read_line(reader: asyncio.StreamReader) -> str:
     return (await reader.readuntil(b"\n"))[:-1].removesuffix(b"\r").decode("latin-1")
 
 
-def _strict_head(version: str, status: str, lines: list[str]) -> bytes:
+def _unfold(lines: list[str]) -> list[str]:
+    """Append each line that starts with whitespace to the line before it."""
+    unfolded: list[str] = []
+    for line in lines:
+        if line[0] in " \t" and unfolded:
+            unfolded[-1] += f" {line.strip()}"
+        else:
+            unfolded.append(line)
+    return unfolded
+
+
+def _parse_fields(lines: list[str]) -> dict[str, list[str]]:
+    """Return the values of each header, by its name in lower case. Raises ValueError."""
     fields: dict[str, list[str]] = {}
     for line in lines:
-        if line[0] == " " or not (field := _FIELD.fullmatch(line)):
+        field = _FIELD.fullmatch(line)
+        if line[0] == " " or not field:
             raise ValueError(f'malformed MIME header line: "{line}"')
-        fields.setdefault(field[1].lower(), []).append(field[2].strip(" \t"))
+        fields.setdefault(field["name"].lower(), []).append(field["value"].strip(" \t"))
+    return fields
+
+
+def _strict_head(version: str, status: str, fields: dict[str, list[str]]) -> bytes:
+    """Build a head with only the Location and the body's framing. Raises ValueError."""
     encodings = fields.get("transfer-encoding", []) if version >= "1.1" else []
-    if [each.lower() for each in encodings] not in ([], ["chunked"]):
+    if [encoding.lower() for encoding in encodings] not in ([], ["chunked"]):
         raise ValueError(f'unsupported transfer encoding: "{", ".join(encodings)}"')
-    size = ", ".join(dict.fromkeys(fields.get("content-length", ())))
+    size = ", ".join(dict.fromkeys(fields.get("content-length", ())))  # equal values may repeat
     if "content-length" in fields and not size.isdecimal():
         raise ValueError(f'bad Content-Length "{size}"')
     location = fields.get("location", [""])[0]
-    framing = "transfer-encoding: chunked" if encodings else size and f"content-length: {size}"
-    head = (f"HTTP/1.1 {status} -", f"location: {location}", *filter(None, [framing]), "\r\n")
-    return "\r\n".join(head).encode("latin-1")
+    head = f"HTTP/1.1 {status} -\r\nlocation: {location}\r\n"
+    if encodings:
+        head += "transfer-encoding: chunked\r\n"
+    elif size:
+        head += f"content-length: {size}\r\n"
+    return f"{head}\r\n".encode("latin-1")
 
 
 def _describe_error(error: Exception, url: str) -> str:
+    """Return an error's text, in the words of Go's HTTP client where it has some."""
     if isinstance(error, asyncio.IncompleteReadError):
         return "EOF"
     if isinstance(error, ssl.SSLError):

@@ -1,4 +1,11 @@
-"""Keeps a worker for each pod that is bound to this node or still has resources on it."""
+"""Keeps a worker for each pod that is bound to this node or still has resources on it.
+
+Pods come from the API server's informer and from static manifests. The manager admits each new pod
+and each resize, and wakes a pod's worker when something changes.
+
+When the agent starts, it *adopts* the pods that its runtime already has. An *orphan* has resources
+on the node, but neither an API object nor a manifest; a periodic *sweep* removes it.
+"""
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
@@ -13,9 +20,9 @@ from pybernetes.component.rpc.progress import Blocked
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
-from ..boundaries import contained, restarted
+from ..boundaries import contain_errors, run_with_retries
 from ..core.pods import admission
-from ..core.pods.deferred import deferral, granted
+from ..core.pods.deferred import deferral_reason, with_resize_granted
 from ..core.pods.mirrors import is_mirror, is_static
 from ..core.pods.observed import Observed
 from ..core.pods.resize import requests_increase
@@ -71,6 +78,7 @@ class PodManager:
         actions.devices.plugins.is_leaving = self._is_leaving
 
     name = "pods"
+    """The manager's name in the agent's progress report, for which `left` lists the open work."""
 
     def left(self) -> Iterator[str]:
         """Yield a description of each pod that is still starting or stopping."""
@@ -83,21 +91,25 @@ class PodManager:
                 yield Blocked(text) if worker.is_blocked else text
 
     async def run(self) -> None:
-        """Adopt existing pods, handle informer events, and periodically remove orphans."""
-        unknown = set(await restarted("listing pods", self._actions.pods, passing=()))
-        found = frozenset(unknown)
-        for uid in sorted(found):
-            with contained("adoption", uid=uid):
+        """Adopt existing pods, handle informer events, and periodically remove orphans.
+
+        Kubernetes: `syncLoop`.
+        """
+        unadopted = set(await run_with_retries("listing pods", self._actions.pods, passing=()))
+        existing = frozenset(unadopted)
+        for uid in sorted(existing):
+            with contain_errors("adoption", uid=uid):
                 await self._adopt(uid)
-                unknown.remove(uid)
-        self._adopted = found
+                unadopted.remove(uid)
+        self._adopted = existing
         self._sync_static()
         await self._pods.synced.wait()
-        for pod in self._pods.list() if unknown else ():  # their workers will retry
-            if pod.metadata.uid in unknown and pod.status.pod_ip and not pod.spec.host_network:
+        # Where adoption failed, the status tells the address. The pod's worker will try again.
+        for pod in self._pods.list():
+            if pod.metadata.uid in unadopted and pod.status.pod_ip and not pod.spec.host_network:
                 self._actions.addresses.restore(pod.metadata.uid, pod.status.pod_ip)
         self._actions.addresses.avoid(pod.status.pod_ip for pod in self._pods.list())
-        self._pods.add_handler(self._changed)
+        self._pods.add_handler(self._on_pod_event)
         self.synced.set()
         self._actions.addresses.finish_restore()
         self._progress.moved()
@@ -105,11 +117,12 @@ class PodManager:
         await self._knows_static.wait()  # until then, a static pod looks like an orphan
         while True:
             self._swept_at_s = self._clock.monotonic_s()
-            with contained("sweep"):
+            with contain_errors("sweep"):
                 await self._remove_orphans()
             await asyncio.sleep(SWEEP_INTERVAL_S)
 
     async def _adopt(self, uid: str) -> None:
+        """Reserve the address of a pod that predates this process, or remove a half-created one."""
         observed = await self._actions.runtime.inspect(uid)
         if observed.sandbox is not None and observed.sandbox.ip != self._actions.config.node_ip:
             self._actions.addresses.restore(uid, observed.sandbox.ip)
@@ -118,14 +131,16 @@ class PodManager:
 
     def resync_static(self) -> None:
         """Resync static pods, so that their mirror pods are updated after an API server outage."""
-        for worker in self._workers.values():
-            if is_static(worker.pod):
-                worker.poke()
+        for worker in self._static_workers():
+            worker.poke()
+
+    def _static_workers(self) -> Iterator[PodWorker]:
+        return (worker for worker in self._workers.values() if is_static(worker.pod))
 
     def follow_static(self, pods: Iterable[Pod]) -> None:
         """Set the desired static pods; stop those that were removed or changed."""
         before = self._static
-        self._static = {each.metadata.uid: each for each in pods}
+        self._static = {pod.metadata.uid: pod for pod in pods}
         for uid, pod in before.items():  # a manifest may keep its UID when it is edited
             if self._static.get(uid) != pod and uid in self._workers:
                 self._workers[uid].end()
@@ -133,24 +148,30 @@ class PodManager:
         self._sync_static()
 
     def _sync_static(self) -> None:
-        """Start static pods whose names are free; of duplicates, the one that ran before."""
+        """Start the static pods whose names are not in use.
+
+        If two manifests have the same name, the pod that ran before the agent's restart wins.
+        """
         if self._adopted is None:
             return
-        names = {key_of(each.pod) for each in self._workers.values() if is_static(each.pod)}
+        names = {key_of(worker.pod) for worker in self._static_workers()}
         adopted = self._adopted
-        for pod in sorted(self._static.values(), key=lambda each: each.metadata.uid not in adopted):
+        for pod in sorted(self._static.values(), key=lambda pod: pod.metadata.uid not in adopted):
             if key_of(pod) not in names:
                 names.add(key_of(pod))
                 self._start_worker(pod)
 
     async def _remove_orphans(self) -> None:
-        """Remove orphaned pods, each through its own worker, and stale mirror pods."""
+        """Remove orphaned pods, each through its own worker, and stale mirror pods.
+
+        Kubernetes: `HandlePodCleanups`.
+        """
         for uid in sorted(await self._actions.pods()):
             if uid not in self._workers:
                 log.info("removing an orphaned pod", uid=uid)
                 self._start_worker(_orphan(uid))
                 self._workers[uid].mark_removed()
-        static = {key_of(each.pod) for each in self._workers.values() if is_static(each.pod)}
+        static = {key_of(worker.pod) for worker in self._static_workers()}
         for pod in self._pods.list():
             if (
                 is_mirror(pod)
@@ -188,12 +209,13 @@ class PodManager:
             worker.retry_now()
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:
-        """Return the latest state of a pod of this node."""
+        """Return the latest state of a pod of this node, or None. An empty `uid` matches any."""
         for worker in self._workers.values():
-            pod = worker.pod  # for a static pod, the API has only the mirror's UID
-            if key_of(pod) == (namespace, name) and (
-                is_static(pod) or uid in ("", pod.metadata.uid)
-            ):
+            pod = worker.pod
+            if key_of(pod) != (namespace, name):
+                continue
+            # For a static pod, the API has only the mirror's UID.
+            if is_static(pod) or uid in ("", pod.metadata.uid):
                 return pod
         return self._extension_pod(namespace, name)
 
@@ -201,13 +223,15 @@ class PodManager:
         return self.extension.find(namespace, name) if self.extension else None
 
     def pods(self) -> Iterator[Pod]:
-        """Yield the latest state of each pod of this node."""
+        """Yield the latest state of each pod of this node, except orphans, which have no name."""
         return (worker.pod for worker in self._workers.values() if worker.pod.metadata.name)
 
     def running(self) -> Iterator[Pod]:
         """Yield the pods that had a running container when they were last observed."""
         return (
-            each.pod for each in self._workers.values() if each.observed and each.observed.running()
+            worker.pod
+            for worker in self._workers.values()
+            if worker.observed and worker.observed.running()
         )
 
     def observed(self, uid: str) -> Observed | None:
@@ -219,11 +243,16 @@ class PodManager:
         """Return the worker of every pod."""
         return self._workers.values()
 
-    def _changed(self, old: Pod | None, new: Pod | None) -> None:
-        if (changed := new or old) is not None and is_mirror(changed):
-            for each in self._workers.values():
-                if is_static(each.pod) and key_of(each.pod) == key_of(changed):
-                    each.poke()
+    def _on_pod_event(self, old: Pod | None, new: Pod | None) -> None:
+        """Pass an informer event on to the pod's worker.
+
+        Kubernetes: `HandlePodUpdates`, `HandlePodRemoves`.
+        """
+        changed = new or old
+        if changed is not None and is_mirror(changed):
+            for static_worker in self._static_workers():
+                if key_of(static_worker.pod) == key_of(changed):
+                    static_worker.poke()
             return
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
             worker = self._workers.get(old.metadata.uid)
@@ -238,17 +267,20 @@ class PodManager:
         self._retry_deferred()  # the pod may have finished, or shrunk
 
     def _start_worker(self, pod: Pod) -> None:
+        """Run admission for a pod, and start its worker, which also reports a rejection.
+
+        Kubernetes: `HandlePodAdditions`.
+        """
         uid = pod.metadata.uid
         if uid in self._workers:
             return
         rejection = None
         if not admission.is_admitted(pod):
-            rejection = self.refusal or admission.refusal(pod, self._admitted(), self.host())
-        worker = self._workers[uid] = PodWorker(
-            pod, self._actions, self._client, self._clock, rejection
-        )
+            rejection = self.refusal or admission.refusal(pod, self._admitted_pods(), self.host())
+        worker = PodWorker(pod, self._actions, self._client, self._clock, rejection)
+        self._workers[uid] = worker
         worker.shortage = self._admit_resize
-        work = self._work(uid, worker)
+        work = self._run_worker(uid, worker)
         try:
             self._tasks.create_task(work, name=f"pod-{pod.metadata.name}")
         except RuntimeError:  # the agent is exiting; the next one will start the pod
@@ -256,6 +288,7 @@ class PodManager:
             del self._workers[uid]
 
     def _is_leaving(self, uid: str) -> bool:
+        """Return whether a pod is gone, deleted or terminal, so that its devices will be freed."""
         worker = self._workers.get(uid)
         pod = worker.pod if worker else None
         return (
@@ -263,14 +296,17 @@ class PodManager:
         )
 
     def _admit_resize(self, pod: Pod) -> str:
-        """Admit a pod's resize; return why it is deferred, or "" if it fits."""
+        """Admit a pod's resize; return why it is deferred, or "" if it fits.
+
+        Kubernetes: `handlePodResourcesResize`.
+        """
         uid = pod.metadata.uid
         message = ""
         if not requests_increase(pod):
             self._granted.pop(uid, None)
         elif self._granted.get(uid) != pod.spec:
-            others = (each for each in self._admitted() if each.metadata.uid != uid)
-            message = deferral(pod, others, self.host(), [*self._deferred])
+            others = (other for other in self._admitted_pods() if other.metadata.uid != uid)
+            message = deferral_reason(pod, others, self.host(), [*self._deferred])
             if not message:
                 self._granted[uid] = pod.spec
         if message:
@@ -280,29 +316,33 @@ class PodManager:
         return message
 
     def _retry_deferred(self) -> None:
+        """Wake the pods whose resize is deferred.
+
+        Kubernetes: `RetryPendingResizes`.
+        """
         for uid in self._deferred:
             self.on_change(uid)
 
-    def _admitted(self) -> Iterator[Pod]:
-        """Yield the admitted pods."""
-        static = (each.pod for each in self._workers.values() if is_static(each.pod))
+    def _admitted_pods(self) -> Iterator[Pod]:
+        """Yield the admitted pods, each with the resources that it has been granted.
+
+        Kubernetes: `getAllocatedPods`.
+        """
+        static = (worker.pod for worker in self._static_workers())
         for pod in (*static, *self._pods.list()):
             if is_mirror(pod):
                 continue
             worker = self._workers.get(pod.metadata.uid)
             if admission.is_admitted(pod) or (worker is not None and worker.refusal is None):
                 newest = worker.pod if worker else pod
-                yield (
-                    granted(newest)
-                    if self._granted.get(pod.metadata.uid) == newest.spec
-                    else newest
-                )
+                is_granted = self._granted.get(pod.metadata.uid) == newest.spec
+                yield with_resize_granted(newest) if is_granted else newest
 
-    async def _work(self, uid: str, worker: PodWorker) -> None:
+    async def _run_worker(self, uid: str, worker: PodWorker) -> None:
         """Run a worker until its pod is gone. While it is in `_workers`, the pod is no orphan."""
         try:
             name = worker.pod.metadata.name
-            await restarted("pod worker", worker.run, worker.warn, passing=(), pod=name)
+            await run_with_retries("pod worker", worker.run, worker.warn, passing=(), pod=name)
         finally:
             self._workers.pop(uid, None)
             self._granted.pop(uid, None)

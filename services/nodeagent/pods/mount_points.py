@@ -14,32 +14,32 @@ from ..host import public_paths
 from ..runtime.protocol import BoundMount
 
 
-def nested(pod: Pod, container: Container, mounts: Sequence[BoundMount]) -> dict[Path, Path]:
-    """Map the mount points inside volumes that the agent writes to what is mounted on them.
+def find_nested(pod: Pod, container: Container, mounts: Sequence[BoundMount]) -> dict[Path, Path]:
+    """Return the mount points inside agent-written volumes, each with what is mounted on it.
 
     Containers cannot write to these volumes, so no symlink leads out of them.
     """
     written = {
-        each.name
-        for each in pod.spec.volumes
-        if each.config_map or each.secret or each.projected or each.downward_api
+        volume.name
+        for volume in pod.spec.volumes
+        if volume.config_map or volume.secret or volume.projected or volume.downward_api
     }
-    parents: dict[PurePosixPath, bool] = {}
+    is_agent_written: dict[PurePosixPath, bool] = {}
     for mount in container.volume_mounts:  # several paths may normalize to one
         path = PurePosixPath(posixpath.normpath(posixpath.join("/", mount.mount_path)))
         is_written = mount.name in written and not (mount.sub_path or mount.sub_path_expr)
-        parents[path] = is_written and parents.get(path, True)
-    sources = {PurePosixPath(each.target): Path(each.source) for each in mounts}
+        is_agent_written[path] = is_written and is_agent_written.get(path, True)
+    sources = {PurePosixPath(bound.target): Path(bound.source) for bound in mounts}
     points = {}
     for target, source in sources.items():
-        parent = next((each for each in target.parents if each in sources), None)
-        if parent is not None and parents.get(parent):
+        parent = next((ancestor for ancestor in target.parents if ancestor in sources), None)
+        if parent is not None and is_agent_written.get(parent):
             points[sources[parent] / target.relative_to(parent)] = source
     return points
 
 
 def create(points: dict[Path, Path]) -> None:
-    """Create the missing ones of `nested`. Raises ConfigError."""
+    """Create those of the mount points that do not exist. Raises ConfigError."""
     for point, source in points.items():
         try:
             if not point.exists():

@@ -32,16 +32,23 @@ from ..core.pods.mirrors import is_static
 from ..runtime.protocol import ContainerRuntime, StartError
 
 NETLINK_NETFILTER = 12
-GET_TABLE = 10 << 8 | 1
-GET_ELEMENT = 10 << 8 | 13
+NFNL_SUBSYS_NFTABLES = 10
+GET_TABLE = NFNL_SUBSYS_NFTABLES << 8 | 1  # NFT_MSG_GETTABLE
+GET_ELEMENT = NFNL_SUBSYS_NFTABLES << 8 | 13  # NFT_MSG_GETSETELEM
 NESTED = 0x8000
+NFTA_TABLE_NAME = 1  # also the number of NFTA_SET_ELEM_LIST_TABLE
+NFTA_SET_ELEM_LIST_SET = 2
+NFTA_SET_ELEM_LIST_ELEMENTS = 3
+NFTA_LIST_ELEM = 1
+NFTA_SET_ELEM_KEY = 1
+NFTA_DATA_VALUE = 1
 NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL, errno.EPERM)
 BRIDGE_FILTER: Final = Path("/proc/sys/net/bridge")
 WAIT_S: Final = 10.0
 """How long to wait for the proxy before emitting a pod event and retrying with backoff."""
 POLL_INITIAL_S = 0.002
 POLL_MAX_S = 0.05
-WAITING: Final = "the proxy has not applied the pod's NetworkPolicies yet; is it running?"
+TIMEOUT_MESSAGE: Final = "the proxy has not applied the pod's NetworkPolicies yet; is it running?"
 
 
 class PolicyGate:
@@ -51,10 +58,14 @@ class PolicyGate:
         self._config = config
         self._runtime = runtime
         self._client = client
-        self._table = _text(1, policy_table.name(IPv4Network(config.cluster_cidr)))
+        table_name = policy_table.name(IPv4Network(config.cluster_cidr))
+        self._table = _text_attribute(NFTA_TABLE_NAME, table_name)
 
     def annotations(self) -> dict[str, str]:
-        """Return the Node's enforcement annotation. The proxy may load br_netfilter late."""
+        """Return the Node annotation that says whether policies are enforced, or why not.
+
+        It is not cached, because the proxy may load br_netfilter after the agent has started.
+        """
         limitation = "" if BRIDGE_FILTER.exists() else str(NO_BRIDGE_FILTER)
         return {
             policy_table.ANNOTATION: self._unsupported_reason or limitation or policy_table.ENFORCED
@@ -74,14 +85,13 @@ class PolicyGate:
         await self._client.patch(
             Pod, meta.name, patch, meta.namespace, patch_type=PatchType.MERGE, subresource="status"
         )
-        element = policy_table.pod_key(IPv4Address(ip).packed, pod.metadata.uid)
-        key = _nested(3, _nested(1, _nested(1, netlink.attribute(1, element))))
+        query = self._table + _pod_query(ip, meta.uid)
         loop = asyncio.get_running_loop()
         polls = 0
         deadline_s = loop.time() + WAIT_S
-        while not self._exists(GET_ELEMENT, self._table + _text(2, policy_table.PODS) + key):
+        while not self._exists(GET_ELEMENT, query):
             if loop.time() > deadline_s:
-                raise StartError("FailedCreatePodSandBox", WAITING)
+                raise StartError("FailedCreatePodSandBox", TIMEOUT_MESSAGE)
             pause_s = doubled_s(polls, initial_s=POLL_INITIAL_S, max_s=POLL_MAX_S)
             await asyncio.sleep(pause_s)
             polls += 1
@@ -91,7 +101,8 @@ class PolicyGate:
     async def _is_needed(self, pod: Pod) -> bool:
         """Return whether the pod must wait for the proxy.
 
-        The proxy may not have seen the cluster's first NetworkPolicy yet.
+        The proxy's table shows that policies are in use. Without it the API server is asked, since
+        the proxy may not have seen the cluster's first NetworkPolicy yet.
         """
         if self._exists(GET_TABLE, self._table):
             return True
@@ -104,7 +115,7 @@ class PolicyGate:
             return False
 
     @cached_property
-    def _holder(self) -> RootlessNetwork | None:
+    def _rootless_network(self) -> RootlessNetwork | None:
         config = self._config
         return RootlessNetwork.find(
             config.rootless_network, config.cluster_cidr, config.service_cidr
@@ -116,7 +127,7 @@ class PolicyGate:
         if self._runtime.name == "fake":
             return "the fake runtime has no pod network"
         is_loopback = IPv4Network(self._config.cluster_cidr).is_loopback
-        if self._runtime.shares_network or (is_loopback and self._holder is None):
+        if self._runtime.shares_network or (is_loopback and self._rootless_network is None):
             return "pods share the host's network"
         if not self._runtime.uses_bridge:
             return "the container runtime has its own CNI configuration"
@@ -129,12 +140,12 @@ class PolicyGate:
 
     def _exists(self, kind: int, attributes: bytes) -> bool:
         """Query nftables for one object. Blocks for microseconds. Raises OSError."""
-        body = struct.pack(">BBH", socket.AF_INET, 0, 0) + attributes
+        body = struct.pack(">BBH", socket.AF_INET, 0, 0) + attributes  # struct nfgenmsg
         size = netlink.NLMSGHDR.size + len(body)
-        if self._holder is None:
+        if self._rootless_network is None:
             kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         else:
-            (kernel,) = self._holder.sockets(
+            (kernel,) = self._rootless_network.sockets(
                 socket.SOCK_RAW, family=socket.AF_NETLINK, protocol=NETLINK_NETFILTER
             )
         with kernel:
@@ -144,14 +155,24 @@ class PolicyGate:
             )
         if message_type != netlink.NLMSG_ERROR:
             return True
-        if (code := -netlink.NLMSGERR.unpack_from(content)[0]) == errno.ENOENT:
+        code = -netlink.NLMSGERR.unpack_from(content)[0]
+        if code == errno.ENOENT:
             return False
         raise OSError(code, os.strerror(code))
 
 
-def _text(kind: int, text: str) -> bytes:
+def _pod_query(ip: str, uid: str) -> bytes:
+    """Return the attributes that look a pod up in the proxy's set of pods."""
+    value = netlink.attribute(NFTA_DATA_VALUE, policy_table.pod_key(IPv4Address(ip).packed, uid))
+    key = _nested_attribute(NFTA_SET_ELEM_KEY, value)
+    element = _nested_attribute(NFTA_LIST_ELEM, key)
+    elements = _nested_attribute(NFTA_SET_ELEM_LIST_ELEMENTS, element)
+    return _text_attribute(NFTA_SET_ELEM_LIST_SET, policy_table.PODS) + elements
+
+
+def _text_attribute(kind: int, text: str) -> bytes:
     return netlink.attribute(kind, text.encode() + b"\0")
 
 
-def _nested(kind: int, content: bytes) -> bytes:
+def _nested_attribute(kind: int, content: bytes) -> bytes:
     return netlink.attribute(kind | NESTED, content)

@@ -1,4 +1,8 @@
-"""Runs a single probe: exec, HTTP, TCP or gRPC. Source: kubelet, pkg/kubelet/prober."""
+"""Runs exec, HTTP, TCP and gRPC probes, once (`Prober`) or periodically (`probe_loop`).
+
+The `Freezer` pauses a pod's processes while one of its volumes is copied, so probes go through it
+to avoid failing meanwhile. Source: kubelet, pkg/kubelet/prober.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -12,9 +16,9 @@ from pybernetes.component import timers
 from pybernetes.logs import get_logger
 from pybernetes.machinery.releases import DEFAULT, Release
 
-from ..boundaries import contained, raise_if_exhausted
+from ..boundaries import contain_errors, raise_if_exhausted
 from ..core.pods.environment import ConfigError, probe_command
-from ..core.pods.probes import Kind, Verdict, of
+from ..core.pods.probes import Kind, Verdict, probes_of
 from ..runtime import connections
 from ..runtime.protocol import ContainerRuntime, StartError
 from ..volumes.freezer import Freezer
@@ -47,22 +51,25 @@ class Prober:
         self.counts = Counts()
 
     def known_verdicts(self, container: Container) -> dict[Kind, Verdict]:
-        """Return the verdicts that a running container has without being probed."""
+        """Return the verdicts that a container has without being probed: none, on a real node."""
         return {}
 
     async def perform(
         self, uid: str, container: Container, probe: Probe, ip: str, timeout_s: float
     ) -> Result:
-        """Probe once; a timeout is a failure. Raises if the node could not run the probe."""
+        """Probe once; a timeout is a failure. Raises if the node could not run the probe.
+
+        Kubernetes: `runProbe`.
+        """
         try:
             async with asyncio.timeout(timeout_s):
                 if probe.exec is not None:
                     command = probe_command(container, probe.exec.command)
                     return await self.run(uid, container.name, command)
                 if probe.http_get is not None:
-                    return await self._http(container, probe.http_get, ip)
+                    return await self._probe_http(container, probe.http_get, ip)
                 if probe.tcp_socket is not None:
-                    return await self._tcp(container, probe.tcp_socket, ip)
+                    return await self._probe_tcp(container, probe.tcp_socket, ip)
                 if probe.grpc is not None:
                     output = await grpc_probe.check(self.socket_for, probe.grpc, ip)
                     return not output, output
@@ -95,7 +102,7 @@ class Prober:
         """Send the request of a probe or hook. Raises ProbeError."""
         return await http_probe.get(self.socket_for, action, ip, port, agent)
 
-    async def _http(self, container: Container, action: HTTPGetAction, ip: str) -> Result:
+    async def _probe_http(self, container: Container, action: HTTPGetAction, ip: str) -> Result:
         port = port_number(container, action.port)
         try:
             agent = f"kube-probe/{self.release.name}"
@@ -105,10 +112,11 @@ class Prober:
         if response.status in http_probe.WARNING:
             body = response.body.decode(errors="replace")
             return True, f"Probe terminated redirects, Response body: {body}"
-        success = response.status in http_probe.SUCCESS
-        return success, "" if success else f"HTTP probe failed with statuscode: {response.status}"
+        if response.status in http_probe.SUCCESS:
+            return True, ""
+        return False, f"HTTP probe failed with statuscode: {response.status}"
 
-    async def _tcp(self, container: Container, action: TCPSocketAction, ip: str) -> Result:
+    async def _probe_tcp(self, container: Container, action: TCPSocketAction, ip: str) -> Result:
         host = action.host or ip
         port = port_number(container, action.port)
         try:
@@ -147,9 +155,10 @@ class InstantProber(NoProber):
 
     def known_verdicts(self, container: Container) -> dict[Kind, Verdict]:
         verdicts = {}
-        for kind, probe in of(container).items():
+        for kind, probe in probes_of(container).items():
             with suppress(UnknownPort):  # the probe's loop reports it
-                if _dry_run(container, probe, "")[0]:
+                is_well_formed, _ = _dry_run(container, probe, ip="")
+                if is_well_formed:
                     verdicts[kind] = Verdict(passing=True)
         return verdicts
 
@@ -184,9 +193,11 @@ async def probe_loop(
 
     `warn` emits an event, given its reason and message. As in the kubelet, a probe that could not
     run counts neither as a success nor as a failure. A startup probe stops after its first success.
+
+    Kubernetes: `doProbe`.
     """
 
-    def errored(text: str) -> None:
+    def on_error(text: str) -> None:
         warn("Unhealthy", f"{kind.value} probe errored and resulted in unknown state: {text}")
 
     verdict = initial_verdict
@@ -197,7 +208,7 @@ async def probe_loop(
         while True:
             timeout_s = float(probe.timeout_seconds or 1)
             started_s = perf_counter()
-            with contained("probe", errored, pod=pod.metadata.name):
+            with contain_errors("probe", on_error, pod=pod.metadata.name):
                 perform = partial(prober.perform, uid, container, probe, ip, timeout_s)
                 success, output = await prober.freezer.undisturbed(uid, perform)
                 counts.record_probe(labels, uid, perf_counter() - started_s, success=success)
@@ -228,12 +239,15 @@ def _timeout_message(container: Container, probe: Probe, ip: str, timeout_s: flo
 
 
 def port_number(container: Container, port: int | str | None) -> int:
-    """Resolve a port number or a named container port. Raises UnknownPort."""
+    """Resolve a port number or a named container port. Raises UnknownPort.
+
+    Kubernetes: `ResolveContainerPort`.
+    """
     if isinstance(port, int):
         return port
-    for each in container.ports:
-        if each.name == port:
-            return each.container_port
+    for declared in container.ports:
+        if declared.name == port:
+            return declared.container_port
     if port and port.isdecimal():
         return int(port)
     raise UnknownPort(f'container {container.name} has no port named "{port}"')

@@ -1,4 +1,9 @@
-"""The probes of one pod: a task for each probe of each running container."""
+"""The probes of one pod: a task for each probe of each running container.
+
+The pod worker calls `PodProbes.follow` in each sync. A *run* is one execution of a container, and a
+*verdict* is a probe's result after its thresholds. A container without probes gets a short startup
+check instead (`startup.py`).
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -12,9 +17,9 @@ from pybernetes.component import timers
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules.pod_resources import is_sidecar
 
-from ..boundaries import contained
+from ..boundaries import contain_errors
 from ..core.pods.observed import ContainerRun, Observed
-from ..core.pods.probes import Health, Kind, Verdict, health, initial, of
+from ..core.pods.probes import Health, Kind, Verdict, health, initial, probes_of
 from .prober import Prober, probe_loop
 from .startup import wait_until_started
 
@@ -28,6 +33,7 @@ class _ProbeState:
     """How long the container had run when its probes began."""
     verdicts: dict[Kind, Verdict]
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
+    """The probes' tasks. Each task's name starts with its kind of probe, such as `Readiness`."""
     is_starting: bool = False
     """The container has no probe and may still exit right after starting."""
 
@@ -48,20 +54,25 @@ class PodProbes:
     ) -> None:
         self._prober = prober
         self._recorder = recorder
-        self._changed = changed
+        self._on_change = changed
         self._states: dict[str, _ProbeState] = {}
 
     def is_starting(self) -> bool:
         """Return whether a container without probes has not finished starting."""
-        return any(each.is_starting for each in self._states.values())
+        return any(state.is_starting for state in self._states.values())
 
     def follow(
         self, pod: Pod, observed: Observed, now: datetime, *, is_ending: bool = False
     ) -> dict[str, Health]:
-        """Start and stop probes to match the running containers; return their health."""
+        """Start and stop probes to match the running containers; return their health.
+
+        `is_ending` means that the node is terminating the pod.
+
+        Kubernetes: the probe manager's `AddPod`, `StopLivenessAndStartup` and `UpdatePodStatus`.
+        """
         running = {run.name: run for run in observed.running()}
         for name in [name for name in self._states if name not in running]:
-            self._forget(name)
+            self._stop_probes(name)
         by_container: dict[str, Health] = {}
         for container in (*pod.spec.init_containers, *pod.spec.containers):
             run = running.get(container.name)
@@ -69,8 +80,8 @@ class PodProbes:
                 continue
             state = self._states.get(container.name)
             if state is None or state.run_id != run.id:
-                self._forget(container.name)
-                state = self._begin(pod, observed, container, run, now)
+                self._stop_probes(container.name)
+                state = self._start_probes(pod, observed, container, run, now)
                 if _needs_startup_check(pod, container, run, state):
                     state.is_starting = True
                     work = self._await_startup(state, run.pid)
@@ -85,44 +96,44 @@ class PodProbes:
         return by_container
 
     async def _await_startup(self, state: _ProbeState, pid: int) -> None:
-        with contained("startup check", pid=pid):  # without it, a running container is ready
+        with contain_errors("startup check", pid=pid):  # after an error, the container is ready
             await wait_until_started(pid)
         state.is_starting = False
-        self._changed()
+        self._on_change()
 
     def stop(self) -> None:
         """Cancel all probes."""
         for name in list(self._states):
-            self._forget(name)
+            self._stop_probes(name)
 
-    def _forget(self, name: str) -> None:
+    def _stop_probes(self, name: str) -> None:
         state = self._states.pop(name, None)
-        for task in state.tasks if state else ():
-            task.cancel()
+        if state is not None:
+            for task in state.tasks:
+                task.cancel()
 
-    def _begin(
+    def _start_probes(
         self, pod: Pod, observed: Observed, container: Container, run: ContainerRun, now: datetime
     ) -> _ProbeState:
         restored = _restored_verdicts(pod, container, run.id)
         age_s = max(0.0, (now - run.started_at).total_seconds())
-        state = self._states[container.name] = _ProbeState(
-            run.id, age_s, restored | self._prober.known_verdicts(container)
-        )
+        state = _ProbeState(run.id, age_s, restored | self._prober.known_verdicts(container))
+        self._states[container.name] = state
         if pod.metadata.deletion_timestamp is not None:
             return state  # as in the kubelet, a terminating pod is not probed
 
         def on_result(kind: Kind, verdict: Verdict, output: str | None) -> None:
             changed = verdict.passing != state.verdicts.get(kind, initial(kind)).passing
             state.verdicts[kind] = verdict
-            probe = of(container)[kind]
+            probe = probes_of(container)[kind]
             if output is not None:
                 self._warn(pod, container, "Unhealthy", f"{kind.value} probe failed: {output}")
             if changed or (kind is Kind.STARTUP and verdict.has_failed(probe)):
-                self._changed()
+                self._on_change()
 
         ip = observed.sandbox.ip if observed.sandbox else ""
-        for kind in of(container):
-            work = self._run(state, pod, container, kind, ip, on_result)
+        for kind in probes_of(container):
+            work = self._run_probe(state, pod, container, kind, ip, on_result)
             state.tasks.append(self.tasks.create_task(work, name=f"{kind.value}-{container.name}"))
         return state
 
@@ -131,7 +142,7 @@ class PodProbes:
         path = f"spec.{field}{{{container.name}}}"
         self._recorder.event(pod, "Warning", reason, text, field_path=path)
 
-    async def _run(
+    async def _run_probe(
         self,
         state: _ProbeState,
         pod: Pod,
@@ -141,17 +152,28 @@ class PodProbes:
         on_result: Callable[[Kind, Verdict, str | None], None],
     ) -> None:
         """Run one probe's loop; liveness and readiness wait for the startup probe."""
-        probe = of(container)[kind]
+        probe = probes_of(container)[kind]
         await timers.sleep(max(0.0, probe.initial_delay_seconds - state.age_s))
         if kind is not Kind.STARTUP and container.startup_probe is not None:
-            startup = next((t for t in state.tasks if t.get_name().startswith("Startup")), None)
-            if startup is not None and not state.verdicts.get(Kind.STARTUP, Verdict(False)).passing:
+            startups = (task for task in state.tasks if task.get_name().startswith("Startup"))
+            startup = next(startups, None)
+            has_started = state.verdicts.get(Kind.STARTUP, initial(Kind.STARTUP)).passing
+            if startup is not None and not has_started:
                 await asyncio.wait([startup])
         verdict = state.verdicts.get(kind, initial(kind))
         if kind is Kind.STARTUP and verdict.passing:
             return
-        warn = partial(self._warn, pod, container)
-        await probe_loop(self._prober, pod, container, kind, probe, ip, verdict, on_result, warn)
+        await probe_loop(
+            self._prober,
+            pod,
+            container,
+            kind=kind,
+            probe=probe,
+            ip=ip,
+            initial_verdict=verdict,
+            on_result=on_result,
+            warn=partial(self._warn, pod, container),
+        )
 
 
 def _needs_startup_check(
@@ -168,11 +190,11 @@ def _needs_startup_check(
 def _restored_verdicts(pod: Pod, container: Container, run_id: str) -> dict[Kind, Verdict]:
     """Restore verdicts from the pod's status, so that an agent restart changes nothing."""
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-    for each in statuses:
-        if each.name == container.name and each.container_id == run_id:
+    for status in statuses:
+        if status.name == container.name and status.container_id == run_id:
             return {
-                Kind.READINESS: Verdict(passing=each.ready),
-                Kind.STARTUP: Verdict(passing=bool(each.started)),
+                Kind.READINESS: Verdict(passing=status.ready),
+                Kind.STARTUP: Verdict(passing=bool(status.started)),
                 Kind.LIVENESS: Verdict(passing=True),
             }
     return {}

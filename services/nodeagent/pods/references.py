@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 SERVICES_WAIT_S = 5.0
 
 Claims = tuple[dict[str, PersistentVolumeClaim | None], dict[str, PersistentVolume | None]]
+"""A pod's PVCs and their PVs, each by name; None stands for an object that does not exist."""
 T = TypeVar("T", ConfigMap, Secret, PersistentVolume, PersistentVolumeClaim)
 
 log = get_logger("references")
@@ -49,9 +50,9 @@ class ReferenceReader:
         sources: Sources,
         allocatable: Mapping[str, str],
     ) -> None:
+        # `app.py` sets these two if the emulated Kubernetes release has such projected volumes.
         self.trust_bundles: TrustBundles | None = None
         self.certificates: PodCertificates | None = None
-        """Both are set if the release has these projections."""
         self._client = client
         self._services = services
         self._tokens = tokens
@@ -67,7 +68,8 @@ class ReferenceReader:
         that cache, and the last PVCs and PVs are used if the API server is unreachable.
         """
         if not (self._services.synced.is_set() or is_static(pod)):
-            try:  # or the container would lack KUBERNETES_SERVICE_HOST
+            # Without the Services, the container would lack KUBERNETES_SERVICE_HOST.
+            try:
                 async with asyncio.timeout(SERVICES_WAIT_S):
                     await self._services.synced.wait()
             except TimeoutError:
@@ -86,8 +88,8 @@ class ReferenceReader:
             log.warning("cannot read PVCs", pod=pod.metadata.name, why=error.message)
         pvcs, pvs = self._claims[uid]
         return References(
-            config_maps=await self._follow(ConfigMap, maps, namespace, fresh=fresh),
-            secrets=await self._follow(Secret, secrets, namespace, fresh=fresh),
+            config_maps=await self._read_sources(ConfigMap, maps, namespace, fresh=fresh),
+            secrets=await self._read_sources(Secret, secrets, namespace, fresh=fresh),
             tokens=await self._tokens.of(pod),
             trust_bundles=await self.trust_bundles.of(pod) if self.trust_bundles else (),
             certificates=await self.certificates.of(pod) if self.certificates else {},
@@ -113,20 +115,21 @@ class ReferenceReader:
 
     def forget(self, uid: str) -> None:
         """Drop the tokens and watches of a removed pod."""
-        for each in (self._tokens, self._sources, self.trust_bundles, self.certificates):
-            if each is not None:
-                each.forget(uid)
+        for cache in (self._tokens, self._sources, self.trust_bundles, self.certificates):
+            if cache is not None:
+                cache.forget(uid)
         self._claims.pop(uid, None)
 
     async def _fetch_claims(self, pod: Pod) -> Claims:
-        names = {volumes.claim_name(pod, each) for each in pod.spec.volumes} - {""}
+        names = {volumes.claim_name(pod, volume) for volume in pod.spec.volumes} - {""}
         pvcs = await self._fetch(PersistentVolumeClaim, names, pod.metadata.namespace)
-        bound = {each.spec.volume_name for each in pvcs.values() if each is not None} - {""}
+        bound = {pvc.spec.volume_name for pvc in pvcs.values() if pvc is not None} - {""}
         return pvcs, await self._fetch(PersistentVolume, bound, "")
 
-    async def _follow(
+    async def _read_sources(
         self, kind: type[Source], names: Iterable[str], namespace: str, *, fresh: bool
     ) -> dict[str, Source | None]:
+        """Return ConfigMaps or Secrets by name: from their watches, or else from the API server."""
         by_name: dict[str, Source | None] = {}
         for name in sorted(names):
             is_cached, by_name[name] = self._sources.get(kind, namespace, name)

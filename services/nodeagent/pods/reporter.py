@@ -22,7 +22,7 @@ from . import termination
 from .actions import PodActions
 
 EFFECTIVE = 1
-"""The index of the effective ID in the Uid and Gid lines."""
+"""The index of the effective ID in the Uid and Gid lines of /proc/PID/status."""
 log = get_logger("pod-reporter")
 
 
@@ -34,8 +34,11 @@ class Reporter:
         self._client = client
         self._messages: dict[str, str] = {}
         self._users: dict[str, ContainerUser] = {}
-        self._ineffective: tuple[str, PodStatus] | None = None
-        """A resourceVersion, and a status that did not change it: older APIs drop some fields."""
+        self._ineffective_write: tuple[str, PodStatus] | None = None
+        """The resourceVersion and status of the last write, if it changed nothing.
+
+        Older API servers drop some fields, so the same write would be repeated in every sync.
+        """
 
     async def report(self, inputs: Inputs, plan: Plan) -> Pod:
         """Compute the status and write it if it changed; return the updated pod."""
@@ -46,7 +49,7 @@ class Reporter:
         for run in runs:
             if run.tracer_limit and run.id not in self._messages:  # it has just exited
                 self._actions.event(pod, run.name, "Warning", "TracerLimit", run.tracer_limit)
-        self._messages = await termination.messages(
+        self._messages = await termination.read_messages(
             runtime, self._actions.pod_dir(pod), pod, inputs.observed, self._messages
         )
         resizing = resize(pod, inputs.observed, inputs.shortage, inputs.started_with)
@@ -56,24 +59,27 @@ class Reporter:
             Report(
                 inputs,
                 plan,
-                self._actions.config.node_ip,
-                resizing,
-                self._messages,
-                self._users,
-                self._actions.devices.health(pod),
+                node_ip=self._actions.config.node_ip,
+                resize=resizing,
+                messages=self._messages,
+                users=self._users,
+                devices=self._actions.devices.health(pod),
             )
         )
         for type_, reason, message in resize_events(pod, desired):
             self._actions.event(pod, "", type_, reason, message)
         written = await self.write_status(pod, desired)
-        self._actions.prober.counts.terminated(terminations(pod.status, written.status))
+        self._actions.prober.counts.record_terminations(terminations(pod.status, written.status))
         return written
 
     async def write_status(self, pod: Pod, desired: PodStatus) -> Pod:
-        """Write a status if it changed; return the pod. Raises Conflict if `pod` is stale."""
+        """Write a status if it changed; return the pod. Raises Conflict if `pod` is stale.
+
+        Kubernetes: the status manager's `syncPod`.
+        """
         patch = status_patch(pod, desired)
         meta = pod.metadata
-        if patch is None or self._ineffective == (meta.resource_version, desired):
+        if patch is None or self._ineffective_write == (meta.resource_version, desired):
             return pod
         try:
             written = await self._client.patch(
@@ -87,7 +93,7 @@ class Reporter:
         except NotFound:
             return pod  # deleted; the informer will report it
         newer = int(written.metadata.resource_version) > int(meta.resource_version)
-        self._ineffective = None if newer else (meta.resource_version, desired)
+        self._ineffective_write = None if newer else (meta.resource_version, desired)
         return written if newer else pod
 
     async def delete(self, pod: Pod) -> None:
@@ -105,7 +111,7 @@ class MirrorReporter(Reporter):
     async def write_status(self, pod: Pod, desired: PodStatus) -> Pod:
         """Write the mirror pod's status; return the static pod with that status."""
         try:
-            await super().write_status(await self._mirror(pod), desired)
+            await super().write_status(await self._ensure_mirror(pod), desired)
         except ApiError as error:  # the pod runs regardless; the report is retried later
             log.warning("cannot update the mirror pod", pod=pod.metadata.name, why=error.message)
         return msgspec.structs.replace(pod, status=desired)
@@ -115,7 +121,11 @@ class MirrorReporter(Reporter):
         with suppress(NotFound, Forbidden):
             await super().delete(await self._client.get(Pod, *_name_and_namespace(pod)))
 
-    async def _mirror(self, pod: Pod) -> Pod:
+    async def _ensure_mirror(self, pod: Pod) -> Pod:
+        """Return a static pod's mirror pod, after creating it or replacing an outdated one.
+
+        Kubernetes: `tryReconcileMirrorPods`.
+        """
         try:
             mirror = await self._client.get(Pod, *_name_and_namespace(pod))
         except (NotFound, Forbidden):  # the Node authorizer returns Forbidden for a missing pod
@@ -124,7 +134,7 @@ class MirrorReporter(Reporter):
         if mirrors(mirror, pod):
             return mirror
         await super().delete(mirror)
-        return await self._mirror(pod)
+        return await self._ensure_mirror(pod)
 
 
 def _name_and_namespace(pod: Pod) -> tuple[str, str]:
@@ -136,18 +146,18 @@ def users(
 ) -> dict[str, ContainerUser]:
     """Return each run's user by container ID; exited runs keep the one in `cached`."""
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-    reported = {each.container_id: each.user for each in statuses if each.user is not None} | dict(
-        cached
-    )
+    reported = {entry.container_id: entry.user for entry in statuses if entry.user is not None}
+    reported.update(cached)
     by_run: dict[str, ContainerUser] = {}
     for run in runs:
-        user = reported.get(run.id) or (_user(run.pid) if run.pid else None)
+        user = reported.get(run.id) or (_read_user(run.pid) if run.pid else None)
         if user is not None:
             by_run[run.id] = user
     return by_run
 
 
-def _user(pid: int) -> ContainerUser | None:
+def _read_user(pid: int) -> ContainerUser | None:
+    """Return the user and groups of a process; None if it has exited."""
     try:
         text = Path(f"/proc/{pid}/status").read_text()
     except (FileNotFoundError, ProcessLookupError):
@@ -158,6 +168,6 @@ def _user(pid: int) -> ContainerUser | None:
         linux=LinuxContainerUser(
             uid=int(lines["Uid"][EFFECTIVE]),
             gid=int(lines["Gid"][EFFECTIVE]),
-            supplemental_groups=tuple(int(each) for each in lines["Groups"]),
+            supplemental_groups=tuple(int(gid) for gid in lines["Groups"]),
         )
     )

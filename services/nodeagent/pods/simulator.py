@@ -1,4 +1,9 @@
-"""Makes the containers of the fake runtime follow their pod's rules and annotations."""
+"""Makes the containers of the fake runtime behave as a test prescribes.
+
+The fake runtime runs no programs. A pod's annotations, and the *rules* in a ConfigMap of its
+namespace, say when its containers become ready, fail or exit. The pod worker calls
+`Simulator.steer` before each decision.
+"""
 
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
@@ -17,7 +22,7 @@ from ..core.pods.mirrors import is_mirror, is_static
 from ..core.pods.observed import Observed
 from ..core.pods.plan import Inputs
 from ..core.simulated.behaviour import INVALID, Behaviour, Rule, behaviour_of
-from ..core.simulated.fake import Outlook, default_lasts_s, rules_of, steered
+from ..core.simulated.fake import Outlook, apply_behaviour, default_lasts_s, rules_of
 from ..core.simulated.lifecycle import exits
 from ..core.simulated.observed import observed_of
 from ..runtime.fake import FakeRuntime, Program
@@ -52,12 +57,15 @@ class Simulator:
         pods.add_handler(self._restore)
 
     async def steer(self, inputs: Inputs) -> tuple[Inputs, Outlook]:
-        """Exit the containers that are due; return the pod's new inputs, and its outlook."""
+        """Make the containers exit whose time has come, and apply the pod's simulated behaviour.
+
+        Returns the new inputs for `decide`, and an `Outlook` that says when the pod changes next.
+        """
         pod = inputs.pod
         uid = inputs.pod.metadata.uid
         if not (is_static(pod) or is_terminal(pod) or pod.metadata.deletion_timestamp):
             await self._config_maps.synced.wait()
-            if inputs.observed == Observed():
+            if inputs.observed == Observed():  # the pod is new
                 await self._catch_up(pod.metadata.namespace)
         behaviour = self._behaviour_of(pod)
         for run in inputs.observed.running():
@@ -69,7 +77,7 @@ class Simulator:
             if exits_at <= inputs.now:
                 self._runtime.exit(uid, run.name, code)
                 inputs = replace(inputs, observed=await self._runtime.inspect(uid))
-        return steered(inputs, behaviour)
+        return apply_behaviour(inputs, behaviour)
 
     def _behaviour_of(self, pod: Pod) -> Behaviour:
         rules = self._rules.get(pod.metadata.namespace, ())
@@ -107,6 +115,7 @@ class Simulator:
 
     def _restore(self, _old: Pod | None, pod: Pod | None) -> None:
         """Recreate the containers of the previous agent process from their pod's status."""
+        # Only the informer's first list can have pods of the previous process.
         if self._pods.synced.is_set() or pod is None or is_mirror(pod) or is_terminal(pod):
             return
         uid = pod.metadata.uid

@@ -22,6 +22,7 @@ EXITED_MAX_S: Final = 5.0
 """How long a runtime may take to report an exit; after that, the pid was not the container's."""
 POLL_MIN_S = 0.002
 POLL_MAX_S = 0.02
+# The state letters of /proc/PID/stat; Z is a zombie, and X is dead.
 SLEEPING: Final = "S"
 EXITED: Final = frozenset("ZX")
 
@@ -34,7 +35,7 @@ async def wait_until_started(pid: int) -> None:
     was_idle = False
     while True:
         state = _state(pid, pid)
-        is_idle = state == SLEEPING and all(each == SLEEPING for each in _thread_states(pid))
+        is_idle = state == SLEEPING and all(other == SLEEPING for other in _thread_states(pid))
         # require two idle scans: one scan can miss a child that starts or exits
         if is_idle and was_idle:
             return
@@ -58,5 +59,6 @@ def _thread_states(root: int) -> Iterator[str]:
 
 
 def _state(pid: int, thread: int) -> str:
+    """Return a thread's state letter, which follows its parenthesized name; X if it is gone."""
     stat = read_proc_file(pid, f"task/{thread}/stat")
     return stat.rpartition(")")[2].split()[0] if stat else "X"

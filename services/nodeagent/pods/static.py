@@ -32,7 +32,7 @@ async def follow_static(
     try:
         watcher = DirectoryWatcher(Path(path))
     except OSError:  # the caller's retries then poll the directory
-        files = await in_thread(_entries, Path(path))
+        files = await in_thread(_list_directory, Path(path))
         on_change(await in_thread(_read_all, files, config))
         raise
     try:
@@ -43,7 +43,7 @@ async def follow_static(
         watcher.close()
 
 
-def _entries(directory: Path) -> set[Path]:
+def _list_directory(directory: Path) -> set[Path]:
     return set(directory.iterdir()) if directory.is_dir() else set()
 
 
@@ -56,7 +56,7 @@ def _read_all(files: set[Path], config: Config) -> list[Pod]:
         if file.name.startswith(".") or not file.is_file():
             continue
         try:
-            pod = static_pod(_tree(file), str(file), config.node_name, config.release)
+            pod = static_pod(_read_manifest(file), str(file), config.node_name, config.release)
             if key_of(pod) in map(key_of, pods):
                 log.warning("another manifest has the same pod name; only one runs", path=str(file))
             pods.append(pod)
@@ -66,7 +66,7 @@ def _read_all(files: set[Path], config: Config) -> list[Pod]:
     return pods
 
 
-def _tree(file: Path) -> Json:
+def _read_manifest(file: Path) -> Json:
     if file.stat().st_size > FILE_BYTES_MAX:
         raise ValueError(f"larger than {FILE_BYTES_MAX} bytes")
     tree = yaml_text.parse(file.read_bytes(), strict=False)

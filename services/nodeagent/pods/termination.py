@@ -1,4 +1,9 @@
-"""The files that tell how a container terminated: its message, and the mark of a shutdown."""
+"""The files that tell how each run (one execution) of a container terminated.
+
+A run's termination message file is mounted into the container. A node shutdown puts a marker file
+beside it, so that a container that exits with 0 on its stop signal does not count as completed.
+`root` is always the pod's directory.
+"""
 
 import os
 from collections.abc import Iterable
@@ -26,7 +31,7 @@ from ..volumes.files import MESSAGES
 RUNS_KEPT = 2
 
 
-def mount(
+def create_message_file(
     root: Path,
     container: Container,
     attempt: int,
@@ -35,9 +40,9 @@ def mount(
 ) -> list[BoundMount]:
     """Create a run's termination message file; return its mount, if one is needed."""
     target = container.termination_message_path
-    if not target or target in {each.target for each in others}:
+    if not target or target in {other.target for other in others}:
         return []
-    path = _path(root, container.name, attempt)
+    path = _message_path(root, container.name, attempt)
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
     for old in path.parent.iterdir():
         if int(old.stem) <= attempt - RUNS_KEPT:
@@ -50,46 +55,52 @@ def mount(
 def mark_interrupted(root: Path, runs: Iterable[ContainerRun]) -> None:
     """Record that a shutdown is about to stop these runs. Raises OSError."""
     for run in runs:
-        path = _mark(root, run)
+        path = _marker_path(root, run)
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
         path.touch()
         sync_directory(path.parent)
 
 
-def corrected(root: Path, pod: Pod, observed: Observed) -> Observed:
+def correct_for_reboot(root: Path, pod: Pod, observed: Observed) -> Observed:
     """Return a pod's state with the runs that a reboot has interrupted or lost."""
-    marked = (run for run in reboot.completed(pod, observed) if _mark(root, run).exists())
+    marked = (
+        run for run in reboot.completed_runs(pod, observed) if _marker_path(root, run).exists()
+    )
     runs = [*map(reboot.as_interrupted, marked), *reboot.lost_runs(pod, observed)]
     return observed.with_runs(runs) if runs else observed
 
 
-async def messages(
+async def read_messages(
     runtime: ContainerRuntime, root: Path, pod: Pod, observed: Observed, cached: dict[str, str]
 ) -> dict[str, str]:
     """Return the termination message of each exited run; `cached` holds earlier results."""
     by_run: dict[str, str] = {}
     for container in all_containers(pod):
         for run in observed.runs.get(container.name, ()):
-            if run.phase is not Phase.EXITED or run.is_lost:  # its message is complete
+            if run.phase is not Phase.EXITED or run.is_lost:  # a lost run has its message already
                 continue
             if (message := cached.get(run.id)) is None:
-                message = await _message(runtime, root, pod, container, run)
+                message = await _read_message(runtime, root, pod, container, run)
             by_run[run.id] = message
     return by_run
 
 
-async def _message(
+async def _read_message(
     runtime: ContainerRuntime, root: Path, pod: Pod, container: Container, run: ContainerRun
 ) -> str:
-    written = _read(_path(root, run.name, run.attempt))
+    """Read a run's termination message from its file, or else from its log.
+
+    Kubernetes: `getTerminationMessage`.
+    """
+    written = _read_tail(_message_path(root, run.name, run.attempt))
     if not falls_back_to_log(container, run, written):
         return from_file(written)
     lines = runtime.logs(pod.metadata.uid, run.name, run.attempt, follow=False, tail=LOG_LINES_MAX)
     async with aclosing(lines):
-        return from_log([each.text async for each in lines])
+        return from_log([line.text async for line in lines])
 
 
-def _read(path: Path) -> bytes:
+def _read_tail(path: Path) -> bytes:
     """Return the tail of a file; empty if it does not exist."""
     try:
         with path.open("rb") as file:
@@ -100,9 +111,9 @@ def _read(path: Path) -> bytes:
         return b""
 
 
-def _mark(root: Path, run: ContainerRun) -> Path:
-    return _path(root, run.name, run.attempt).with_suffix(".interrupted")
+def _marker_path(root: Path, run: ContainerRun) -> Path:
+    return _message_path(root, run.name, run.attempt).with_suffix(".interrupted")
 
 
-def _path(root: Path, name: str, attempt: int) -> Path:
+def _message_path(root: Path, name: str, attempt: int) -> Path:
     return root / MESSAGES / name / str(attempt)

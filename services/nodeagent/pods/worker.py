@@ -1,19 +1,22 @@
 """The pod worker: one task for a pod, from admission until its last container is removed.
 
+Each *sync* observes the pod in the runtime, asks `decide` for a plan, and has `steps.py` perform
+the plan's steps. When a plan has no steps, the worker reports the pod's status and waits. A
+deletion or an eviction interrupts a sync, so that it need not wait for a slow image pull or hook.
+
 Level-triggered: `update` and `poke` only request a sync. Each sync decides from the current state,
 so a lost or duplicated wake-up is harmless.
 """
 
 import asyncio
 from collections.abc import Callable
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from datetime import timedelta
-from functools import partial
 from typing import TYPE_CHECKING
 
 import msgspec
 
-from pybernetes.api.core_v1 import Pod, ResourceRequirements
+from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import timers
 from pybernetes.component.clock import Clock
@@ -22,50 +25,35 @@ from pybernetes.machinery.errors import ApiError, Conflict
 from pybernetes.primitives.backoff import doubled_s
 from pybernetes.tasks import TaskGroup, until_tick_s
 
-from ..boundaries import contained, raising
+from ..boundaries import contain_errors
 from ..core.pods.admission import Rejection, is_admitted, is_rejected, is_terminal, rejected_status
-from ..core.pods.conditions import was_true
 from ..core.pods.decide import decide
 from ..core.pods.events import events_of
 from ..core.pods.mirrors import is_static
 from ..core.pods.observed import Observed
-from ..core.pods.plan import (
-    CreateSandbox,
-    Inputs,
-    Plan,
-    PodFailure,
-    ReleaseNetwork,
-    RemoveSandbox,
-    ResizeContainer,
-    StartContainer,
-    Step,
-    StopContainer,
-    log_fields,
-)
-from ..core.pods.resize import is_deferred, with_effective_resources
-from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, next_failure
+from ..core.pods.plan import Inputs, Plan, PodFailure, RemoveSandbox
+from ..core.pods.resize import is_deferred
 from ..core.pods.stop_order import spec_grace_s
-from ..core.volumes.ephemeral import all_containers
-from ..runtime.protocol import Rejected, StartError
+from ..runtime.protocol import Rejected
 from .actions import PodActions
-from .counts import OPERATIONS
 from .probes import PodProbes
 from .reporter import MirrorReporter, Reporter
+from .steps import StepRunner, sandbox_ip
 
 if TYPE_CHECKING:
     from ..core.simulated.fake import Outlook
 
-RETRY_INITIAL_S, RETRY_MAX_S = 1.0, 60.0
-"""Backoff after an unexpected error."""
+# The backoff after an unexpected error.
+RETRY_INITIAL_S = 1.0
+RETRY_MAX_S = 60.0
 INTERIM_REPORT_S = 1.0
 """Steps that take longer, such as pulls, hooks and grace periods, get interim status updates."""
 VOLUMES_REFRESH_S = 60.0
 """Resync interval for changes without events: aging tokens and CSI republishing."""
 FINISHED_RESYNC_S = 600.0
-"""The same for a pod that has finished: it needs neither, and a CI cluster keeps hundreds."""
+"""Resync interval of a finished pod. It needs no refresh, and a CI cluster keeps hundreds."""
 RESYNC_TICK_S = 10.0
 """A resync is up to this much early, so that those of several pods run together."""
-SANDBOX_FAILED = "Failed to create pod sandbox: "
 
 log = get_logger("pod-worker")
 
@@ -92,24 +80,27 @@ class PodWorker:
         self._progress = client.progress
         self._clock = clock
         self._poked = asyncio.Event()
-        self._converging: asyncio.Timeout | None = None  # set while a sync is in progress
+        self._sync_scope: asyncio.Timeout | None = None
+        """Surrounds the current sync, if any. Making this timeout expire interrupts the sync."""
         self._probes = PodProbes(actions.prober, actions.recorder, self.poke)
-        self._reporter = (MirrorReporter if is_static(pod) else Reporter)(actions, client)
-        self._backoffs: dict[str, Backoff] = {}
-        self._failures: dict[str, Failure] = {}
-        self._started_with: dict[str, ResourceRequirements] = {}
+        reporter_class = MirrorReporter if is_static(pod) else Reporter
+        self._reporter = reporter_class(actions, client)
+        self._steps = StepRunner(actions, clock, latest_pod=lambda: self._pod)
         self._pod_failure: PodFailure | None = None
-        self._starting: StartContainer | None = None
-        self._outlook: Outlook | None = None  # only on the fake runtime
+        self._outlook: Outlook | None = None
+        """When a simulated pod changes next; set only on the fake runtime."""
         self._errors = 0
+        """The number of consecutive syncs that have failed."""
         self._counts = actions.prober.counts
         self._created_s = clock.monotonic_s()
         self._has_synced = False
         self.observed: Observed | None = None
         """The last observed runtime state."""
         self._is_starting = pod.status.phase == "Pending"
-        self._is_removed = self._is_released = False
+        self._is_removed = False
+        """Whether the Pod object no longer exists in the API."""
         self._pending = "begins"
+        """The text that `left` returns."""
         self._is_waiting = False
 
     def left(self) -> str:
@@ -129,15 +120,18 @@ class PodWorker:
         return self._pod
 
     def update(self, pod: Pod) -> None:
-        """Accept a newer pod. A deletion or changed grace period interrupts the current sync."""
+        """Accept a newer pod. A deletion or changed grace period interrupts the current sync.
+
+        Kubernetes: `UpdatePod`.
+        """
         if int(pod.metadata.resource_version) <= int(self._pod.metadata.resource_version):
             return
         before = self._pod
         self._pod = pod
         if pod.metadata.generation != before.metadata.generation:
-            self._failures = {}  # the new spec may fix the failures
+            self._steps.failures.clear()  # the new spec may fix the failures
         self._poked.set()
-        if _grace(pod) != _grace(before):
+        if _deletion_state(pod) != _deletion_state(before):
             self._interrupt()
 
     def mark_removed(self) -> None:
@@ -175,7 +169,7 @@ class PodWorker:
 
     def retry_now(self) -> None:
         """Retry failed starts, because an object that the pod references has changed."""
-        self._failures = {}
+        self._steps.failures.clear()
         self._poked.set()
 
     def poke(self) -> None:
@@ -189,11 +183,14 @@ class PodWorker:
 
     def _interrupt(self) -> None:
         """Cancel the current sync, unless its cancellation is already under way."""
-        if self._converging is not None and not self._converging.expired():
-            self._converging.reschedule(asyncio.get_running_loop().time())
+        if self._sync_scope is not None and not self._sync_scope.expired():
+            self._sync_scope.reschedule(asyncio.get_running_loop().time())
 
     async def run(self) -> None:
-        """Sync the pod until it has been removed."""
+        """Sync the pod until it has been removed.
+
+        Kubernetes: `podWorkerLoop`.
+        """
         async with TaskGroup() as tasks:
             self._probes.tasks = tasks
             try:
@@ -226,24 +223,30 @@ class PodWorker:
             return "waiting to retry"
         now = self._clock.now()
         backing_off = [
-            each.waiting_status for each in self._failures.values() if each.retry_at > now
+            failure.waiting_status
+            for failure in self._steps.failures.values()
+            if failure.retry_at > now
         ]
-        if (outlook := self._outlook) and not backing_off:
+        outlook = self._outlook
+        if outlook and not backing_off:
             if outlook.is_changing:
                 return "about to change"
             if outlook.is_held or plan.waiting:  # a fake container only fails on purpose
                 return ""
-        for reason, message in (*plan.waiting.values(), *backing_off):
+        if waiting := [*plan.waiting.values(), *backing_off]:
+            reason, message = waiting[0]
             return f"{reason}: {message}"
         is_starting = self._pod.status.phase == "Pending" or self._probes.is_starting()
         return "starts" if is_starting else ""
 
     def _wait_s(self, plan: Plan) -> float:
+        """Return the seconds until the next sync, if nothing wakes the worker earlier."""
         if self._errors:
             return doubled_s(self._errors - 1, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
         times = (plan.recheck_at, self._outlook.changes_at if self._outlook else None)
-        if (recheck_at := min(filter(None, times), default=None)) is None:
-            is_finished = is_terminal(self._pod) and not _grace(self._pod)[0]
+        recheck_at = min(filter(None, times), default=None)
+        if recheck_at is None:
+            is_finished = is_terminal(self._pod) and not _is_deleted(self._pod)
             resync_s = FINISHED_RESYNC_S if is_finished else VOLUMES_REFRESH_S
             return resync_s - RESYNC_TICK_S + until_tick_s(RESYNC_TICK_S)
         remaining_s = (recheck_at - self._clock.now()) / timedelta(seconds=1)
@@ -252,10 +255,14 @@ class PodWorker:
     async def _try_sync(self) -> Plan | None:
         """Sync once; count errors so that the next sync backs off."""
         started_s = self._clock.monotonic_s()
-        kind = "kill" if _grace(self._pod)[0] else "sync" if self._has_synced else "create"
+        kind = "sync" if self._has_synced else "create"
+        if _is_deleted(self._pod):
+            kind = "kill"
         try:
-            with contained("sync", self.warn, passing=(ApiError,), pod=self._pod.metadata.name):
-                plan = await self._converge()
+            with contain_errors(
+                "sync", self.warn, passing=(ApiError,), pod=self._pod.metadata.name
+            ):
+                plan = await self._sync_interruptibly()
                 self._errors = 0
                 return plan
         except Conflict:  # the informer is about to deliver the newer pod, which wakes this worker
@@ -268,68 +275,86 @@ class PodWorker:
         self._errors += 1
         return Plan()
 
-    async def _converge(self) -> Plan | None:
-        """Run one interruptible sync: observe, decide, act, report. None: sync again at once."""
+    async def _sync_interruptibly(self) -> Plan | None:
+        """Run one sync that `_interrupt` can cancel; return None if it was cancelled."""
         scope = asyncio.timeout(None)
         try:
-            async with scope as self._converging:
+            async with scope as self._sync_scope:
                 return await self._sync()
         except TimeoutError:
             if scope.expired():
                 return None
             raise  # the runtime's own timeout, not an interruption
         finally:
-            self._converging = None
+            self._sync_scope = None
 
     async def _sync(self) -> Plan | None:
-        if self.refusal is not None and not (is_terminal(self._pod) or _grace(self._pod)[0]):
+        """Observe, decide, act and report. Return the plan, or None to sync again at once.
+
+        Kubernetes: `SyncPod`, `SyncTerminatingPod`, `SyncTerminatedPod`.
+        """
+        if self.refusal is not None and not (is_terminal(self._pod) or _is_deleted(self._pod)):
             await self._reject(self.refusal)
             return Plan()
         inputs = await self._observe()
         plan = decide(inputs)
-        # Before the first status, the deadline counts from the sandbox, which this plan may stop.
+        # The failure is remembered, because `decide` might not find it again: before the first
+        # status, the deadline counts from the sandbox, which this plan may stop.
         self._pod_failure = self._pod_failure or plan.ending
-        if inputs.observed.sandbox is not None and not (plan.terminal or _grace(self._pod)[0]):
+        if inputs.observed.sandbox is not None and not (plan.terminal or _is_deleted(self._pod)):
             await self._actions.resize_pod(inputs.pod, is_deferred=bool(inputs.shortage))
         if not plan.steps and self._probes.is_starting():
             # As in the kubelet, a container without probes is never reported running but unready.
             await self._poked.wait()
             return None
-        is_idle = not plan.steps or any(isinstance(step, RemoveSandbox) for step in plan.steps)
-        # Containers start with their old resources until the status drops the deferral.
-        is_due = is_idle or (is_deferred(inputs.pod) and not (inputs.shortage or plan.terminal))
-        if is_due and not (plan.finished and (is_terminal(self._pod) or self._is_removed)):
+        if self._should_report(inputs, plan):
             await self._report(inputs, plan)
         if plan.steps:
             await self._perform_and_report(plan, inputs.observed)
-        if not plan.steps and inputs.observed.running() and self._pod.spec.volumes:
-            await self._actions.refresh_volumes(self._pod, _ip(inputs.observed))
-        is_over = plan.terminal and not (plan.steps or plan.finished or self._is_released)
-        if is_over and inputs.observed.sandbox is None:  # it was lost, or never created
-            self._is_released = await self._actions.release_network(self._pod)
+        elif inputs.observed.running() and self._pod.spec.volumes:
+            await self._actions.refresh_volumes(self._pod, sandbox_ip(inputs.observed))
+        # No step releases the resources of a pod whose sandbox was lost or never created.
+        is_over = plan.terminal and not (plan.steps or plan.finished)
+        if is_over and inputs.observed.sandbox is None and not self._steps.is_released:
+            await self._steps.release_network()
         if plan.finished:  # also removes resources that were created but never observed
             await self._actions.remove(self._pod)
             if not self._is_removed:
                 await self._reporter.delete(self._pod)
         return plan
 
+    def _should_report(self, inputs: Inputs, plan: Plan) -> bool:
+        """Return whether to write the status before performing a plan's steps."""
+        if plan.finished and (is_terminal(self._pod) or self._is_removed):
+            return False
+        if not plan.steps:
+            return True
+        if any(isinstance(step, RemoveSandbox) for step in plan.steps):
+            return True  # the containers' exit codes are removed with the sandbox
+        # A deferred resize may fit now. Containers start with their old resources until the status
+        # drops the deferral.
+        return is_deferred(inputs.pod) and not (inputs.shortage or plan.terminal)
+
     async def _observe(self) -> Inputs:
-        observed = self.observed = await self._actions.observe(self._pod)
-        # a container has not started until its postStart hook is done
-        if self._starting is not None:
-            observed = observed.without(self._starting.name, self._starting.attempt)
+        """Gather the inputs of `decide`, and make the probes match the running containers."""
+        observed = await self._actions.observe(self._pod)
+        self.observed = observed
+        # A container has not started until its postStart hook is done.
+        starting = self._steps.starting
+        if starting is not None:
+            observed = observed.without(starting.name, starting.attempt)
         now = self._clock.now()
         is_ending = self._pod_failure is not None
         inputs = Inputs(
-            pod=self._actions.supported(self._pod),
+            pod=self._actions.without_unsupported(self._pod),
             observed=observed,
             health=self._probes.follow(self._pod, observed, now, is_ending=is_ending),
-            backoffs=dict(self._backoffs),
+            backoffs=dict(self._steps.backoffs),
             now=now,
-            failures=dict(self._failures),
+            failures=dict(self._steps.failures),
             ending=self._pod_failure,
             shortage=self.shortage(self._pod),
-            started_with=dict(self._started_with),
+            started_with=dict(self._steps.started_with),
             release=self._actions.config.release,
             awaits_volumes=self._actions.volumes.are_pending(self._pod),
         )
@@ -342,7 +367,7 @@ class PodWorker:
         """Perform a plan, with interim status updates if it takes long."""
         reporting = self._probes.tasks.create_task(self._report_progress(plan), name="interim")
         try:
-            await self._perform_all(plan, observed)
+            await self._steps.perform(plan, observed)
         except Rejected as error:
             if observed.sandbox is None and not is_admitted(self._pod):
                 self.refusal = Rejection(error.reason, str(error))
@@ -353,10 +378,11 @@ class PodWorker:
             reporting.cancel()
 
     async def _report_progress(self, plan: Plan) -> None:
+        """Write an interim status after a delay and at each wake-up, until cancelled."""
         await asyncio.sleep(INTERIM_REPORT_S)
         while True:
             self._poked.clear()
-            with contained("status update", pod=self._pod.metadata.name):
+            with contain_errors("status update", pod=self._pod.metadata.name):
                 try:
                     inputs = await self._observe()
                     await self._report(inputs, decide(inputs).during(plan))
@@ -365,104 +391,12 @@ class PodWorker:
                     log.debug("cannot update pod status", pod=name, why=error.message)
             await self._poked.wait()
 
-    async def _perform_all(self, plan: Plan, observed: Observed) -> None:
-        stops = [step for step in plan.steps if isinstance(step, StopContainer)]
-        if stops:
-            self._log(*stops)
-            with self._counts.operation(OPERATIONS[StopContainer]):
-                await self._actions.stop_containers(self._pod, stops, _ip(observed))
-        for step in plan.steps:
-            if not isinstance(step, StopContainer):
-                self._log(step)
-                with self._counts.operation(OPERATIONS[type(step)]):
-                    await self._perform(step, observed)
-
-    def _log(self, *steps: Step) -> None:
-        meta = self._pod.metadata
-        for step in steps:
-            log.info("step", pod=meta.name, namespace=meta.namespace, **log_fields(step))
-
-    async def _perform(self, step: Step, observed: Observed) -> None:
-        """Perform one step; a failure is recorded and retried later."""
-        match step:
-            case ReleaseNetwork():
-                self._is_released = await self._actions.release_network(self._pod)
-            case RemoveSandbox():
-                await self._actions.remove(self._pod)
-            case CreateSandbox():
-                if observed.runs or was_true(self._pod, "PodReadyToStartContainers"):
-                    text = "Pod sandbox changed, it will be killed and re-created."
-                    self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
-                try:
-                    with (
-                        self._failing_as("FailedCreatePodSandBox"),
-                        self._counts.sandbox(self._pod),
-                    ):
-                        await self._actions.create_sandbox(self._pod)
-                except StartError as error:
-                    self._record_failure(step, "", error)
-                else:
-                    self._failures.pop("", None)
-            case ResizeContainer():
-                try:
-                    with self._failing_as("ResizeError"):
-                        await self._actions.resize_container(self._pod, step)
-                except StartError as error:
-                    self._record_failure(step, step.name, error)
-                else:
-                    self._failures.pop(step.name, None)
-            case StartContainer():
-                await self._start(step, observed)
-
-    async def _start(self, step: StartContainer, observed: Observed) -> None:
-        run = observed.newest(step.name)
-        self._starting = step
-        containers = all_containers(with_effective_resources(self._pod))
-        container = next(each for each in containers if each.name == step.name)
-        self._started_with[step.name] = container.resources
-        try:
-            with self._failing_as("CreateContainerError"):
-                await self._actions.start_container(self._pod, step, _ip(observed))
-        except StartError as error:
-            self._record_failure(step, step.name, error)
-            newest = (await self._actions.runtime.inspect(self._pod.metadata.uid)).newest(step.name)
-            if newest is None or newest.attempt != step.attempt:
-                return  # otherwise the failed start is a run, and the restart policy applies
-        finally:
-            self._starting = None
-        self._failures.pop(step.name, None)
-        if run is not None:
-            backoff = self._backoffs.get(step.name, self._actions.backoff)
-            self._backoffs[step.name] = backoff.after(run, container.image)
-
-    def _failing_as(self, reason: str) -> AbstractContextManager[None]:
-        """Convert any error of a step to a StartError, so that the other steps continue."""
-        convert = raising(partial(StartError, reason))
-        expected = (StartError, Rejected, ApiError)
-        return contained("step", convert, passing=expected, pod=self._pod.metadata.name)
-
-    def _record_failure(self, step: Step, name: str, error: StartError) -> None:
-        """Record a failed container or sandbox step, and emit an event."""
-        self._counts.failed(OPERATIONS[type(step)])
-        before = self._failures.get(name)
-        now = self._clock.now()
-        image = next((each.image for each in all_containers(self._pod) if each.name == name), "")
-        self._failures[name] = next_failure(before, error.reason, str(error), now, image)
-        detail = error.reason if error.reason == PULL_FAILED else str(error)
-        text = f"Error: {detail}" if error.event == "Failed" else detail
-        event = error.event
-        if not name:
-            event = error.reason
-            text = f"{SANDBOX_FAILED}{detail}" if event == "FailedCreatePodSandBox" else detail
-        subject = "" if event == "FailedMount" else name
-        self._actions.event(self._pod, subject, "Warning", event, text)
-
     async def _report(self, inputs: Inputs, plan: Plan) -> None:
         """Emit events for new waiting reasons, and write the status if it changed."""
         if self._is_removed or is_rejected(self._pod):
             return
-        for each in events_of(self._pod, plan):
-            self._actions.event(self._pod, each.container, each.type, each.reason, each.message)
+        for event in events_of(self._pod, plan):
+            self._actions.event(self._pod, event.container, event.type, event.reason, event.message)
         self._adopt(await self._reporter.report(inputs, plan))
 
     async def _reject(self, rejection: Rejection) -> None:
@@ -475,11 +409,12 @@ class PodWorker:
         """Adopt the pod returned by a status write, unless a newer version has arrived."""
         if self._is_starting and written.status.phase == "Running":
             self._is_starting = False
-            self._counts.started(self._clock.monotonic_s() - self._created_s)
-        versions = written.metadata.resource_version, self._pod.metadata.resource_version
-        if int(versions[0]) >= int(versions[1]) and not self._is_removed:
+            self._counts.record_start(self._clock.monotonic_s() - self._created_s)
+        written_version = int(written.metadata.resource_version)
+        known_version = int(self._pod.metadata.resource_version)
+        if written_version >= known_version and not self._is_removed:
             if written.metadata.generation != self._pod.metadata.generation:
-                self._failures = {}
+                self._steps.failures.clear()
             if _desired_state(written) != _desired_state(self._pod):
                 self._poked.set()  # `update` will drop the watch event of this change as older
             self._pod = written
@@ -487,13 +422,14 @@ class PodWorker:
             self.terminated.set()
 
 
-def _ip(observed: Observed) -> str:
-    return observed.sandbox.ip if observed.sandbox else ""
+def _is_deleted(pod: Pod) -> bool:
+    return pod.metadata.deletion_timestamp is not None
 
 
 def _desired_state(pod: Pod) -> object:
-    return pod.spec, pod.metadata.labels, pod.metadata.annotations, _grace(pod)
+    """Return the parts of a pod whose change requires a sync, for comparison."""
+    return pod.spec, pod.metadata.labels, pod.metadata.annotations, _deletion_state(pod)
 
 
-def _grace(pod: Pod) -> tuple[bool, int | None]:
-    return pod.metadata.deletion_timestamp is not None, pod.metadata.deletion_grace_period_seconds
+def _deletion_state(pod: Pod) -> tuple[bool, int | None]:
+    return _is_deleted(pod), pod.metadata.deletion_grace_period_seconds

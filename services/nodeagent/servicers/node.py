@@ -24,7 +24,7 @@ from pybernetes.machinery.errors import (
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 
-from ..boundaries import contained, raising
+from ..boundaries import contain_errors, raise_as
 from ..core.pods.admission import is_terminal
 from ..core.pods.logs import Piece, Selection
 from ..core.pods.observed import ContainerRun, Phase
@@ -313,7 +313,7 @@ async def _selected(
 
 def _runtime_errors(what: str) -> AbstractContextManager[None]:
     """Convert an error of the runtime or the host to an ApiError."""
-    return contained(what, raising(Internal), passing=(ApiError,))
+    return contain_errors(what, raise_as(Internal), passing=(ApiError,))
 
 
 def _usage(usage: MeasuredUsage) -> pb.Usage:

@@ -10,7 +10,7 @@ from pybernetes.machinery.errors import Internal
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.tasks import TaskGroup
 
-from ..boundaries import contained, raising
+from ..boundaries import contain_errors, raise_as
 from ..runtime.protocol import ExecSession, StartError
 
 DETACHED_MAX = 32
@@ -40,7 +40,9 @@ class Sessions:
     ) -> AsyncGenerator[pb.ExecOutput, None]:
         """Yield `started`, relay input and output, then yield the exit code."""
         try:
-            with contained("session", raising(partial(StartError, "")), passing=(StartError,)):
+            with contain_errors(
+                "session", raise_as(partial(StartError, "")), passing=(StartError,)
+            ):
                 session = _Session(await starting, start)
         except StartError as error:
             is_absent = error.reason == "ContainerNotRunning"  # clients look for a kubelet's words
@@ -93,13 +95,13 @@ class _Session:
         """Read the output until the command exits, and close the session once the client left."""
         errors: list[str] = []
         try:
-            with contained("session", errors.append):
+            with contain_errors("session", errors.append):
                 await self._relay()
             if errors and not self._is_detached.is_set():
                 await self._outputs.put(Internal(errors[0]))
                 await self._is_detached.wait()
         finally:
-            with contained("closing a session"):
+            with contain_errors("closing a session"):
                 await self._session.close()
 
     async def read(self) -> pb.ExecOutput | None:

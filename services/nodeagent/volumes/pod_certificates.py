@@ -19,7 +19,13 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.primitives.cached import cached_property
 
 from ..core.pods.environment import Credentials, SourceId
-from ..core.volumes.pod_certificates import Pending, State, aged, answered, new_request
+from ..core.volumes.pod_certificates import (
+    Pending,
+    State,
+    apply_response,
+    check_deadlines,
+    new_request,
+)
 from ..core.volumes.written import projections
 
 log = get_logger("pod-certificates")
@@ -87,8 +93,8 @@ class PodCertificates:
         request = self._cache.get(
             pod.metadata.namespace, state.pending.name if state.pending else ""
         )
-        state, refusals = answered(state, request, self._cache.revision)
-        state, delays = aged(state, self._clock.now())
+        state, refusals = apply_response(state, request, self._cache.revision)
+        state, delays = check_deadlines(state, self._clock.now())
         for reason, message in (*refusals, *delays):
             self._recorder.event(pod, "Warning", reason, message)
         return state

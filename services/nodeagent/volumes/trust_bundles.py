@@ -11,7 +11,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.primitives.cached import cached_property
 
 from ..core.pods.environment import ConfigError
-from ..core.volumes.trust_bundles import selected
+from ..core.volumes.trust_bundles import select_bundles
 from ..core.volumes.written import projections
 
 SYNC_WAIT_S = 5.0
@@ -53,5 +53,5 @@ class TrustBundles:
         versions = [each for each in (old, new) if each is not None]
         for uid, sources in self._sources.items():
             with suppress(ConfigError):  # an invalid selector, which the pod's sync reports
-                if any(selected(each, versions) for each in sources):
+                if any(select_bundles(each, versions) for each in sources):
                     self._on_change(uid)

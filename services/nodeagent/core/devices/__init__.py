@@ -1,1 +1,1 @@
-"""The container configuration for DRA devices that drivers have prepared."""
+"""Pure logic for the devices of DRA drivers and device plugins: choice, CDI edits and health."""

@@ -46,7 +46,7 @@ def requests(pod: Pod, resources: Container[str]) -> Iterator[Request]:
     """Yield a pod's requests for these resources, in start order, unless DRA provides them."""
     by_dra = pod.status.extended_resource_claim_status
     mappings = by_dra.request_mappings if by_dra else ()
-    allocated = {(each.container_name, each.resource_name) for each in mappings}
+    allocated = {(mapping.container_name, mapping.resource_name) for mapping in mappings}
     for container in (*pod.spec.init_containers, *pod.spec.containers):
         for name, amount in sorted(container.resources.limits.items()):
             if name not in resources or (container.name, name) in allocated:
@@ -59,29 +59,31 @@ def requests(pod: Pod, resources: Container[str]) -> Iterator[Request]:
 def shortage(needed: Iterable[Request], free: Mapping[str, Collection[str]]) -> str:
     """Return why the free, healthy devices are too few for a pod; empty if they are enough."""
     allocated: dict[str, int] = {}
-    for each in needed:
-        available = len(free[each.resource]) - allocated.get(each.resource, 0)
-        if each.count > available:
-            numbers = f"Requested: {each.count}, Available: {available}"
-            return f"requested number of devices unavailable for {each.resource}. {numbers}"
-        if not each.is_temporary:
-            allocated[each.resource] = allocated.get(each.resource, 0) + each.count
+    for request in needed:
+        available = len(free[request.resource]) - allocated.get(request.resource, 0)
+        if request.count > available:
+            numbers = f"Requested: {request.count}, Available: {available}"
+            return f"requested number of devices unavailable for {request.resource}. {numbers}"
+        if not request.is_temporary:
+            allocated[request.resource] = allocated.get(request.resource, 0) + request.count
     return ""
 
 
 def choose(
     count: int, reusable: Iterable[str], preferred: Iterable[str], free: Collection[str]
 ) -> tuple[str, ...]:
-    """Return `count` devices: the pod's own first, then free ones that the plugin prefers."""
-    ranked = (*sorted(reusable), *(each for each in preferred if each in free), *sorted(free))
+    """Return `count` devices: first the `reusable` ones of the pod's init containers, then free
+    ones that the plugin prefers, then any free ones.
+    """
+    ranked = (*sorted(reusable), *(device for device in preferred if device in free), *sorted(free))
     return tuple(dict.fromkeys(ranked))[:count]
 
 
 def health(allocation: Allocation, healthy: Container[str]) -> ResourceStatus:
     """Return the entry of a container's `allocatedResourcesStatus`."""
     resources = (
-        ResourceHealth(resource_id=each, health=HEALTHY if each in healthy else UNHEALTHY)
-        for each in sorted(allocation.ids)
+        ResourceHealth(resource_id=device, health=HEALTHY if device in healthy else UNHEALTHY)
+        for device in sorted(allocation.ids)
     )
     return ResourceStatus(name=allocation.resource, resources=tuple(resources))
 

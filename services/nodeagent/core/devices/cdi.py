@@ -57,19 +57,19 @@ def edits(names: Iterable[str], files: Iterable[Json], merged: Edits | None = No
     for name in dict.fromkeys(names):
         if name not in devices:
             raise ConfigError(f"{FAILED}: unresolvable CDI devices {name}")
-        for part in devices[name]:
-            if all(part is not each for each in applied):  # apply spec-wide edits only once
+        for part in devices[name]:  # the spec file, then the device itself
+            if all(part is not other for other in applied):  # apply spec-wide edits only once
                 applied.append(part)
-                _add(merged, name, part.get("containerEdits") or {})
+                _add_edits(merged, name, part.get("containerEdits") or {})
     return merged
 
 
-def _add(merged: Edits, name: str, container_edits: Json) -> None:
+def _add_edits(merged: Edits, name: str, container_edits: Json) -> None:
     for key in UNSUPPORTED_EDITS:
         if container_edits.get(key):
             raise ConfigError(f"{FAILED}: {name} has {key}, which require a CRI runtime")
     try:
-        merged.env.update(_pairs(container_edits.get("env") or ()))
+        merged.env.update(_split_variables(container_edits.get("env") or ()))
         for mount in container_edits.get("mounts") or ():
             read_only = "ro" in (mount.get("options") or ())
             merged.mounts.append(HostPath(mount["hostPath"], mount["containerPath"], read_only))
@@ -80,7 +80,7 @@ def _add(merged: Edits, name: str, container_edits: Json) -> None:
         raise ConfigError(f"{FAILED}: the CDI spec of {name} lacks {error}") from error
 
 
-def _pairs(variables: Iterable[str]) -> Iterator[tuple[str, str]]:
-    for each in variables:
-        name, _, value = each.partition("=")
+def _split_variables(variables: Iterable[str]) -> Iterator[tuple[str, str]]:
+    for variable in variables:
+        name, _, value = variable.partition("=")
         yield name, value

@@ -33,20 +33,18 @@ def statuses(
     health_by_device: Mapping[DeviceKey, Health],
 ) -> Iterator[tuple[str, ResourceStatus]]:
     """Yield container names with their `allocatedResourcesStatus`; `claims` are by name."""
-    names = {each.name: device_claims.claim_name(pod, each) for each in pod.spec.resource_claims}
+    names = {claim.name: device_claims.claim_name(pod, claim) for claim in pod.spec.resource_claims}
     for container in pod.spec.containers:
         for reference in container.resources.claims:
             by_id: dict[str, ResourceHealth] = {}
             for device in claims.get(names.get(reference.name) or "", ()):
-                if (
-                    not reference.request
-                    or not device.requests
-                    or reference.request in device.requests
-                ):
-                    id = device.cdi_name or "/".join(device.key)
-                    health, message = health_by_device.get(device.key, UNKNOWN)
-                    entry = ResourceHealth(resource_id=id, health=health, message=message or None)
-                    by_id.setdefault(id, entry)
+                request = reference.request
+                if request and device.requests and request not in device.requests:
+                    continue  # the device serves another request of this ResourceClaim
+                id = device.cdi_name or "/".join(device.key)
+                health, message = health_by_device.get(device.key, UNKNOWN)
+                entry = ResourceHealth(resource_id=id, health=health, message=message or None)
+                by_id.setdefault(id, entry)
             if by_id:
                 name = f"claim:{reference.name}/{reference.request}".rstrip("/")
                 yield container.name, ResourceStatus(name=name, resources=tuple(by_id.values()))

@@ -11,8 +11,9 @@ from pybernetes.rules import device_claims
 
 def requests(pod: Pod, container: Container) -> Iterator[tuple[str, str]]:
     """Yield (ResourceClaim name, request) for a container's devices; "" means all requests."""
-    entries = {each.name: each for each in pod.spec.resource_claims}
-    for reference in container.resources.claims if container.resources else ():
+    entries = {claim.name: claim for claim in pod.spec.resource_claims}
+    references = container.resources.claims if container.resources else ()
+    for reference in references:
         entry = entries.get(reference.name)
         if entry is not None and (name := device_claims.claim_name(pod, entry)):
             yield name, reference.request

@@ -23,7 +23,8 @@ from .families import Family
 
 NANOS: Final = 1e9
 LABELS: Final = ("container", "id", "image", "name", "namespace", "pod")
-NODE: Final = ("", "/", "", "", "", "")
+NODE_LABELS: Final = ("", "/", "", "", "", "")
+"""The values of `LABELS` for the node itself."""
 
 USAGE_METRICS: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
     "cpu_user_seconds_total": ("CPU time in user mode.", lambda usage: usage.user_ns / NANOS),
@@ -70,6 +71,7 @@ NETWORK: Final = {
     "transmit_packets_dropped_total": "tx_dropped",
     "transmit_errors_total": "tx_errors",
 }
+"""The field of `Traffic` for each metric, named without the `container_network_` prefix."""
 
 DISK: Final = {
     "reads_bytes_total": ("Bytes read from a block device.", "read_bytes"),
@@ -77,6 +79,7 @@ DISK: Final = {
     "reads_total": ("Reads from a block device.", "reads"),
     "writes_total": ("Writes to a block device.", "writes"),
 }
+"""The help text and the field of `DiskIo` for each metric, named without `container_fs_`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,17 +107,19 @@ def groups_of(
     meta = pod.metadata
     status = pod.status
     path = f"/{pod_path(pod)}"
-    specs = {each.name: each for each in (*pod.spec.init_containers, *pod.spec.containers)}
-    for each in (*status.init_container_statuses, *status.container_statuses):
-        if each.name in usage and each.name in specs:
-            id_ = each.container_id.partition("://")[2]
-            image = each.image or specs[each.name].image
-            running = each.state.running
+    specs = {
+        container.name: container for container in (*pod.spec.init_containers, *pod.spec.containers)
+    }
+    for container in (*status.init_container_statuses, *status.container_statuses):
+        if container.name in usage and container.name in specs:
+            id_ = container.container_id.partition("://")[2]
+            image = container.image or specs[container.name].image
+            running = container.state.running
             yield Group(
-                labels=(each.name, f"{path}/{id_}", image, id_, meta.namespace, meta.name),
-                usage=usage[each.name],
+                labels=(container.name, f"{path}/{id_}", image, id_, meta.namespace, meta.name),
+                usage=usage[container.name],
                 started_at=(running.started_at if running else None) or now,
-                limits=limits_of(pod, specs[each.name]),
+                limits=limits_of(pod, specs[container.name]),
             )
     if pod_usage is not None:
         labels = ("", path, "", "", meta.namespace, meta.name)
@@ -128,12 +133,12 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
         "container_cpu_usage_seconds_total",
         "Cumulative CPU time.",
         (*LABELS, "cpu"),
-        [((*each.labels, "total"), each.usage.cpu_ns / NANOS, None) for each in groups],
+        [((*group.labels, "total"), group.usage.cpu_ns / NANOS, None) for group in groups],
     )
     yield from _families(USAGE_METRICS, groups)
     yield from _families(
         THROTTLING_METRICS,
-        [each for each in groups if each.limits is None or each.limits.cpu_milli],
+        [group for group in groups if group.limits is None or group.limits.cpu_milli],
     )
     yield _family(
         "start_time_seconds",
@@ -142,16 +147,16 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
         lambda group: group.started_at.timestamp(),
     )
     yield _family("last_seen", "Time when the container was last seen.", groups, lambda _: now_s)
-    yield from _limits(groups)
+    yield from _limit_families(groups)
     for name, counter in NETWORK.items():
         yield Family(
             f"container_network_{name}",
             f"Network counter per interface: {name.removesuffix('_total').replace('_', ' ')}.",
             (*LABELS, "interface"),
             [
-                ((*each.labels, traffic.name), getattr(traffic, counter), None)
-                for each in groups
-                for traffic in each.traffic
+                ((*group.labels, traffic.name), getattr(traffic, counter), None)
+                for group in groups
+                for traffic in group.traffic
             ],
         )
 
@@ -159,9 +164,9 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
 def disk_metrics(groups: Sequence[Group], devices: Mapping[str, str]) -> Iterator[Family]:
     """Yield the disk I/O on `devices`, which maps MAJOR:MINOR to a path such as /dev/sda."""
     rows = [
-        ((*each.labels, devices[disk.device]), disk)
-        for each in groups
-        for disk in each.usage.disks
+        ((*group.labels, devices[disk.device]), disk)
+        for group in groups
+        for disk in group.usage.disks
         if disk.device in devices
     ]
     for name, (help, counter) in DISK.items():
@@ -189,19 +194,19 @@ def _families(
 ) -> Iterator[Family]:
     all_groups = list(groups)
     for name, (help, read) in table.items():
-        values = [(each.labels, read(each.usage), None) for each in all_groups]
+        values = [(group.labels, read(group.usage), None) for group in all_groups]
         yield Family(f"container_{name}", help, LABELS, values)
 
 
 def _family(
     name: str, help: str, groups: Iterable[Group], read: Callable[[Group], float]
 ) -> Family:
-    values = [(each.labels, read(each), None) for each in groups]
+    values = [(group.labels, read(group), None) for group in groups]
     return Family(f"container_{name}", help, LABELS, values)
 
 
-def _limits(groups: Iterable[Group]) -> Iterator[Family]:
-    limited = [(each.labels, each.limits) for each in groups if each.limits is not None]
+def _limit_families(groups: Iterable[Group]) -> Iterator[Family]:
+    limited = [(group.labels, group.limits) for group in groups if group.limits is not None]
     for name, help, read in (
         ("cpu_period", "CFS period in microseconds.", lambda _: PERIOD_US),
         ("cpu_quota", "CPU quota per CFS period.", lambda limits: quota_of(limits.cpu_milli)),
@@ -212,9 +217,9 @@ def _limits(groups: Iterable[Group]) -> Iterator[Family]:
             lambda limits: limits.memory_bytes,
         ),
     ):
-        values = [
-            (labels, value, None)
-            for labels, limits in limited
-            if (value := read(limits)) or name != "cpu_quota"
-        ]
+        values = []
+        for labels, limits in limited:
+            value = read(limits)
+            if value or name != "cpu_quota":  # a container without a CPU limit has no quota
+                values.append((labels, value, None))
         yield Family(f"container_spec_{name}", help, LABELS, values)

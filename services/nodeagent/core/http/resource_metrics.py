@@ -27,9 +27,9 @@ def resource_metrics(summary: Summary) -> Iterator[Family]:
         ((pod.pod_ref.name, pod.pod_ref.namespace), pod) for pod in summary.pods
     ]
     stats_by_scope["container"] = [
-        ((each.name, pod.pod_ref.name, pod.pod_ref.namespace), each)
+        ((stats.name, pod.pod_ref.name, pod.pod_ref.namespace), stats)
         for pod in summary.pods
-        for each in pod.containers
+        for stats in pod.containers
     ]
     for scope, labels in LABELS.items():
         yield Family(
@@ -37,9 +37,13 @@ def resource_metrics(summary: Summary) -> Iterator[Family]:
             f"Cumulative CPU time of the {scope}.",
             labels,
             [
-                (label_values, each.cpu.usage_core_nano_seconds / NANOS, each.cpu.time.timestamp())
-                for label_values, each in stats_by_scope[scope]
-                if each.cpu is not None and each.cpu.usage_core_nano_seconds is not None
+                (
+                    label_values,
+                    stats.cpu.usage_core_nano_seconds / NANOS,
+                    stats.cpu.time.timestamp(),
+                )
+                for label_values, stats in stats_by_scope[scope]
+                if stats.cpu is not None and stats.cpu.usage_core_nano_seconds is not None
             ],
         )
         yield Family(
@@ -47,9 +51,9 @@ def resource_metrics(summary: Summary) -> Iterator[Family]:
             f"Working set memory of the {scope}.",
             labels,
             [
-                (label_values, each.memory.working_set_bytes, each.memory.time.timestamp())
-                for label_values, each in stats_by_scope[scope]
-                if each.memory is not None and each.memory.working_set_bytes is not None
+                (label_values, stats.memory.working_set_bytes, stats.memory.time.timestamp())
+                for label_values, stats in stats_by_scope[scope]
+                if stats.memory is not None and stats.memory.working_set_bytes is not None
             ],
         )
         yield Family(
@@ -57,9 +61,9 @@ def resource_metrics(summary: Summary) -> Iterator[Family]:
             f"Swap usage of the {scope}.",
             labels,
             [
-                (label_values, each.swap.swap_usage_bytes, each.swap.time.timestamp())
-                for label_values, each in stats_by_scope[scope]
-                if each.swap is not None and each.swap.swap_usage_bytes is not None
+                (label_values, stats.swap.swap_usage_bytes, stats.swap.time.timestamp())
+                for label_values, stats in stats_by_scope[scope]
+                if stats.swap is not None and stats.swap.swap_usage_bytes is not None
             ],
         )
     yield Family(
@@ -67,9 +71,9 @@ def resource_metrics(summary: Summary) -> Iterator[Family]:
         "Start time of the container.",
         LABELS["container"],
         [
-            (label_values, each.start_time.timestamp(), None)
-            for label_values, each in stats_by_scope["container"]
-            if isinstance(each, ContainerStats)
+            (label_values, stats.start_time.timestamp(), None)
+            for label_values, stats in stats_by_scope["container"]
+            if isinstance(stats, ContainerStats)
         ],
     )
     yield Family(

@@ -53,13 +53,15 @@ def removable(
     """Return the images that may be deleted, least recently used first.
 
     `in_use` holds image IDs. An image missing from `first_seen` counts as new.
+
+    Kubernetes: `imagesInEvictionOrder`.
     """
     used = frozenset(in_use)
     old = [
-        each
-        for each in images
-        if not each.pinned
-        and each.id not in used
-        and now - first_seen.get(each.id, now) >= policy.age_min
+        image
+        for image in images
+        if not image.pinned
+        and image.id not in used
+        and now - first_seen.get(image.id, now) >= policy.age_min
     ]
-    return sorted(old, key=lambda each: (each.used_at or first_seen[each.id], each.id))
+    return sorted(old, key=lambda image: (image.used_at or first_seen[image.id], image.id))

@@ -16,6 +16,8 @@ def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, 
 def may_use(keys: Iterable[str], logins: Iterable[Login]) -> bool:
     """Return whether a pod may use an image that was pulled with these credential hashes.
 
+    The hash "" stands for an anonymous pull, whose image any pod may use.
+
     Source: Kubernetes, pkg/kubelet/images/pullmanager.
     """
     return not {"", *map(key_of, logins)}.isdisjoint(keys)

@@ -1,4 +1,7 @@
-"""Decides whether a container runs on its image's file system or on the host's. Pure."""
+"""Where the process runtime gets a container's programs: `--images` and registry mirrors. Pure.
+
+A container runs either on its image's file system or on the host's.
+"""
 
 from collections.abc import Sequence
 

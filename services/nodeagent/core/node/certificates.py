@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 
-NODES: Final = "system:nodes"
-NODE: Final = "system:node:"
+NODES_GROUP: Final = "system:nodes"
+NODE_USER_PREFIX: Final = "system:node:"
 ROTATE_FRACTION_MIN: Final = 0.7
 ROTATE_FRACTION_MAX: Final = 0.9
 """A certificate is rotated at a random point between these fractions of its lifetime."""
@@ -57,7 +57,7 @@ def request_tree(
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
 
-    subject = subject_of(f"{NODE}{node}", [NODES])
+    subject = subject_of(f"{NODE_USER_PREFIX}{node}", [NODES_GROUP])
     builder = x509.CertificateSigningRequestBuilder().subject_name(subject)
     if hosts:
         names = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
@@ -82,9 +82,8 @@ def request_tree(
 
 def rotation_deadline(not_before: datetime, not_after: datetime, jitter: float) -> datetime:
     """Return when to rotate a certificate; `jitter` is between 0 and 1."""
-    return not_before + (not_after - not_before) * (
-        ROTATE_FRACTION_MIN + (ROTATE_FRACTION_MAX - ROTATE_FRACTION_MIN) * jitter
-    )
+    fraction = ROTATE_FRACTION_MIN + (ROTATE_FRACTION_MAX - ROTATE_FRACTION_MIN) * jitter
+    return not_before + (not_after - not_before) * fraction
 
 
 def _general_name(host: str) -> "x509.GeneralName":

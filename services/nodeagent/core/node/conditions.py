@@ -32,39 +32,40 @@ class _ConditionText(NamedTuple):
 
 
 _PRESSURES: Final = {
-    "MemoryPressure": (
-        _ConditionText(
+    "MemoryPressure": {
+        True: _ConditionText(
             "KubeletHasInsufficientMemory",
             "kubelet has insufficient memory available",
             "NodeHasInsufficientMemory",
         ),
-        _ConditionText(
+        False: _ConditionText(
             "KubeletHasSufficientMemory",
             "kubelet has sufficient memory available",
             "NodeHasSufficientMemory",
         ),
-    ),
-    "DiskPressure": (
-        _ConditionText(
+    },
+    "DiskPressure": {
+        True: _ConditionText(
             "KubeletHasDiskPressure", "kubelet has disk pressure", "NodeHasDiskPressure"
         ),
-        _ConditionText(
+        False: _ConditionText(
             "KubeletHasNoDiskPressure", "kubelet has no disk pressure", "NodeHasNoDiskPressure"
         ),
-    ),
-    "PIDPressure": (
-        _ConditionText(
+    },
+    "PIDPressure": {
+        True: _ConditionText(
             "KubeletHasInsufficientPID",
             "kubelet has insufficient PID available",
             "NodeHasInsufficientPID",
         ),
-        _ConditionText(
+        False: _ConditionText(
             "KubeletHasSufficientPID",
             "kubelet has sufficient PID available",
             "NodeHasSufficientPID",
         ),
-    ),
+    },
 }
+"""The texts of each pressure condition, for when it is true and when it is false."""
 READY: Final = "Ready"
 
 
@@ -72,8 +73,8 @@ def conditions(health: Health, node: Node, now: datetime) -> list[Json]:
     """Return the node conditions; unchanged ones keep their lastTransitionTime."""
     pressures = (health.memory_pressure, health.disk_pressure, health.pid_pressure)
     computed = [
-        _condition(node, now, name, has_pressure, text[0] if has_pressure else text[1])
-        for (name, text), has_pressure in zip(_PRESSURES.items(), pressures, strict=True)
+        _condition(node, now, name, has_pressure, texts[has_pressure])
+        for (name, texts), has_pressure in zip(_PRESSURES.items(), pressures, strict=True)
     ]
     ready = _ConditionText("KubeletReady", "kubelet is posting ready status", "")
     if health.faults:
@@ -86,20 +87,22 @@ def events(node: Node, computed: Sequence[Json]) -> Iterator[str]:
 
     The initial Ready condition produces no event.
     """
-    for each in computed:
-        before = find_condition(node, each["type"])
-        if before is not None and before.status == each["status"]:
+    for condition in computed:
+        before = find_condition(node, condition["type"])
+        if before is not None and before.status == condition["status"]:
             continue
-        is_true = each["status"] == "True"
-        if each["type"] != READY:
-            yield _PRESSURES[each["type"]][0 if is_true else 1].event
+        is_true = condition["status"] == "True"
+        if condition["type"] != READY:
+            yield _PRESSURES[condition["type"]][is_true].event
         elif before is not None:
             yield "NodeReady" if is_true else "NodeNotReady"
 
 
 def find_condition(node: Node, type_: str) -> NodeCondition | None:
     """Return the Node's condition of this type, if any."""
-    return next((each for each in node.status.conditions if each.type == type_), None)
+    return next(
+        (condition for condition in node.status.conditions if condition.type == type_), None
+    )
 
 
 def _condition(node: Node, now: datetime, type_: str, is_true: bool, text: _ConditionText) -> Json:

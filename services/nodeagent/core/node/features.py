@@ -1,4 +1,4 @@
-"""What a release changes on a node: its declared features and its restart rules. Pure."""
+"""The node features that depend on the emulated Kubernetes release and its feature gates. Pure."""
 
 from msgspec.structs import replace
 
@@ -7,19 +7,18 @@ from pybernetes.machinery.releases import Release
 from pybernetes.rules.declared_features import GATE, INIT_RESIZE, POD_RESIZE, RESTART_ALL
 
 
-def declared(release: Release, *, streams: bool = True) -> tuple[str, ...] | None:
+def node_features(release: Release, *, streams: bool = True) -> tuple[str, ...] | None:
     """Return `status.declaredFeatures`; None if the release has no such field.
 
     `streams` is whether the node serves exec, attach and port-forward.
     """
     if release.disables(GATE):
         return None
-    required = {
-        **({"ExtendWebSocketsToKubelet": ["1.36"]} if streams else {}),
-        POD_RESIZE: [POD_RESIZE, "PodLevelResources"],
-        INIT_RESIZE: [INIT_RESIZE],
-        RESTART_ALL: [RESTART_ALL, "ContainerRestartRules"],
-    }
+    # Each feature needs all of these feature gates or versions.
+    required = {"ExtendWebSocketsToKubelet": ["1.36"]} if streams else {}
+    required[POD_RESIZE] = [POD_RESIZE, "PodLevelResources"]
+    required[INIT_RESIZE] = [INIT_RESIZE]
+    required[RESTART_ALL] = [RESTART_ALL, "ContainerRestartRules"]
     return tuple(name for name, needs in required.items() if not any(map(release.disables, needs)))
 
 
@@ -31,10 +30,13 @@ def as_supported(pod: Pod, release: Release) -> Pod:
     if not release.disables("ContainerRestartRules"):
         return pod
 
-    def plain(container: Container, *, is_init: bool = False) -> Container:
+    def without_restart_rules(container: Container, *, is_init: bool = False) -> Container:
+        # A sidecar remains one.
         policy = "Always" if is_init and container.restart_policy == "Always" else None
         return replace(container, restart_policy=policy, restart_policy_rules=())
 
-    init = tuple(plain(each, is_init=True) for each in pod.spec.init_containers)
-    containers = tuple(map(plain, pod.spec.containers))
+    init = tuple(
+        without_restart_rules(container, is_init=True) for container in pod.spec.init_containers
+    )
+    containers = tuple(map(without_restart_rules, pod.spec.containers))
     return replace(pod, spec=replace(pod.spec, init_containers=init, containers=containers))

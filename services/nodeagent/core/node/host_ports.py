@@ -22,9 +22,8 @@ def claims(
             continue
         for container in (*pod.spec.containers, *pod.spec.init_containers):
             for port in container.ports:
-                if port.host_port and not (
-                    shares_network and port.host_port == port.container_port
-                ):
+                is_bound_by_pod = shares_network and port.host_port == port.container_port
+                if port.host_port and not is_bound_by_pod:
                     yield Claim(
                         pod=f"{pod.metadata.namespace}/{pod.metadata.name}",
                         uid=pod.metadata.uid,

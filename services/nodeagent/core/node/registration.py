@@ -58,13 +58,16 @@ class Registration:
     """The cloud node addresses; set only with --cloud-provider=external."""
 
     def tree(self) -> Json:
-        """Return the Node to create."""
+        """Return the Node to create.
+
+        Kubernetes: `initialNode`.
+        """
         taints = {"taints": list(self.taints)} if self.taints else {}
         provider = {"providerID": self.provider_id} if self.provider_id else {}
         tree: Json = {
             "metadata": {
                 "name": self.name,
-                "labels": {**self._defaults(), **self.labels},
+                "labels": {**self._default_labels(), **self.labels},
                 "annotations": dict(self.annotations),
             },
             "spec": {"podCIDR": self.pod_cidr, "podCIDRs": [self.pod_cidr], **provider, **taints},
@@ -72,7 +75,7 @@ class Registration:
         if self.cloud is not None:
             tree["metadata"]["annotations"] |= self.cloud.annotations()
             tree["spec"]["taints"] = [
-                *(each for each in self.taints if each["key"] != UNINITIALIZED),
+                *(taint for taint in self.taints if taint["key"] != UNINITIALIZED),
                 {"key": UNINITIALIZED, "value": "true", "effect": "NoSchedule"},
             ]
             addresses = [
@@ -89,21 +92,24 @@ class Registration:
         `extra` holds dynamic annotations; a value of None removes one.
         """
         configured = {key: value for key, value in self.labels.items() if key in node_labels.OWN}
-        cloud = dict.fromkeys(CLOUD_ANNOTATIONS) | (self.cloud.annotations() if self.cloud else {})
-        fields: Mapping[str, tuple[Mapping[str, str | None], Mapping[str, str]]] = {
-            "labels": ({**self._defaults(), **configured}, node.metadata.labels),
-            "annotations": ({**self.annotations, **cloud, **extra}, node.metadata.annotations),
-        }
-        missing = {
-            name: {key: value for key, value in desired.items() if current.get(key) != value}
-            for name, (desired, current) in fields.items()
-        }
-        patch = {name: values for name, values in missing.items() if values}
-        lacks_provider = self.provider_id and not node.spec.provider_id
-        spec = {"spec": {"providerID": self.provider_id}} if lacks_provider else {}
-        return ({"metadata": patch} if patch else {}) | spec
+        # These annotations are removed unless the node has a cloud provider that needs them.
+        cloud: dict[str, str | None] = dict.fromkeys(CLOUD_ANNOTATIONS)
+        if self.cloud:
+            cloud.update(self.cloud.annotations())
+        desired_labels = {**self._default_labels(), **configured}
+        desired_annotations = {**self.annotations, **cloud, **extra}
 
-    def _defaults(self) -> dict[str, str]:
+        metadata = {}
+        if changes := _differences(desired_labels, node.metadata.labels):
+            metadata["labels"] = changes
+        if changes := _differences(desired_annotations, node.metadata.annotations):
+            metadata["annotations"] = changes
+        patch: Json = {"metadata": metadata} if metadata else {}
+        if self.provider_id and not node.spec.provider_id:
+            patch["spec"] = {"providerID": self.provider_id}
+        return patch
+
+    def _default_labels(self) -> dict[str, str]:
         arch = go_architecture(self.architecture)
         return {
             well_known.BETA_ARCH: arch,
@@ -112,6 +118,11 @@ class Registration:
             well_known.HOSTNAME: self.name,
             well_known.OS: "linux",
         }
+
+
+def _differences(desired: Mapping[str, str | None], current: Mapping[str, str]) -> Json:
+    """Return the entries of `desired` that `current` does not have with the same value."""
+    return {key: value for key, value in desired.items() if current.get(key) != value}
 
 
 def labels(values: Iterable[str]) -> dict[str, str]:
@@ -146,5 +157,7 @@ def taints(values: Iterable[str], setting: str = "--register-with-taints") -> tu
         if errors:
             message = "; ".join(errors)
             raise ValueError(f"{setting}: Invalid value: {text!r}: {message}")
-        parsed[key, effect] = {"key": key, "effect": effect} | ({"value": value} if value else {})
+        parsed[key, effect] = {"key": key, "effect": effect}
+        if value:
+            parsed[key, effect]["value"] = value
     return tuple(parsed.values())

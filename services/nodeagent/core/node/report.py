@@ -22,7 +22,7 @@ from ..pods.observed import Handler, Image
 from ..resources.allocatable import allocatable
 from ..resources.pressure import DISK, MEMORY, PIDS
 from .conditions import Health, find_condition
-from .features import declared
+from .features import node_features
 from .settings import Settings
 
 REPORT_INTERVAL_S = 60.0
@@ -73,19 +73,19 @@ def memory_of(meminfo: str) -> Memory:
 
 def capacity_of(machine: Machine, settings: Settings, release: Release = DEFAULT) -> NodeCapacity:
     """Compute the node's capacity and allocatable."""
-    disk = f"{machine.disk_bytes // 1024}Ki"
+    if release.disables("1.37"):  # older kubelets report whole KiB
+        disk = f"{machine.disk_bytes // 1024}Ki"
+    else:
+        disk = quantity.canonical(machine.disk_bytes)
     capacity = {
         "cpu": quantity.canonical(machine.cpus),
         "memory": f"{machine.memory_kib}Ki",
-        "ephemeral-storage": disk
-        if release.disables("1.37")
-        else quantity.canonical(machine.disk_bytes),
+        "ephemeral-storage": disk,
         "pods": str(settings.max_pods),
-        **{
-            f"hugepages-{quantity.canonical(f'{size_kib}Ki')}": f"{size_kib * count}Ki"
-            for size_kib, count in machine.huge_pages.items()
-        },
     }
+    for size_kib, count in machine.huge_pages.items():
+        page_size = quantity.canonical(f"{size_kib}Ki")
+        capacity[f"hugepages-{page_size}"] = f"{size_kib * count}Ki"
     return NodeCapacity(capacity, allocatable(capacity, settings))
 
 
@@ -102,8 +102,8 @@ def health_of(pressures: Container[str], faults: Iterable[str] = ()) -> Health:
 def with_devices(resources: NodeCapacity, counts: Mapping[str, tuple[int, int]]) -> NodeCapacity:
     """Add device plugin resources; `counts` holds (total, healthy) devices per resource."""
     return NodeCapacity(
-        {**resources.capacity, **{name: str(each[0]) for name, each in counts.items()}},
-        {**resources.allocatable, **{name: str(each[1]) for name, each in counts.items()}},
+        {**resources.capacity, **{name: str(total) for name, (total, _) in counts.items()}},
+        {**resources.allocatable, **{name: str(healthy) for name, (_, healthy) in counts.items()}},
     )
 
 
@@ -133,13 +133,13 @@ def handlers_of(handlers: Iterable[Handler]) -> list[Json]:
     """Return `status.runtimeHandlers`."""
     return [
         {
-            "name": each.name,
+            "name": handler.name,
             "features": {
-                "recursiveReadOnlyMounts": each.recursive_read_only_mounts,
-                "userNamespaces": each.user_namespaces,
+                "recursiveReadOnlyMounts": handler.recursive_read_only_mounts,
+                "userNamespaces": handler.user_namespaces,
             },
         }
-        for each in handlers
+        for handler in handlers
     ]
 
 
@@ -159,16 +159,17 @@ def status(
     optional: Json = {"swap": {"capacity": machine.swap_kib << 10}} if machine.swap_kib else {}
     if not release.disables("KubeletInUserNamespace"):
         optional["runningInUserNamespace"] = machine.is_in_user_namespace
-    features = declared(release, streams=streams)
+    features = node_features(release, streams=streams)
+    declared = {} if features is None else {"declaredFeatures": [*features]}
+    addresses = [{"type": "InternalIP", "address": node_ip}]
+    if external_ip:
+        addresses.append({"type": "ExternalIP", "address": external_ip})
+    addresses.append({"type": "Hostname", "address": node_name})
     return {
-        **({"declaredFeatures": [*features]} if features is not None else {}),
+        **declared,
         "capacity": dict(resources.capacity),
         "allocatable": dict(resources.allocatable),
-        "addresses": [
-            {"type": "InternalIP", "address": node_ip},
-            *([{"type": "ExternalIP", "address": external_ip}] if external_ip else []),
-            {"type": "Hostname", "address": node_name},
-        ],
+        "addresses": addresses,
         "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
         "nodeInfo": {
             "machineID": machine.machine_id,
@@ -200,13 +201,10 @@ def needs_report(
     """
     if reported_at is None or (now - reported_at).total_seconds() >= REPORT_INTERVAL_S:
         return True
-    for each in conditions:
-        current = find_condition(node, each["type"])
-        if current is None or (current.status, current.reason, current.message) != (
-            each["status"],
-            each["reason"],
-            each["message"],
-        ):
+    for condition in conditions:
+        current = find_condition(node, condition["type"])
+        expected = (condition["status"], condition["reason"], condition["message"])
+        if current is None or (current.status, current.reason, current.message) != expected:
             return True
     desired_status = stored or msgspec.convert(desired, NodeStatus)
     if "addresses" in desired and node.status.addresses != desired_status.addresses:

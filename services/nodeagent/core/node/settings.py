@@ -132,12 +132,12 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     cluster_dns: tuple[str, ...] | None = msgspec.field(name="clusterDNS", default=None)
 
     def __post_init__(self) -> None:
-        self.thresholds()
+        self.thresholds()  # raises for invalid ones
         self._check_shutdown()
         for name in ("kube_reserved", "system_reserved"):
             _check_reserved(_camel(name), getattr(self, name))
-        for name, minimum in (("max_pods", 0), ("eviction_max_pod_grace_period", 0)):
-            if getattr(self, name) < minimum:
+        for name in ("max_pods", "eviction_max_pod_grace_period"):
+            if getattr(self, name) < 0:
                 raise ValueError(f"{_camel(name)}: must not be a negative number")
         if self.container_log_max_files < _LOG_FILES_MIN:
             raise ValueError("containerLogMaxFiles: must be greater than 1")
@@ -151,7 +151,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         """Return the configured fields that are also agent flags, keyed by flag name."""
         taints = None
         if self.register_with_taints is not None:
-            taints = tuple(f"{t.key}={t.value}:{t.effect}" for t in self.register_with_taints)
+            taints = tuple(
+                f"{taint.key}={taint.value}:{taint.effect}" for taint in self.register_with_taints
+            )
         values = {
             "register_node": self.register_node,
             "register_with_taints": taints,
@@ -205,6 +207,7 @@ def settings_of(tree: object) -> tuple[Settings, tuple[str, ...]]:
     try:
         settings = msgspec.convert(values, Settings, dec_hook=_convert)
     except msgspec.ValidationError as error:
+        # msgspec ends its message with the field's path, which goes first here.
         text, _, path = str(error).partition(" - at `$.")
         raise ValueError(f"{path.rstrip('`')}: {text}" if path else text) from error
     return settings, tuple(sorted(keys - supported))

@@ -10,11 +10,10 @@ from typing import Final, NamedTuple
 from pybernetes.api.core_v1 import Pod
 
 from ..pods.admission import Rejection
+from ..pods.critical import PRIORITY as CRITICAL
 from ..pods.plan import PodFailure
 from .settings import Settings
 
-CRITICAL: Final = 2_000_000_000
-"""The lowest priority of critical pods. Source: SystemCriticalPriority."""
 FAULT: Final = "node is shutting down"
 REJECTION: Final = Rejection("NodeShutdown", "Pod was rejected as the node is shutting down.")
 
@@ -39,7 +38,7 @@ def periods(settings: Settings) -> tuple[Period, ...]:
     if by_priority:
         return tuple(
             sorted(
-                Period(each.priority, each.shutdown_grace_period_seconds) for each in by_priority
+                Period(entry.priority, entry.shutdown_grace_period_seconds) for entry in by_priority
             )
         )
     total = int(settings.shutdown_grace_period)
@@ -50,11 +49,15 @@ def periods(settings: Settings) -> tuple[Period, ...]:
 
 
 def groups(grace_periods: Sequence[Period], pods: Iterable[Pod]) -> list[Group]:
-    """Group pods by grace period in shutdown order, omitting empty groups."""
+    """Group pods by grace period in shutdown order, omitting empty groups.
+
+    Kubernetes: `groupByPriority`.
+    """
     buckets: list[list[Pod]] = [[] for _ in grace_periods]
     priorities = [period.priority for period in grace_periods]
     for pod in pods:
-        buckets[max(0, bisect_right(priorities, pod.spec.priority or 0) - 1)].append(pod)
+        index = bisect_right(priorities, pod.spec.priority or 0) - 1
+        buckets[max(0, index)].append(pod)  # the first period also takes all lower priorities
     return [
         Group(period.seconds, pods)
         for period, pods in zip(grace_periods, buckets, strict=True)

@@ -33,7 +33,7 @@ class Process(NamedTuple):
 
 
 class Run(NamedTuple):
-    """One run of one container."""
+    """Identifies one execution of a container; each restart is another run."""
 
     uid: str
     """The pod's UID."""
@@ -72,8 +72,9 @@ class Readings:
 
 def process_of(stat: str) -> Process:
     """Parse /proc/PID/stat, whose command name may contain any character."""
-    fields = stat.rpartition(")")[2].split()
-    return Process(int(fields[1]), sum(map(int, fields[11:15])))
+    fields = stat.rpartition(")")[2].split()  # starts with the state and the parent's PID
+    cpu_times = fields[11:15]  # utime, stime, cutime and cstime
+    return Process(parent=int(fields[1]), ticks=sum(map(int, cpu_times)))
 
 
 def children_by_parent(processes: Mapping[int, Process]) -> Mapping[int, list[int]]:
@@ -108,7 +109,7 @@ def nanocores(current: Reading, previous: Reading, run: Run | None = None) -> in
 def accumulated_cpu_s(previous: Reading, cpu_s: Mapping[Run, float]) -> float:
     """Return the CPU time of all runs so far; it does not fall when one ends."""
     increases = (used_s - previous.cpu_s.get(run, 0.0) for run, used_s in cpu_s.items())
-    return previous.node_cpu_s + sum(max(0.0, each) for each in increases)
+    return previous.node_cpu_s + sum(max(0.0, increase) for increase in increases)
 
 
 def node_cpu_ticks(stat: str) -> int:

@@ -17,14 +17,14 @@ from pybernetes.rules import declared_features, host_ports
 from pybernetes.rules.pod_resources import PODS, is_sidecar, plus, requested
 from pybernetes.rules.taints import tolerates
 
-from ..node.features import declared
+from ..node.features import node_features
 from ..resources.pressure import MEMORY
 from .critical import is_critical
-from .identity import is_strict
+from .identity import has_strict_groups
 from .mirrors import is_static
 from .qos import qos_class
 from .resize import with_allocated_resources
-from .sysctls import SAFE_SINCE_37, forbidden
+from .sysctls import SAFE_SINCE_37, forbidden_reason
 
 MEMORY_TAINT: Final = Taint(key=well_known.MEMORY_PRESSURE, effect="NoSchedule")
 
@@ -52,12 +52,16 @@ class Host:
     release: Release = DEFAULT
 
 
-ANY: Final = Host()
+UNRESTRICTED_HOST: Final = Host()
+"""A node without limits or pressure."""
 
 
-def refusal(pod: Pod, others: Iterable[Pod], host: Host = ANY) -> Rejection | None:
-    """Return why a new pod is rejected, given the admitted pods; None to admit it."""
-    active = [each for each in others if not is_terminal(each)]
+def refusal(pod: Pod, others: Iterable[Pod], host: Host = UNRESTRICTED_HOST) -> Rejection | None:
+    """Return why a new pod is rejected, given the admitted pods; None to admit it.
+
+    Kubernetes: `canAdmitPod`.
+    """
+    active = [other for other in others if not is_terminal(other)]
     return (
         _check_os(pod)
         or _check_pressure(pod, host)
@@ -69,7 +73,10 @@ def refusal(pod: Pod, others: Iterable[Pod], host: Host = ANY) -> Rejection | No
 
 
 def _check_os(pod: Pod) -> Rejection | None:
-    """Reject pods for another operating system."""
+    """Reject pods for another operating system.
+
+    Kubernetes: `rejectPodAdmissionBasedOnOSField`, `rejectPodAdmissionBasedOnOSSelector`.
+    """
     if pod.spec.os is not None and pod.spec.os.name != "linux":
         text = "Failed to admit pod as the OS field doesn't match node OS"
         return Rejection("PodOSNotSupported", text)
@@ -80,20 +87,23 @@ def _check_os(pod: Pod) -> Rejection | None:
 
 
 def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Rejection | None:
-    """Return an OutOf<resource> rejection if the pod does not fit next to the active pods."""
+    """Return an OutOf<resource> rejection if the pod does not fit next to the active pods.
+
+    Kubernetes: `generalFilter`.
+    """
     if host.allocatable is None:
         return None
     requests = {PODS: 1, **requested(pod.spec)}
     used_total = {PODS: len(active)}
-    if len(requests) > 1:
-        for each in active:
-            used_total = plus(used_total, requested(with_allocated_resources(each).spec))
+    if len(requests) > 1:  # the pod requests more than its slot
+        for other in active:
+            used_total = plus(used_total, requested(with_allocated_resources(other).spec))
     for name, amount in requests.items():
-        if "/" in name:
+        if "/" in name:  # an extended resource
             continue
         used = used_total.get(name, 0)
         capacity = host.allocatable.get(name, 0)
-        if 0 < amount > capacity - used:
+        if amount > 0 and amount > capacity - used:
             text = f"{name}, requested: {amount}, used: {used}, capacity: {capacity}"
             return Rejection(f"OutOf{name}", f"Node didn't have enough resource: {text}")
     return None
@@ -102,7 +112,7 @@ def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Reject
 def _check_pressure(pod: Pod, host: Host) -> Rejection | None:
     """Reject BestEffort pods under memory pressure, and all pods under other pressure.
 
-    Critical pods are exempt.
+    Critical pods are exempt. Kubernetes: the eviction manager's `Admit`.
     """
     if not host.pressures or is_critical(pod):
         return None
@@ -115,36 +125,44 @@ def _check_pressure(pod: Pod, host: Host) -> Rejection | None:
 
 
 def _check_security(pod: Pod, host: Host) -> Rejection | None:
-    newer = () if host.release.disables("1.37") else SAFE_SINCE_37
-    if message := forbidden(pod, (*host.sysctls, *newer)):
+    """Reject a pod with a forbidden sysctl, or an unsupported `supplementalGroupsPolicy`."""
+    newly_safe = () if host.release.disables("1.37") else SAFE_SINCE_37
+    if message := forbidden_reason(pod, (*host.sysctls, *newly_safe)):
         return Rejection("SysctlForbidden", message)
-    if is_strict(pod) and not host.supports_strict_groups:
+    if has_strict_groups(pod) and not host.supports_strict_groups:
         text = "SupplementalGroupsPolicy=Strict is not supported in this node"
         return Rejection("SupplementalGroupsPolicyNotSupported", text)
     return None
 
 
 def _check_features(pod: Pod, release: Release) -> Rejection | None:
+    """Reject a pod that needs a feature that the node does not declare."""
     required = declared_features.required_by(pod.spec)
-    if not required or (features := declared(release)) is None:
+    if not required:
         return None
-    missing = ", ".join(each for each in required if each not in features)
+    features = node_features(release)
+    if features is None:
+        return None
+    missing = ", ".join(feature for feature in required if feature not in features)
     text = f"Pod requires node features that are not available: {missing}"
     return Rejection("PodFeatureUnsupported", text) if missing else None
 
 
 def _check_ports(pod: Pod, active: Iterable[Pod]) -> Rejection | None:
+    """Reject a pod whose host ports are in use."""
     ports = _host_ports(pod)
-    if ports and host_ports.collide(ports, (port for each in active for port in _host_ports(each))):
+    used_ports = (port for other in active for port in _host_ports(other))
+    if ports and host_ports.collide(ports, used_ports):
         message = "node(s) didn't have free ports for the requested pod ports"
         return Rejection("NodePorts", f"Predicate NodePorts failed: {message}")
     return None
 
 
 def needs_affinity_check(pod: Pod) -> bool:
-    """Return whether a pod has a node selector or affinity that nobody has checked."""
+    """Return whether a pod has a node selector or affinity, and has bypassed the scheduler."""
     affinity = pod.spec.affinity and pod.spec.affinity.node_affinity
-    was_checked = is_static(pod) or any(x.type == "PodScheduled" for x in pod.status.conditions)
+    was_scheduled = any(condition.type == "PodScheduled" for condition in pod.status.conditions)
+    was_checked = is_static(pod) or was_scheduled
     return bool(pod.spec.node_selector or affinity) and not was_checked
 
 
@@ -164,7 +182,10 @@ def is_terminal(pod: Pod) -> bool:
 
 
 def rejected_status(pod: Pod, rejection: Rejection, now: datetime) -> PodStatus:
-    """Return the status of a rejected pod."""
+    """Return the status of a rejected pod.
+
+    Kubernetes: `rejectPod`.
+    """
     return PodStatus(
         phase="Failed",
         reason=rejection.reason,

@@ -30,8 +30,13 @@ def capabilities(security: Security) -> frozenset[str]:
         return frozenset(NAMES)
     added = _normalize("add", security.add)
     dropped = _normalize("drop", security.drop)
-    base = frozenset(NAMES) if "ALL" in added else DEFAULT
-    base = frozenset() if "ALL" in dropped else base
+    base: frozenset[str]
+    if "ALL" in dropped:
+        base = frozenset()
+    elif "ALL" in added:
+        base = frozenset(NAMES)
+    else:
+        base = DEFAULT
     return (base | added) - dropped - {"ALL"}
 
 
@@ -41,7 +46,8 @@ def numbers(names: Iterable[str]) -> list[int]:
 
 
 def _normalize(field: str, names: Iterable[str]) -> frozenset[str]:
-    capabilities = frozenset(each.upper().removeprefix("CAP_") for each in names)
+    """Return the names in upper case and without `CAP_`. Raises ValueError for an unknown one."""
+    capabilities = frozenset(name.upper().removeprefix("CAP_") for name in names)
     if unknown := capabilities - {"ALL", *NAMES}:
         text = f'securityContext.capabilities.{field}: unknown capability "{min(unknown)}"'
         raise ValueError(text)

@@ -1,10 +1,14 @@
-"""The pod conditions that the node agent owns. Pure.
+"""Computes the pod conditions that the node agent owns, for `status.py`. Pure.
+
+`inits` are the statuses of a pod's init containers and sidecars, and `mains` are those of its
+regular containers.
 
 Source: kubelet, pkg/kubelet/status/generate.go.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from datetime import datetime
+from typing import NamedTuple
 
 import msgspec
 
@@ -30,6 +34,18 @@ OWNED = (
 )
 
 
+class _State(NamedTuple):
+    """The value of a condition, without its type and timestamps."""
+
+    is_true: bool
+    reason: str = ""
+    message: str = ""
+
+
+_TRUE = _State(is_true=True)
+_FALSE = _State(is_true=False)
+
+
 def conditions(
     report: Report,
     phase: str,
@@ -40,21 +56,29 @@ def conditions(
     pod = report.inputs.pod
     now = report.inputs.now
     # A kubelet keeps the reasons of a pod that is deleted before all its containers have started.
-    has_ended = is_terminal(pod) or all(each.container_id for each in mains)
+    has_ended = is_terminal(pod) or all(status.container_id for status in mains)
     is_aborted = pod.metadata.deletion_timestamp is not None and not has_ended
-    unready = _unready(pod, "Pending" if is_aborted else phase, inits, mains)
-    computed = [
-        ("PodReadyToStartContainers", *_sandbox(report.inputs, phase)),
-        _initialised(report.inputs, phase, inits, mains),
-        ("Ready", *(unready or _gates(pod) or (True, "", ""))),
-        ("ContainersReady", *(unready or (True, "", ""))),
-        ("PodScheduled", True, "", ""),
-        *_restarting(report, phase),
-        *_disruption(report),
-    ]
-    owned = {*OWNED, *(name for name, *_ in computed)}
-    others = [each for each in pod.status.conditions if each.type not in owned]
-    return (*(_condition(pod, now, *each) for each in computed), *_resizes(report), *others)
+    containers_ready = _containers_ready(pod, "Pending" if is_aborted else phase, inits, mains)
+    states = {
+        "PodReadyToStartContainers": _sandbox_ready(report.inputs, phase),
+        "Initialized": _initialization(report.inputs, phase, inits, mains),
+        "Ready": _readiness_gates(pod) if containers_ready.is_true else containers_ready,
+        "ContainersReady": containers_ready,
+        "PodScheduled": _TRUE,
+    }
+    if can_restart_all(pod.spec):
+        states["AllContainersRestarting"] = _all_containers_restarting(report.inputs, phase)
+    failure = report.plan.ending
+    if failure is not None and failure.is_disruption:
+        states["DisruptionTarget"] = _State(
+            is_true=True, reason=BY_KUBELET, message=failure.message
+        )
+    states.update(_resize_states(report))
+
+    computed = [_condition(pod, now, name, state) for name, state in states.items()]
+    owned = {*OWNED, *states}
+    others = [condition for condition in pod.status.conditions if condition.type not in owned]
+    return (*computed, *others)
 
 
 def is_owned(condition: PodCondition) -> bool:
@@ -63,118 +87,142 @@ def is_owned(condition: PodCondition) -> bool:
 
 
 def is_initialised(pod: Pod, status: ContainerStatus) -> bool:
-    """Return whether an init container has completed, or a sidecar has started."""
-    container = next(each for each in pod.spec.init_containers if each.name == status.name)
+    """Return whether an init container has completed, or a sidecar has started.
+
+    Kubernetes: `isInitContainerInitialized`.
+    """
+    container = next(init for init in pod.spec.init_containers if init.name == status.name)
     return bool(status.started) if is_sidecar(container) else status.ready
 
 
 def was_true(pod: Pod, condition: str) -> bool:
     """Return whether a condition is true in the pod's last status."""
-    return any((each.type, each.status) == (condition, "True") for each in pod.status.conditions)
+    return any(
+        (reported.type, reported.status) == (condition, "True")
+        for reported in pod.status.conditions
+    )
 
 
-def _sandbox(inputs: Inputs, phase: str) -> tuple[bool, str, str]:
+def _sandbox_ready(inputs: Inputs, phase: str) -> _State:
+    """Return the state of PodReadyToStartContainers, which has a reason only since 1.37.
+
+    Kubernetes: `GeneratePodReadyToStartContainersCondition`.
+    """
     is_over = phase in ("Succeeded", "Failed")
     is_ready = inputs.shown_sandbox is not None and not is_over
     if is_ready or inputs.release.disables("1.37"):
-        return is_ready, "", ""
+        return _State(is_ready)
     message = "pod sandbox is not ready" if inputs.observed.runs else "no pod sandbox exists"
-    return False, "PodSandboxNotReady", message
+    return _State(is_true=False, reason="PodSandboxNotReady", message=message)
 
 
-def _unready(
+def _terminal_state(phase: str) -> _State:
+    """Return the state of a condition that is false because the pod has finished."""
+    return _State(is_true=False, reason="PodCompleted" if phase == "Succeeded" else "PodFailed")
+
+
+def _containers_ready(
     pod: Pod, phase: str, inits: Sequence[ContainerStatus], mains: Sequence[ContainerStatus]
-) -> tuple[bool, str, str] | None:
-    """Return why a pod's containers are not ready; None when they are."""
+) -> _State:
+    """Return the state of ContainersReady, which covers sidecars and regular containers.
+
+    Kubernetes: `GenerateContainersReadyCondition`.
+    """
     if phase in ("Succeeded", "Failed"):
-        return False, "PodCompleted" if phase == "Succeeded" else "PodFailed", ""
-    sidecars = [each.name for each in pod.spec.init_containers if is_sidecar(each)]
-    relevant = [*(each for each in inits if each.name in sidecars), *mains]
-    names = " ".join(each.name for each in relevant if not each.ready)
-    if not names:
-        return None
-    return False, "ContainersNotReady", f"containers with unready status: [{names}]"
+        return _terminal_state(phase)
+    sidecar_names = [init.name for init in pod.spec.init_containers if is_sidecar(init)]
+    sidecars = [status for status in inits if status.name in sidecar_names]
+    unready = " ".join(status.name for status in (*sidecars, *mains) if not status.ready)
+    if not unready:
+        return _TRUE
+    message = f"containers with unready status: [{unready}]"
+    return _State(is_true=False, reason="ContainersNotReady", message=message)
 
 
-def _gates(pod: Pod) -> tuple[bool, str, str] | None:
-    """Return why the readiness gates are not satisfied; None if they all are."""
-    statuses = {each.type: each.status for each in pod.status.conditions}
+def _readiness_gates(pod: Pod) -> _State:
+    """Return the state of Ready for a pod whose containers are ready.
+
+    Kubernetes: `GeneratePodReadyCondition`.
+    """
+    statuses = {condition.type: condition.status for condition in pod.status.conditions}
     messages = []
-    for gate in (each.condition_type for each in pod.spec.readiness_gates):
-        if gate not in statuses:
+    for gate in pod.spec.readiness_gates:
+        name = gate.condition_type
+        if name not in statuses:
             messages.append(
-                f'corresponding condition of pod readiness gate "{gate}" does not exist.'
+                f'corresponding condition of pod readiness gate "{name}" does not exist.'
             )
-        elif statuses[gate] != "True":
-            prefix = f'the status of pod readiness gate "{gate}" is not "True"'
-            messages.append(f"{prefix}, but {statuses[gate]}")
-    return (False, "ReadinessGatesNotReady", ", ".join(messages)) if messages else None
+        elif statuses[name] != "True":
+            prefix = f'the status of pod readiness gate "{name}" is not "True"'
+            messages.append(f"{prefix}, but {statuses[name]}")
+    if not messages:
+        return _TRUE
+    return _State(is_true=False, reason="ReadinessGatesNotReady", message=", ".join(messages))
 
 
-def _initialised(
+def _initialization(
     inputs: Inputs, phase: str, inits: Sequence[ContainerStatus], mains: Sequence[ContainerStatus]
-) -> tuple[str, bool, str, str]:
+) -> _State:
+    """Return the state of Initialized. Kubernetes: `GeneratePodInitializedCondition`."""
     if phase == "Succeeded":
-        return "Initialized", True, "PodCompleted", ""
+        return _State(is_true=True, reason="PodCompleted")
     pod = inputs.pod
     is_stopping = phase != "Failed" and (pod.metadata.deletion_timestamp or inputs.ending)
-    if is_stopping and was_true(pod, "Initialized"):  # a kubelet is silent while sidecars stop
-        return "Initialized", True, "", ""
-    missing = " ".join(each.name for each in inits if not is_initialised(pod, each))
-    if not missing or any(each.container_id and not each.state.waiting for each in mains):
-        return "Initialized", True, "", ""
+    # A kubelet reports nothing while sidecars stop, so there the condition stays true.
+    if is_stopping and was_true(pod, "Initialized"):
+        return _TRUE
+    missing = " ".join(status.name for status in inits if not is_initialised(pod, status))
+    if not missing or any(status.container_id and not status.state.waiting for status in mains):
+        return _TRUE
     message = f"containers with incomplete status: [{missing}]"
-    return "Initialized", False, "ContainersNotInitialized", message
+    return _State(is_true=False, reason="ContainersNotInitialized", message=message)
 
 
-def _restarting(report: Report, phase: str) -> Iterator[tuple[str, bool, str, str]]:
-    """Yield the AllContainersRestarting condition if the pod has a RestartAllContainers rule."""
-    pod = report.inputs.pod
-    if not can_restart_all(pod.spec):
-        return
-    name = "AllContainersRestarting"
+def _all_containers_restarting(inputs: Inputs, phase: str) -> _State:
+    """Return the state of AllContainersRestarting: true until every container has started anew.
+
+    Kubernetes: `GenerateAllContainersRestartingCondition`.
+    """
     if phase in ("Succeeded", "Failed"):
-        yield name, False, "PodCompleted" if phase == "Succeeded" else "PodFailed", ""
-        return
-    reset = reset_of(pod, report.inputs.observed)
-    newest = [report.inputs.observed.newest(each.name) for each in pod.spec.containers]
+        return _terminal_state(phase)
+    reset = reset_of(inputs.pod, inputs.observed)
+    newest = [inputs.observed.newest(container.name) for container in inputs.pod.spec.containers]
     is_restarting = reset is not None and any(run and reset.is_earlier(run) for run in newest)
-    cause = ("RestartAllContainersStarted", "container exited with restart policy rule")
-    yield (name, is_restarting, *(cause if is_restarting else ("", "")))
+    if not is_restarting:
+        return _FALSE
+    message = "container exited with restart policy rule"
+    return _State(is_true=True, reason="RestartAllContainersStarted", message=message)
 
 
-def _disruption(report: Report) -> Iterator[tuple[str, bool, str, str]]:
-    """Yield the DisruptionTarget condition if the kubelet terminates the pod."""
-    failure = report.plan.ending
-    if failure is not None and failure.is_disruption:
-        yield "DisruptionTarget", True, BY_KUBELET, failure.message
-
-
-def _resizes(report: Report) -> Iterator[PodCondition]:
-    """Yield the conditions of a pending or in-progress resize; they are true or absent."""
+def _resize_states(report: Report) -> dict[str, _State]:
+    """Return the condition of a pending or in-progress resize, by type. It is true or absent."""
     resize = report.resize
-    pod = report.inputs.pod
-    now = report.inputs.now
     if resize.pending:
-        yield _condition(pod, now, resizing.PENDING, True, *resize.pending)
-    elif resize.changes:
-        failures = (report.inputs.failures.get(each.name) for each in resize.changes)
-        cause = next((("Error", each.message) for each in failures if each), ("", ""))
-        yield _condition(pod, now, resizing.IN_PROGRESS, True, *cause)
-    elif resize.error:
-        yield _condition(pod, now, resizing.IN_PROGRESS, True, "Error", resize.error)
+        reason, message = resize.pending
+        return {resizing.PENDING: _State(is_true=True, reason=reason, message=message)}
+    if resize.changes:
+        for change in resize.changes:
+            if failure := report.inputs.failures.get(change.name):
+                state = _State(is_true=True, reason="Error", message=failure.message)
+                return {resizing.IN_PROGRESS: state}
+        return {resizing.IN_PROGRESS: _TRUE}
+    if resize.error:
+        return {resizing.IN_PROGRESS: _State(is_true=True, reason="Error", message=resize.error)}
+    return {}
 
 
-def _condition(
-    pod: Pod, now: datetime, name: str, is_true: bool, reason: str, message: str
-) -> PodCondition:
-    value = "True" if is_true else "False"
-    before = next((each for each in pod.status.conditions if each.type == name), None)
+def _condition(pod: Pod, now: datetime, name: str, state: _State) -> PodCondition:
+    """Build a condition, which keeps its last transition time unless its status changes.
+
+    Kubernetes: `updateLastTransitionTime`.
+    """
+    value = "True" if state.is_true else "False"
+    before = next((reported for reported in pod.status.conditions if reported.type == name), None)
     condition = PodCondition(
         type=name,
         status=value,
-        reason=reason,
-        message=message,
+        reason=state.reason,
+        message=state.message,
         observed_generation=pod.metadata.generation,
         last_transition_time=now,
     )

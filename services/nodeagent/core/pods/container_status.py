@@ -1,4 +1,4 @@
-"""Computes the status of one container. Pure.
+"""Computes the status of one container from its runs: each restart is another run. Pure.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go (convertToAPIContainerStatuses).
 """
@@ -48,7 +48,10 @@ class Report:
 
 
 def container_status(report: Report, container: Container, *, init: bool) -> ContainerStatus:
-    """Return the status of a container of any kind."""
+    """Return the status of a regular, init or ephemeral container.
+
+    Kubernetes: `convertToAPIContainerStatuses`.
+    """
     runs = report.inputs.observed.runs.get(container.name, ())
     newest = runs[-1] if runs else None
     waiting = report.plan.waiting.get(container.name)
@@ -56,9 +59,9 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
         name=container.name,
         image=container.image,
         started=False,
-        volume_mounts=tuple(_mounts(container)),
+        volume_mounts=tuple(_mount_statuses(container)),
         allocated_resources_status=tuple(
-            each for name, each in report.devices if name == container.name
+            device_status for name, device_status in report.devices if name == container.name
         ),
     )
     if newest is None and (last_reported := _final_status(report, container.name)):
@@ -70,7 +73,9 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
     state = _state(report, newest)
     last = _state(report, runs[-2]) if len(runs) > 1 else ContainerState()
     if newest.phase is Phase.EXITED and waiting is not None:
-        state, last = ContainerState(waiting=_waiting_state(report, waiting)), state
+        # The container waits for its restart, so its exit is shown as `lastState`.
+        last = state
+        state = ContainerState(waiting=_waiting_state(report, waiting))
     running = newest.phase is Phase.RUNNING
     health = report.inputs.health.get(container.name)
     started = running and (health is None or health.started)
@@ -97,7 +102,10 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
 
 
 def _final_status(report: Report, name: str) -> ContainerStatus | None:
-    """Return what a finished pod's container last showed: the runtime may have lost it since."""
+    """Return the last reported status of a finished pod's container, which the runtime has lost.
+
+    None means that the pod is not finished, or that the container was last reported as running.
+    """
     pod = report.inputs.pod
     status = pod.status
     is_deleted = pod.metadata.deletion_timestamp is not None
@@ -106,29 +114,36 @@ def _final_status(report: Report, name: str) -> ContainerStatus | None:
         *status.container_statuses,
         *status.ephemeral_container_statuses,
     )
-    last = (each for each in reported if each.name == name and not each.state.running)
+    matching = (entry for entry in reported if entry.name == name and not entry.state.running)
     is_ending = (report.plan.terminal or report.inputs.ending) and not is_deleted
-    return next(last, None) if is_terminal(pod) or is_ending else None
+    return next(matching, None) if is_terminal(pod) or is_ending else None
 
 
 def _waiting_state(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:
+    """Return the waiting state for a reason and message; without them, that of a new container."""
     if waiting is not None:
-        return ContainerStateWaiting(reason=waiting[0], message=waiting[1])
+        reason, message = waiting
+        return ContainerStateWaiting(reason=reason, message=message)
     has_inits = bool(report.inputs.pod.spec.init_containers)
     return ContainerStateWaiting(reason="PodInitializing" if has_inits else "ContainerCreating")
 
 
 def _state(report: Report, run: ContainerRun) -> ContainerState:
+    """Return the state of a run. The pod's containers share the limit on messages equally."""
     if run.phase is Phase.RUNNING:
         return ContainerState(running=ContainerStateRunning(started_at=run.started_at))
     spec = report.inputs.pod.spec
-    count = len(spec.containers) + len(spec.init_containers) + len(spec.ephemeral_containers)
+    container_count = (
+        len(spec.containers) + len(spec.init_containers) + len(spec.ephemeral_containers)
+    )
     message = ": ".join(filter(None, (run.message, report.messages.get(run.id))))
     return ContainerState(
         terminated=ContainerStateTerminated(
             exit_code=run.exit_code,
             reason=run.reason or ("Error" if run.exit_code else "Completed"),
-            message=message.encode()[: MESSAGES_BYTES_MAX // count].decode(errors="ignore"),
+            message=message.encode()[: MESSAGES_BYTES_MAX // container_count].decode(
+                errors="ignore"
+            ),
             started_at=run.started_at,
             finished_at=run.finished_at,
             container_id=run.id,
@@ -136,14 +151,15 @@ def _state(report: Report, run: ContainerRun) -> ContainerState:
     )
 
 
-def _mounts(container: Container) -> Iterable[VolumeMountStatus]:
-    for each in container.volume_mounts:
-        is_recursive = each.recursive_read_only in ("Enabled", "IfPossible")
+def _mount_statuses(container: Container) -> Iterable[VolumeMountStatus]:
+    for mount in container.volume_mounts:
+        recursive_read_only = None
+        if mount.read_only:
+            is_recursive = mount.recursive_read_only in ("Enabled", "IfPossible")
+            recursive_read_only = "Enabled" if is_recursive else "Disabled"
         yield VolumeMountStatus(
-            name=each.name,
-            mount_path=each.mount_path,
-            read_only=each.read_only,
-            recursive_read_only=("Enabled" if is_recursive else "Disabled")
-            if each.read_only
-            else None,
+            name=mount.name,
+            mount_path=mount.mount_path,
+            read_only=mount.read_only,
+            recursive_read_only=recursive_read_only,
         )

@@ -15,7 +15,10 @@ PRIORITY: Final = 2_000_000_000
 
 
 def is_critical(pod: Pod) -> bool:
-    """Return whether a pod is static, a mirror pod, or has system-critical priority."""
+    """Return whether a pod is static, a mirror pod, or has system-critical priority.
+
+    Kubernetes: `IsCriticalPod`.
+    """
     annotations = pod.metadata.annotations
     is_static = annotations.get(SOURCE, "api") != "api" or well_known.MIRROR_POD in annotations
     return is_static or (pod.spec.priority or 0) >= PRIORITY

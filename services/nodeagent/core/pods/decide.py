@@ -1,7 +1,19 @@
 """Computes the next actions for one pod: `decide(...) -> Plan`. Pure.
 
+The pod worker calls `decide` in each sync. The first of these cases that applies gives the plan:
+
+1. The pod is deleted, terminal, evicted or past its deadline: stop it (`stop_order.py`).
+2. No regular container will run again: stop the sidecars, and report the terminal phase.
+3. The pod has no sandbox: create one.
+4. A RestartAllContainers rule has fired, which is called a *reset*: kill the older containers.
+5. An init container is not done: run the init containers one after the other.
+6. Otherwise start, restart and stop each container on its own.
+
+Cases 5 and 6 also start ephemeral containers and apply resizes. A *run* is one execution of a
+container, so each restart is a new run.
+
 The plan is recomputed from the current state, so performing part of it and deciding again converges
-on the same result. Source: kubelet, pkg/kubelet/kuberuntime (computePodActions).
+on the same result. Source: kubelet, pkg/kubelet/kuberuntime.
 """
 
 from collections.abc import Iterable, Iterator
@@ -13,6 +25,7 @@ from pybernetes.rules.pod_resources import is_sidecar
 
 from .observed import UNKNOWN_CODE, ContainerRun, Observed, Phase
 from .plan import (
+    SANDBOX,
     CreateSandbox,
     Inputs,
     Plan,
@@ -22,7 +35,7 @@ from .plan import (
     StopContainer,
 )
 from .resize import resize
-from .restarts import Backoff, Reset, reset_of, restarts
+from .restarts import Backoff, Reset, reset_of, should_restart
 from .status import start_time
 from .stop_order import DEADLINE_EXCEEDED, probe_grace_s, spec_grace_s, stop_steps, terminate
 
@@ -34,9 +47,12 @@ SANDBOX_LOST = PodFailure(
 
 
 def decide(inputs: Inputs) -> Plan:
-    """Return the next steps towards the pod's desired state."""
+    """Return the next steps towards the pod's desired state.
+
+    Kubernetes: `computePodActions`.
+    """
     if inputs.pod.metadata.deletion_timestamp is not None:
-        return terminate(inputs, "")
+        return terminate(inputs, terminal="")
     if inputs.pod.status.phase in ("Succeeded", "Failed"):
         return terminate(inputs, inputs.pod.status.phase)
     deadline = _deadline(inputs)
@@ -44,42 +60,46 @@ def decide(inputs: Inputs) -> Plan:
     if failure is None and deadline is not None and deadline <= inputs.now:
         failure = DEADLINE_EXCEEDED
     if failure is not None:
-        return _fail(inputs, failure)
-    plan = _sync(inputs)
+        return _plan_failure(inputs, failure)
+    plan = _plan_live_pod(inputs)
     if deadline is not None:
-        plan = replace(plan, recheck_at=min(filter(None, (plan.recheck_at, deadline))))
+        plan = replace(plan, recheck_at=min(plan.recheck_at or deadline, deadline))
     return plan
 
 
-def _fail(inputs: Inputs, failure: PodFailure) -> Plan:
+def _plan_failure(inputs: Inputs, failure: PodFailure) -> Plan:
     return replace(terminate(inputs, "Failed"), terminal="Failed", ending=failure)
 
 
 def _deadline(inputs: Inputs) -> datetime | None:
+    """Return when `activeDeadlineSeconds` runs out; None if it is unset.
+
+    Kubernetes: `pastActiveDeadline`.
+    """
     deadline_s = inputs.pod.spec.active_deadline_seconds
     return None if deadline_s is None else start_time(inputs) + timedelta(seconds=deadline_s)
 
 
-def _sync(inputs: Inputs) -> Plan:
+def _plan_live_pod(inputs: Inputs) -> Plan:
     """Plan the next steps for a pod that is not terminating."""
     observed = inputs.observed
     reset = reset_of(inputs.pod, inputs.observed)
-    if outcome := _outcome(inputs, reset):
-        return _finish(inputs, outcome)
+    if outcome := _terminal_phase(inputs, reset):
+        return _plan_finish(inputs, outcome)
     if observed.sandbox is None:
         if observed.runs and not _may_start_over(inputs, reset):
-            return _fail(inputs, SANDBOX_LOST)
-        failure = inputs.failures.get("")
+            return _plan_failure(inputs, SANDBOX_LOST)
+        failure = inputs.failures.get(SANDBOX)
         if failure is not None and failure.retry_at > inputs.now:
             return Plan(recheck_at=failure.retry_at)
         return Plan((CreateSandbox(),))
-    stale = [run.name for run in observed.running() if _is_earlier(run, reset)]
+    stale = [run.name for run in observed.running() if _predates_reset(run, reset)]
     if stale:
-        return Plan(tuple(StopContainer(name, 0, "killing") for name in stale))
-    plan = _initialise(inputs, _current(observed, reset)) or _run(inputs, reset)
+        return Plan(tuple(StopContainer(name, grace_s=0, message="killing") for name in stale))
+    plan = _plan_init(inputs, _current_runs(observed, reset)) or _plan_containers(inputs, reset)
     if plan.terminal:
         return plan
-    return _merge((plan, *_start_ephemeral(inputs, plan), *_resize(inputs, plan)))
+    return _merge((plan, *_plan_ephemeral(inputs, plan), *_plan_resize(inputs, plan)))
 
 
 def _may_start_over(inputs: Inputs, reset: Reset | None) -> bool:
@@ -87,15 +107,17 @@ def _may_start_over(inputs: Inputs, reset: Reset | None) -> bool:
     spec = inputs.pod.spec
     if spec.restart_policy != "Never":
         return True
-    runs = ((each, inputs.observed.newest(each.name)) for each in spec.containers)
-    return any(
-        restarts(each, "Never", run.exit_code if run and run.finished_at else UNKNOWN_CODE)
-        or (run is not None and _is_earlier(run, reset))
-        for each, run in runs
-    )
+    for container in spec.containers:  # a container's own policy or rules override the pod's
+        run = inputs.observed.newest(container.name)
+        exit_code = run.exit_code if run and run.finished_at else UNKNOWN_CODE
+        if should_restart(container, "Never", exit_code):
+            return True
+        if run is not None and _predates_reset(run, reset):
+            return True
+    return False
 
 
-def _current(observed: Observed, reset: Reset | None) -> Observed:
+def _current_runs(observed: Observed, reset: Reset | None) -> Observed:
     """Return the runs since the last sandbox creation or RestartAllContainers."""
     current = observed.since(observed.sandbox.created_at if observed.sandbox else None)
     current = current.since(reset.at if reset else None)
@@ -105,38 +127,46 @@ def _current(observed: Observed, reset: Reset | None) -> Observed:
     )
 
 
-def _outcome(inputs: Inputs, reset: Reset | None) -> str:
-    """Return the terminal phase if no container will run again, otherwise ""."""
+def _terminal_phase(inputs: Inputs, reset: Reset | None) -> str:
+    """Return the terminal phase if no container will run again, otherwise "".
+
+    Kubernetes: `getPhase`.
+    """
     spec = inputs.pod.spec
-    codes = []
+    exit_codes = []
     for container in spec.containers:
         run = inputs.observed.newest(container.name)
-        if run is None or run.phase is not Phase.EXITED or _is_earlier(run, reset):
+        if run is None or run.phase is not Phase.EXITED or _predates_reset(run, reset):
             return ""
-        if restarts(container, spec.restart_policy, run.exit_code):
+        if should_restart(container, spec.restart_policy, run.exit_code):
             return ""
-        codes.append(run.exit_code)
-    return "Failed" if any(codes) else "Succeeded"
+        exit_codes.append(run.exit_code)
+    return "Failed" if any(exit_codes) else "Succeeded"
 
 
-def _is_earlier(run: ContainerRun, reset: Reset | None) -> bool:
+def _predates_reset(run: ContainerRun, reset: Reset | None) -> bool:
     return reset is not None and reset.is_earlier(run)
 
 
-def _initialise(inputs: Inputs, current: Observed) -> Plan | None:
-    """Run init containers one after the other; None once they are done."""
+def _plan_init(inputs: Inputs, current: Observed) -> Plan | None:
+    """Plan the init containers, which run one after the other; None once they are done.
+
+    Kubernetes: `computeInitContainerActions`.
+    """
     spec = inputs.pod.spec
-    if not spec.init_containers or any(current.newest(each.name) for each in spec.containers):
+    if not spec.init_containers:
         return None
-    runs = [(each, current.newest(each.name)) for each in spec.init_containers]
-    started = [(each, run) for each, run in runs if run is not None]
+    if any(current.newest(container.name) for container in spec.containers):
+        return None
+    runs = [(init, current.newest(init.name)) for init in spec.init_containers]
+    started = [(init, run) for init, run in runs if run is not None]
     if not started:
-        return _start(inputs, spec.init_containers[0].name)
+        return _plan_start(inputs, spec.init_containers[0].name)
     last, run = started[-1]
     plans = [
-        _sync_container(inputs, each, sidecar_run)
-        for each, sidecar_run in started
-        if is_sidecar(each)
+        _plan_container(inputs, init, sidecar_run)
+        for init, sidecar_run in started
+        if is_sidecar(init)
     ]
     if is_sidecar(last):
         health = inputs.health.get(last.name)
@@ -144,37 +174,42 @@ def _initialise(inputs: Inputs, current: Observed) -> Plan | None:
     else:
         is_done = run.has_initialised
         if run.phase is Phase.EXITED and not is_done:
-            if not restarts(last, spec.restart_policy, run.exit_code or UNKNOWN_CODE):
-                return _finish(inputs, "Failed")
-            plans.append(_restart(inputs, last, run))
+            # An OOM-killed init container has failed even if its exit code is 0.
+            if not should_restart(last, spec.restart_policy, run.exit_code or UNKNOWN_CODE):
+                return _plan_finish(inputs, "Failed")
+            plans.append(_plan_restart(inputs, last, run))
     if is_done and last is spec.init_containers[-1]:
         return None
     if is_done:
         following = spec.init_containers[spec.init_containers.index(last) + 1]
-        plans.append(_start(inputs, following.name))
+        plans.append(_plan_start(inputs, following.name))
     return _merge(plans)
 
 
-def _run(inputs: Inputs, reset: Reset | None) -> Plan:
-    """Start, restart and stop regular containers and sidecars independently."""
+def _plan_containers(inputs: Inputs, reset: Reset | None) -> Plan:
+    """Plan the regular containers and the sidecars, each independently of the others."""
     spec = inputs.pod.spec
-    sidecars = [each for each in spec.init_containers if is_sidecar(each)]
+    sidecars = [init for init in spec.init_containers if is_sidecar(init)]
     plans = []
     for container in (*sidecars, *spec.containers):
         run = inputs.observed.newest(container.name)
-        if run is None or _is_earlier(run, reset):
-            plans.append(_start(inputs, container.name))
+        if run is None or _predates_reset(run, reset):
+            plans.append(_plan_start(inputs, container.name))
         else:
-            plans.append(_sync_container(inputs, container, run))
+            plans.append(_plan_container(inputs, container, run))
     return _merge(plans)
 
 
-def _sync_container(inputs: Inputs, container: Container, run: ContainerRun) -> Plan:
-    """Restart an exited container if the policy allows; stop one that failed its probes."""
+def _plan_container(inputs: Inputs, container: Container, run: ContainerRun) -> Plan:
+    """Plan a container that has run before.
+
+    An exited one is restarted if its policy allows. A running one is stopped if its image has
+    changed or a probe has failed.
+    """
     policy = inputs.pod.spec.restart_policy
     if run.phase is Phase.EXITED:
-        if restarts(container, policy, run.exit_code):
-            return _restart(inputs, container, run)
+        if should_restart(container, policy, run.exit_code):
+            return _plan_restart(inputs, container, run)
         return Plan()
     kind = "Init container" if is_sidecar(container) else "Container"
     if run.is_outdated(container.image):
@@ -191,13 +226,15 @@ def _sync_container(inputs: Inputs, container: Container, run: ContainerRun) -> 
     grace_s = probe_grace_s(inputs.pod, container, health.failed)
     stop = StopContainer(container.name, grace_s, message)
     is_due = inputs.backoffs.get(container.name, Backoff()).until(run) <= inputs.now
-    if policy == "OnFailure" and is_due:  # even if it exits with 0 on its stop signal
-        return Plan((stop, *_start(inputs, container.name).steps))
+    # The restart is planned together with the stop: if the container exits with 0 on its stop
+    # signal, the next sync would take it for completed.
+    if policy == "OnFailure" and is_due:
+        return Plan((stop, *_plan_start(inputs, container.name).steps))
     return Plan((stop,))
 
 
-def _start(inputs: Inputs, name: str) -> Plan:
-    """Start the next run of a container, unless it is backing off after a failure."""
+def _plan_start(inputs: Inputs, name: str) -> Plan:
+    """Plan the next run of a container, or a wait if its last start failed recently."""
     failure = inputs.failures.get(name)
     if failure is not None and failure.retry_at > inputs.now:
         return Plan(recheck_at=failure.retry_at, waiting={name: failure.waiting_status})
@@ -205,36 +242,45 @@ def _start(inputs: Inputs, name: str) -> Plan:
     return Plan((StartContainer(name, before.attempt + 1 if before else 0),))
 
 
-def _restart(inputs: Inputs, container: Container, run: ContainerRun) -> Plan:
+def _plan_restart(inputs: Inputs, container: Container, run: ContainerRun) -> Plan:
+    """Plan the restart of an exited container, or its wait in CrashLoopBackOff.
+
+    Kubernetes: `doBackOff`.
+    """
     backoff = inputs.backoffs.get(container.name, Backoff())
     until = backoff.until(run)
     if until <= inputs.now or run.is_outdated(container.image):
-        return _start(inputs, container.name)
+        return _plan_start(inputs, container.name)
     pod = inputs.pod.metadata
     message = (
-        f"back-off {_duration(backoff.delay_s)} restarting failed container={container.name}"
+        f"back-off {_format_duration(backoff.delay_s)} restarting failed container={container.name}"
         f" pod={pod.name}_{pod.namespace}({pod.uid})"
     )
     return Plan(recheck_at=until, waiting={container.name: ("CrashLoopBackOff", message)})
 
 
-def _finish(inputs: Inputs, terminal: str) -> Plan:
-    """Stop the remaining sidecars; the pod is terminal once they have exited."""
+def _plan_finish(inputs: Inputs, terminal: str) -> Plan:
+    """Plan to stop the remaining sidecars; the pod is terminal once they have exited."""
     return Plan(stop_steps(inputs.pod, inputs.observed), terminal=terminal)
 
 
-def _start_ephemeral(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
-    """Start ephemeral containers, each once. The start fails if the target has never run."""
-    for each in inputs.pod.spec.ephemeral_containers:
-        target = inputs.observed.newest(each.target_container_name)
-        is_starting = StartContainer(each.target_container_name, 0) in plan.steps
-        is_waiting = target.phase is not Phase.RUNNING if target else is_starting
-        if inputs.observed.newest(each.name) is None and not is_waiting:
-            yield _start(inputs, each.name)
+def _plan_ephemeral(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
+    """Plan to start each ephemeral container once. The start fails if its target has never run."""
+    for container in inputs.pod.spec.ephemeral_containers:
+        target = inputs.observed.newest(container.target_container_name)
+        if target is None:
+            awaits_target = StartContainer(container.target_container_name, attempt=0) in plan.steps
+        else:
+            awaits_target = target.phase is not Phase.RUNNING
+        if inputs.observed.newest(container.name) is None and not awaits_target:
+            yield _plan_start(inputs, container.name)
 
 
-def _resize(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
-    """Resize the running containers that the plan does not stop."""
+def _plan_resize(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
+    """Plan to resize the running containers that `plan` does not stop.
+
+    Kubernetes: `computePodResizeAction`.
+    """
     stopped = {step.name for step in plan.steps if isinstance(step, StopContainer)}
     resize_plan = resize(inputs.pod, inputs.observed, inputs.shortage, inputs.started_with)
     if resize_plan.pending:
@@ -248,18 +294,19 @@ def _resize(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
         elif change.restarts:
             text = f"Container {change.name} resize requires restart"
             stop = StopContainer(change.name, spec_grace_s(inputs.pod), text)
-            yield Plan((stop, *_start(inputs, change.name).steps))  # whatever its exit code
+            yield Plan((stop, *_plan_start(inputs, change.name).steps))  # whatever its exit code
         else:
             yield Plan((ResizeContainer(change.name, change.limits),))
 
 
-def _duration(seconds: int) -> str:
+def _format_duration(seconds: int) -> str:
     """Format a duration as Go does: 10s, 1m20s, 5m0s."""
     minutes, rest = divmod(seconds, 60)
     return f"{minutes}m{rest}s" if minutes else f"{rest}s"
 
 
 def _merge(plans: Iterable[Plan]) -> Plan:
+    """Return one plan with the steps of all, and their earliest recheck."""
     plans = list(plans)
     rechecks = [plan.recheck_at for plan in plans if plan.recheck_at is not None]
     return Plan(

@@ -14,27 +14,33 @@ from .qos import qos_class
 from .resize import requests_increase
 
 
-def granted(pod: Pod) -> Pod:
-    """Return a pod that is accounted with its spec's requests, regardless of its status."""
+def with_resize_granted(pod: Pod) -> Pod:
+    """Return the pod as if its resize had been accepted.
+
+    Its status loses the allocated resources, so that the requests in its spec are what counts.
+    """
     return msgspec.structs.replace(pod, status=PodStatus(phase=pod.status.phase))
 
 
-def deferral(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence[str]) -> str:
+def deferral_reason(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence[str]) -> str:
     """Return why a pod's resize must wait; empty if it fits.
 
-    Resizes that fit are ordered by priority, then Guaranteed QoS, then position in `queue`.
+    The resizes of other pods get their resources first if they fit and rank higher: by priority,
+    then Guaranteed QoS, then position in `queue`, which has the UIDs of deferred pods.
+
+    Kubernetes: `sortPendingResizes`, `handlePodResourcesResize`.
     """
     positions = {uid: position for position, uid in enumerate(queue)}
 
-    def rank(each: Pod) -> tuple[int, bool, int]:
-        position = positions.get(each.metadata.uid, len(queue))
-        return -(each.spec.priority or 0), qos_class(each) != "Guaranteed", position
+    def rank(candidate: Pod) -> tuple[int, bool, int]:
+        position = positions.get(candidate.metadata.uid, len(queue))
+        return -(candidate.spec.priority or 0), qos_class(candidate) != "Guaranteed", position
 
-    active = {each.metadata.uid: each for each in others if not is_terminal(each)}
-    waiting = (each for each in active.values() if not each.metadata.deletion_timestamp)
-    for each in sorted(filter(requests_increase, waiting), key=rank):
-        rest = [pod, *(other for other in active.values() if other is not each)]
-        if rank(each) < rank(pod) and insufficient_resource(each, rest, host) is None:
-            active[each.metadata.uid] = granted(each)
+    active = {other.metadata.uid: other for other in others if not is_terminal(other)}
+    undeleted = (other for other in active.values() if not other.metadata.deletion_timestamp)
+    for rival in sorted(filter(requests_increase, undeleted), key=rank):
+        rest = [pod, *(other for other in active.values() if other is not rival)]
+        if rank(rival) < rank(pod) and insufficient_resource(rival, rest, host) is None:
+            active[rival.metadata.uid] = with_resize_granted(rival)
     shortage = insufficient_resource(pod, [*active.values()], host)
     return shortage.message if shortage else ""

@@ -7,8 +7,8 @@ import re
 from typing import Final
 
 _BLANK: Final = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|$)")
-_NAME: Final = re.compile(r"[ \t]*([^=\s]+)([ \t]*)=")
-_VALUE: Final = re.compile(r"'([^']*)'[ \t]*(?:#[^\n]*)?(?:\n|$)")
+_NAME: Final = re.compile(r"[ \t]*(?P<key>[^=\s]+)(?P<space>[ \t]*)=")
+_VALUE: Final = re.compile(r"'(?P<text>[^']*)'[ \t]*(?:#[^\n]*)?(?:\n|$)")
 _EMPTY_VALUE: Final = re.compile(r"[ \t][^\n]*(?:\n|$)")
 """Whitespace after `=` means an empty value; the rest of the line is ignored."""
 
@@ -24,7 +24,7 @@ def value_of(text: str, key: str) -> str | None:
         name = _NAME.match(text, offset)
         if name is None:
             raise ValueError(f"invalid environment variable format at line {line}: missing '='")
-        if name[2]:
+        if name["space"]:
             reason = "whitespace before '=' is not allowed"
             raise ValueError(f"invalid environment variable format at line {line}: {reason}")
         value = _VALUE.match(text, name.end())
@@ -33,7 +33,7 @@ def value_of(text: str, key: str) -> str | None:
             if value is None:
                 reason = "value must be enclosed in single quotes"
                 raise ValueError(f"invalid environment variable format at line {line}: {reason}")
-        if name[1] == key:
-            return value[1] if value.re is _VALUE else ""
+        if name["key"] == key:
+            return value["text"] if value.re is _VALUE else ""
         offset = value.end()
     return None

@@ -1,4 +1,4 @@
-"""A container's environment: variables, references, $(EXPANSION). Pure.
+"""Computes a container's environment variables and command, and expands `$(NAME)`. Pure.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go (makeEnvironmentVariables), kubelet_resources.go,
 pkg/kubelet/envvars, third_party/forked/golang/expansion.
@@ -32,9 +32,12 @@ from .env_files import value_of
 if TYPE_CHECKING:
     from pybernetes.api.certificates_v1 import ClusterTrustBundle
 
-REFERENCE = re.compile(r"\$(\$|\(([^)]*)\))")
-SUBSCRIPT = re.compile(r"^metadata\.(labels|annotations)\['(.+)'\]$")
-RESOURCE = re.compile(r"^(limits|requests)\.(cpu|memory|ephemeral-storage|hugepages-.+)$")
+REFERENCE = re.compile(r"\$(?:(?P<escaped>\$)|\((?P<name>[^)]*)\))")
+"""Matches `$$` and `$(NAME)`."""
+SUBSCRIPT = re.compile(r"^metadata\.(?P<field>labels|annotations)\['(?P<key>.+)'\]$")
+RESOURCE = re.compile(
+    r"^(?P<kind>limits|requests)\.(?P<name>cpu|memory|ephemeral-storage|hugepages-.+)$"
+)
 DEFAULTED_LIMITS = ("cpu", "memory", "ephemeral-storage")
 """Resources whose limit defaults to the node's allocatable."""
 EXPANDED_MAX = 128 << 10
@@ -96,30 +99,29 @@ class References:
 def environment(
     pod: Pod, container: Container, references: References, host_ip: str, pod_ip: str
 ) -> dict[str, str]:
-    """Return a container's environment. Raises ConfigError for an unresolvable reference."""
-    linked = None if pod.spec.enable_service_links is False else pod.metadata.namespace
-    env = service_variables(references.services, linked)
+    """Return a container's environment. Raises ConfigError for an unresolvable reference.
+
+    Kubernetes: `makeEnvironmentVariables`.
+    """
+    linked_namespace = None if pod.spec.enable_service_links is False else pod.metadata.namespace
+    env = service_variables(references.services, linked_namespace)
     for source in container.env_from:
         if source.config_map_ref is not None:
             ref = source.config_map_ref
             data = config_map_data(references, ref.name, optional=bool(ref.optional))
         elif source.secret_ref is not None:
             secret = source.secret_ref
-            data = {
-                key: value.decode(errors="surrogateescape")
-                for key, value in secret_data(
-                    references, secret.name, optional=bool(secret.optional)
-                ).items()
-            }
+            data = _secret_texts(references, secret.name, optional=bool(secret.optional))
         else:
             continue
         env |= {source.prefix + key: value for key, value in data.items()}
     total = 0
     for variable in container.env:
-        value = _value(pod, container, variable, references, (host_ip, pod_ip), env)
+        value = _value(pod, container, variable, references, env, host_ip=host_ip, pod_ip=pod_ip)
         if value is not None:
             env[variable.name] = value
-            total = _within_total(total + len(value), "environment variables")
+            total += len(value)
+            _check_total_length(total, "environment variables")
     if invalid := next((name for name, value in env.items() if "\0" in name + value), None):
         raise ConfigError(f"environment variable {invalid!r} holds a NUL byte")
     return env
@@ -134,14 +136,15 @@ def expand(text: str, variables: Mapping[str, str], subject: str = "a value") ->
 
     def replacement(match: re.Match[str]) -> str:
         nonlocal growth
-        value = "$" if match[1] == "$" else variables.get(match[2], match[0])
+        value = "$" if match["escaped"] else variables.get(match["name"], match[0])
         growth += len(value) - len(match[0])
         if growth > 0 and match.end() + growth > EXPANDED_MAX:
             raise ConfigError(too_long)
         return value
 
     too_long = f"{subject} expands to more than {EXPANDED_MAX >> 10} KiB"
-    head, bracket, tail = text.rpartition(")")  # each `$(` in the tail would be searched to the end
+    # The regex skips what follows the last ")": there it would scan to the end for each `$(`.
+    head, bracket, tail = text.rpartition(")")
     expanded = REFERENCE.sub(replacement, head + bracket) + tail.replace("$$", "$")
     if growth > 0 and len(expanded) > EXPANDED_MAX:
         raise ConfigError(too_long)
@@ -153,18 +156,21 @@ def _expand_words(words: Sequence[str], variables: Mapping[str, str], field: str
     total = 0
     for index, word in enumerate(words):
         expanded.append(expand(word, variables, f"{field}[{index}]"))
-        total = _within_total(total + len(expanded[-1]), f"elements of {field}")
+        total += len(expanded[-1])
+        _check_total_length(total, f"elements of {field}")
     return expanded
 
 
-def _within_total(total: int, subject: str) -> int:
+def _check_total_length(total: int, subject: str) -> None:
     if total > EXPANDED_TOTAL_MAX:
         raise ConfigError(f"the {subject} expand to more than {EXPANDED_TOTAL_MAX >> 20} MiB")
-    return total
 
 
 def command(container: Container, variables: Mapping[str, str]) -> tuple[list[str], list[str]]:
-    """Return the container's command and arguments, expanded. Raises ConfigError."""
+    """Return the container's command and arguments, expanded. Raises ConfigError.
+
+    Kubernetes: `ExpandContainerCommandAndArgs`.
+    """
     return (
         _expand_words(container.command, variables, "command"),
         _expand_words(container.args, variables, "args"),
@@ -172,8 +178,11 @@ def command(container: Container, variables: Mapping[str, str]) -> tuple[list[st
 
 
 def probe_command(container: Container, words: Sequence[str]) -> list[str]:
-    """Return the command of a probe, expanded with literal values only. Raises ConfigError."""
-    literals = {each.name: each.value for each in container.env}
+    """Return the command of a probe, expanded with literal values only. Raises ConfigError.
+
+    Kubernetes: `ExpandContainerCommandOnlyStatic`.
+    """
+    literals = {variable.name: variable.value for variable in container.env}
     return _expand_words(words, literals, "command")
 
 
@@ -197,8 +206,17 @@ def secret_data(references: References, name: str, *, optional: bool) -> dict[st
     return {key: base64.b64decode(value) for key, value in secret.data.items()}
 
 
+def _secret_texts(references: References, name: str, *, optional: bool) -> dict[str, str]:
+    """Return `secret_data` as text, in which bytes that are not UTF-8 are preserved."""
+    data = secret_data(references, name, optional=optional)
+    return {key: value.decode(errors="surrogateescape") for key, value in data.items()}
+
+
 def field_value(pod: Pod, path: str, host_ip: str, pod_ip: str) -> str:
-    """Resolve a fieldRef. Raises ConfigError for an unsupported path."""
+    """Resolve a fieldRef. Raises ConfigError for an unsupported path.
+
+    Kubernetes: `podFieldSelectorRuntimeValue`.
+    """
     meta = pod.metadata
     simple = {
         "metadata.name": meta.name,
@@ -217,7 +235,8 @@ def field_value(pod: Pod, path: str, host_ip: str, pod_ip: str) -> str:
         values = meta.labels if path == "metadata.labels" else meta.annotations
         return "\n".join(f'{key}="{_escape(value)}"' for key, value in sorted(values.items()))
     if match := SUBSCRIPT.match(path):
-        return (meta.labels if match[1] == "labels" else meta.annotations).get(match[2], "")
+        values = meta.labels if match["field"] == "labels" else meta.annotations
+        return values.get(match["key"], "")
     raise ConfigError(f"unsupported fieldPath: {path}")
 
 
@@ -233,17 +252,19 @@ def resource_value(
     """
     if ref.container_name or container is None:
         containers = (*pod.spec.containers, *pod.spec.init_containers)
-        container = next((each for each in containers if each.name == ref.container_name), None)
+        container = next((other for other in containers if other.name == ref.container_name), None)
     if container is None:
         raise ConfigError(f"container {ref.container_name} not found")
     match = RESOURCE.match(ref.resource)
     if match is None:
         raise ConfigError(f"unsupported container resource : {ref.resource}")
-    amounts = container.resources.requests if match[1] == "requests" else container.resources.limits
-    amount = quantity.parse(amounts.get(match[2], "0"))
-    if not amount and match[1] == "limits" and match[2] in DEFAULTED_LIMITS:
+    name = match["name"]
+    is_limit = match["kind"] == "limits"
+    amounts = container.resources.limits if is_limit else container.resources.requests
+    amount = quantity.parse(amounts.get(name, "0"))
+    if not amount and is_limit and name in DEFAULTED_LIMITS:
         pod_limits = pod.spec.resources.limits if pod.spec.resources else {}
-        amount = quantity.parse(pod_limits.get(match[2]) or allocatable.get(match[2], "0"))
+        amount = quantity.parse(pod_limits.get(name) or allocatable.get(name, "0"))
     divisor = quantity.parse(ref.divisor or "1") or quantity.parse("1")
     return str(math.ceil(amount / divisor))
 
@@ -253,36 +274,33 @@ def _value(
     container: Container,
     variable: EnvVar,
     references: References,
-    ips: tuple[str, str],
     env: Mapping[str, str],
+    *,
+    host_ip: str,
+    pod_ip: str,
 ) -> str | None:
+    """Return a variable's value; None if its optional source is missing.
+
+    `env` has the variables that were defined before it.
+    """
     source = variable.value_from
     if source is None:
         return expand(variable.value, env, f"environment variable {variable.name}")
     if source.field_ref is not None:
-        return field_value(pod, source.field_ref.field_path, *ips)
+        return field_value(pod, source.field_ref.field_path, host_ip, pod_ip)
     if source.resource_field_ref is not None:
         ref = source.resource_field_ref
         return resource_value(pod, container, ref, references.allocatable)
     if source.config_map_key_ref is not None:
         map_ref = source.config_map_key_ref
         texts = config_map_data(references, map_ref.name, optional=bool(map_ref.optional))
-        return _key(
-            texts,
-            map_ref.key,
-            bool(map_ref.optional),
-            f"ConfigMap {pod.metadata.namespace}/{map_ref.name}",
-        )
+        where = f"ConfigMap {pod.metadata.namespace}/{map_ref.name}"
+        return _look_up(texts, map_ref.key, where, optional=bool(map_ref.optional))
     if source.secret_key_ref is not None:
         secret_ref = source.secret_key_ref
-        values = {
-            key: value.decode(errors="surrogateescape")
-            for key, value in secret_data(
-                references, secret_ref.name, optional=bool(secret_ref.optional)
-            ).items()
-        }
+        texts = _secret_texts(references, secret_ref.name, optional=bool(secret_ref.optional))
         where = f"Secret {pod.metadata.namespace}/{secret_ref.name}"
-        return _key(values, secret_ref.key, bool(secret_ref.optional), where)
+        return _look_up(texts, secret_ref.key, where, optional=bool(secret_ref.optional))
     if source.file_key_ref is not None:
         return _file_value(source.file_key_ref, references)
     raise ConfigError(f"environment variable {variable.name}: unsupported source")
@@ -300,7 +318,7 @@ def _file_value(ref: FileKeySelector, references: References) -> str | None:
     return value
 
 
-def _key(data: Mapping[str, str], key: str, optional: bool, where: str) -> str | None:
+def _look_up(data: Mapping[str, str], key: str, where: str, *, optional: bool) -> str | None:
     if key in data:
         return data[key]
     if optional:
@@ -313,13 +331,16 @@ def _escape(value: str) -> str:
 
 
 def service_variables(services: Iterable[Service], namespace: str | None) -> dict[str, str]:
-    """Return the variables for the `kubernetes` Service, and for a namespace's if one is given."""
+    """Return the variables for the `kubernetes` Service, and for the Services of `namespace`.
+
+    Kubernetes: `getServiceEnvVarMap`, `FromServices`.
+    """
     variables: dict[str, str] = {}
     for service in services:
         meta = service.metadata
         ip = cluster_ips.preferred(service.spec.cluster_ip, service.spec.cluster_ips)
-        master = meta.namespace == "default" and meta.name == "kubernetes"
-        if ip in ("", "None") or not (meta.namespace == namespace or master):
+        is_api_service = meta.namespace == "default" and meta.name == "kubernetes"
+        if ip in ("", "None") or not (meta.namespace == namespace or is_api_service):
             continue
         prefix = meta.name.upper().replace("-", "_")
         ports = service.spec.ports
@@ -327,9 +348,9 @@ def service_variables(services: Iterable[Service], namespace: str | None) -> dic
             continue
         variables[f"{prefix}_SERVICE_HOST"] = ip
         variables[f"{prefix}_SERVICE_PORT"] = str(ports[0].port)
-        first = ports[0].protocol.lower() or "tcp"
+        first_protocol = ports[0].protocol.lower() or "tcp"
         host = f"[{ip}]" if ":" in ip else ip
-        variables[f"{prefix}_PORT"] = f"{first}://{host}:{ports[0].port}"
+        variables[f"{prefix}_PORT"] = f"{first_protocol}://{host}:{ports[0].port}"
         for port in ports:
             protocol = port.protocol or "TCP"
             if port.name:

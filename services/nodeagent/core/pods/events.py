@@ -1,4 +1,8 @@
-"""The pod events that a plan produces, apart from those of its individual steps. Pure."""
+"""The events for a pod's back-offs and its exceeded deadline. Pure.
+
+They follow from the plan of a sync (`plan.py`). Steps such as starting a container emit their own
+events.
+"""
 
 from collections.abc import Iterator
 
@@ -17,6 +21,7 @@ class PodEvent:
     """An event of a pod, or of one of its containers."""
 
     container: str
+    """The container's name; empty for an event of the pod itself."""
     type: str
     reason: str
     message: str
@@ -30,8 +35,12 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
     meta = pod.metadata
     status = pod.status
     statuses = (*status.init_container_statuses, *status.container_statuses)
-    reported = {each.name: each.state.waiting.reason for each in statuses if each.state.waiting}
-    images = {each.name: each.image for each in all_containers(pod)}
+    reported = {
+        container.name: container.state.waiting.reason
+        for container in statuses
+        if container.state.waiting
+    }
+    images = {container.name: container.image for container in all_containers(pod)}
     for name, (reason, _) in plan.waiting.items():
         if reported.get(name) == reason:
             continue

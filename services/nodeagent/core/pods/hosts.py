@@ -35,7 +35,10 @@ class Name:
 
 
 def name_of(pod: Pod, cluster_domain: str) -> Name:
-    """Return a pod's hostname and domain."""
+    """Return a pod's hostname and domain.
+
+    Kubernetes: `GeneratePodHostNameAndDomain`.
+    """
     spec = pod.spec
     if spec.hostname_override:
         return Name(_truncate(spec.hostname_override))
@@ -59,7 +62,8 @@ def kernel_name(pod: Pod, name: Name) -> str:
 def hosts(pod: Pod, name: Name, ip: str, node_hosts: str, *, shares_network: bool) -> str:
     """Return a pod's /etc/hosts; `node_hosts` is the node's file, for hostNetwork pods.
 
-    Differs: where all pods share the host's network and so lack cluster DNS, it names the host.
+    Differs: pods that share the host's network (`shares_network`) lack cluster DNS, so the file
+    also has the special names of the host, `HOST_NAMES`.
     """
     if pod.spec.host_network:
         text = MANAGED_HOST_NETWORK + node_hosts
@@ -68,11 +72,11 @@ def hosts(pod: Pod, name: Name, ip: str, node_hosts: str, *, shares_network: boo
         text = f"{MANAGED}{ip}\t{names}\n"
     aliases = pod.spec.host_aliases
     if shares_network:
-        aliased = {alias for each in aliases for alias in each.hostnames}
-        text += "".join(f"127.0.0.1\t{each}\n" for each in HOST_NAMES if each not in aliased)
+        aliased = {hostname for alias in aliases for hostname in alias.hostnames}
+        text += "".join(f"127.0.0.1\t{host}\n" for host in HOST_NAMES if host not in aliased)
     if aliases:
         text += "\n# Entries added by HostAliases.\n"
-    return text + "".join("\t".join((each.ip, *each.hostnames)) + "\n" for each in aliases)
+    return text + "".join("\t".join((alias.ip, *alias.hostnames)) + "\n" for alias in aliases)
 
 
 def _truncate(name: str) -> str:

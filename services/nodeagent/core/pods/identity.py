@@ -23,16 +23,17 @@ def identity_of(pod: Pod, container: Container) -> Identity:
     """Return a container's identity; its securityContext overrides the pod's."""
     container_context = container.security_context
     pod_context = pod.spec.security_context
-    contexts = [each for each in (container_context, pod_context) if each is not None]
-    groups = () if pod_context is None else pod_context.supplemental_groups
-    return Identity(
-        user=next((each.run_as_user for each in contexts if each.run_as_user is not None), None),
-        group=next((each.run_as_group for each in contexts if each.run_as_group is not None), None),
-        groups=groups if (volume_group := fs_group(pod)) is None else (*groups, volume_group),
-    )
+    contexts = [context for context in (container_context, pod_context) if context is not None]
+    users = (context.run_as_user for context in contexts if context.run_as_user is not None)
+    groups = (context.run_as_group for context in contexts if context.run_as_group is not None)
+    supplemental = () if pod_context is None else pod_context.supplemental_groups
+    volume_group = fs_group(pod)
+    if volume_group is not None:
+        supplemental = (*supplemental, volume_group)
+    return Identity(user=next(users, None), group=next(groups, None), groups=supplemental)
 
 
-def is_strict(pod: Pod) -> bool:
+def has_strict_groups(pod: Pod) -> bool:
     """Return whether the pod has `supplementalGroupsPolicy: Strict`."""
     context = pod.spec.security_context
     return context is not None and context.supplemental_groups_policy == "Strict"
@@ -52,6 +53,7 @@ def fs_group_policy(pod: Pod) -> str:
 def fs_user(pod: Pod) -> int | None:
     """Return the runAsUser of the pod's containers if they all have the same one."""
     users = {
-        identity_of(pod, each).user for each in (*pod.spec.init_containers, *pod.spec.containers)
+        identity_of(pod, container).user
+        for container in (*pod.spec.init_containers, *pod.spec.containers)
     }
     return users.pop() if len(users) == 1 else None

@@ -14,7 +14,10 @@ HASH = "kubernetes.io/config.hash"
 
 
 def mirror_of(pod: Pod, node: Node) -> Json:
-    """Return the mirror pod of a static pod."""
+    """Return the mirror pod of a static pod.
+
+    Kubernetes: `CreateMirrorPod`.
+    """
     tree: Json = msgspec.to_builtins(pod)
     meta = pod.metadata
     owner = {"apiVersion": "v1", "kind": "Node", "name": node.metadata.name, "controller": True}
@@ -39,6 +42,9 @@ def is_static(pod: Pod) -> bool:
 
 
 def mirrors(mirror: Pod, pod: Pod) -> bool:
-    """Return whether a mirror pod matches the current version of a static pod."""
+    """Return whether a mirror pod matches the current version of a static pod.
+
+    Kubernetes: `IsMirrorPodOf`.
+    """
     is_live = mirror.metadata.deletion_timestamp is None
     return is_live and mirror.metadata.annotations.get(well_known.MIRROR_POD) == pod.metadata.uid

@@ -1,4 +1,7 @@
-"""The observed runtime state of one pod: the input of every decision."""
+"""What a container runtime reports: a pod's sandbox and containers, and the node's images.
+
+`Observed` is the input of every decision about a pod. A *run* is one execution of a container.
+"""
 
 from collections.abc import Callable, Iterable
 from dataclasses import field, replace
@@ -7,10 +10,12 @@ from enum import Enum
 
 from pybernetes.primitives.dataclass import dataclass
 
-START_ERROR, START_ERROR_CODE = "StartError", 128
-"""Reason and exit code of a run whose program could not be started. Source: containerd."""
-UNKNOWN, UNKNOWN_CODE = "ContainerStatusUnknown", 137
-"""Reason and exit code of a run whose outcome is not known. Source: kubelet."""
+# The reason and exit code of a run whose program could not be started. Source: containerd.
+START_ERROR = "StartError"
+START_ERROR_CODE = 128
+# The reason and exit code of a run whose outcome is not known. Source: kubelet.
+UNKNOWN = "ContainerStatusUnknown"
+UNKNOWN_CODE = 137
 
 
 class Phase(Enum):
@@ -85,13 +90,18 @@ class ContainerRun:
     spec_image: str = ""
     """The image as written in the pod spec; empty if unknown."""
     is_lost: bool = False
-    """The runtime has no record of it, so it was rebuilt from the pod's status."""
+    """The runtime has no record of this run, which was rebuilt from the pod's status."""
     tracer_limit: str = ""
-    """The event for a failed run to which the tracer has refused something."""
+    """A warning for a failed run if the system call tracer, which runs images where there are no
+    namespaces, has refused it something.
+    """
 
     @property
     def has_initialised(self) -> bool:
-        """Whether an init container is done; a shell may exit with 0 after its child's OOM kill."""
+        """Whether this run of an init container has succeeded.
+
+        The exit code is not enough, because a shell may exit with 0 after its child's OOM kill.
+        """
         return self.phase is Phase.EXITED and self.exit_code == 0 and self.reason != "OOMKilled"
 
     def is_outdated(self, image: str) -> bool:
@@ -161,14 +171,14 @@ class Observed:
         """Return a copy in which these runs are added, or replace those of the same attempt."""
         merged = dict(self.runs)
         for run in runs:
-            by_attempt = {each.attempt: each for each in (*merged.get(run.name, ()), run)}
-            merged[run.name] = tuple(by_attempt[each] for each in sorted(by_attempt)[-2:])
+            by_attempt = {other.attempt: other for other in (*merged.get(run.name, ()), run)}
+            merged[run.name] = tuple(by_attempt[attempt] for attempt in sorted(by_attempt)[-2:])
         return Observed(self.sandbox, merged)
 
     def without(self, name: str, attempt: int) -> "Observed":
         """Return a copy without one run."""
         remaining = tuple(run for run in self.runs.get(name, ()) if run.attempt != attempt)
-        others = {each: runs for each, runs in self.runs.items() if each != name}
+        others = {container: runs for container, runs in self.runs.items() if container != name}
         return Observed(self.sandbox, others | ({name: remaining} if remaining else {}))
 
     def running(self) -> list[ContainerRun]:

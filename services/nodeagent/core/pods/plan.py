@@ -1,4 +1,8 @@
-"""The steps of a pod's plan, and the inputs that a decision depends on."""
+"""The inputs and the result of `decide`, which plans each sync of a pod.
+
+A `Plan` is a list of steps, which the pod worker performs, with the facts that the pod's status
+needs. A *run* is one execution of a container.
+"""
 
 from collections.abc import Mapping
 from dataclasses import field, fields, replace
@@ -11,6 +15,9 @@ from pybernetes.primitives.dataclass import dataclass
 from .observed import Limits, Observed, Sandbox
 from .probes import Health
 from .restarts import Backoff, Failure
+
+SANDBOX = ""
+"""Stands for the sandbox where a container's name is expected, as in `Inputs.failures`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +74,7 @@ Step = (
 
 def log_fields(step: Step) -> dict[str, object]:
     """Return the name of a step, and those of its fields that are plain values."""
-    values = {each.name: getattr(step, each.name) for each in fields(step)}
+    values = {member.name: getattr(step, member.name) for member in fields(step)}
     plain = {name: value for name, value in values.items() if isinstance(value, str | int)}
     return {"step": type(step).__name__, **plain}
 
@@ -97,14 +104,16 @@ class Plan:
     terminal: str = ""
     """Succeeded or Failed, once no container will ever run again."""
     ending: PodFailure | None = None
+    """Why the node is terminating the pod, if it is."""
 
     def during(self, running: "Plan") -> "Plan":
-        """Return what an interim status shows of this plan, while an earlier one is performed.
+        """Return this plan as an interim status shows it, while the plan `running` is performed.
 
-        A container that is being replaced waits: the API would not let it leave `terminated`.
+        A container that is being replaced is shown as waiting, because the API server would not let
+        it leave the state `terminated`.
         """
-        stopped = {each.name for each in running.steps if isinstance(each, StopContainer)}
-        started = {each.name for each in running.steps if isinstance(each, StartContainer)}
+        stopped = {step.name for step in running.steps if isinstance(step, StopContainer)}
+        started = {step.name for step in running.steps if isinstance(step, StartContainer)}
         waiting = dict.fromkeys(stopped & started, ("ContainerCreating", "")) | {**self.waiting}
         return replace(self, terminal="", ending=None, waiting=waiting)
 
@@ -119,7 +128,7 @@ class Inputs:
     backoffs: Mapping[str, Backoff]
     now: datetime
     failures: Mapping[str, Failure] = field(default_factory=dict)
-    """Start failures by container name; the key "" is the sandbox."""
+    """Start failures by container name, or by `SANDBOX`."""
     ending: PodFailure | None = None
     """Set if the node terminates the pod, for example by eviction."""
     shortage: str = ""
@@ -132,7 +141,10 @@ class Inputs:
 
     @property
     def shown_sandbox(self) -> Sandbox | None:
-        """None until the volumes are mounted, because a kubelet creates it only then."""
+        """The sandbox that the status shows: None until the pod's volumes are mounted.
+
+        A kubelet creates the sandbox only then, whereas this agent creates it first.
+        """
         if self.observed.runs or self.pod.status.pod_ip:  # the volumes were mounted earlier
             return self.observed.sandbox
         is_hidden = self.awaits_volumes or self.pod.metadata.deletion_timestamp is not None

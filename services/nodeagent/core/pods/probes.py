@@ -28,7 +28,10 @@ class Verdict:
     failures: int = 0
 
     def with_result(self, probe: Probe, *, success: bool) -> "Verdict":
-        """Return the verdict after one more result; it changes only at a threshold."""
+        """Return the verdict after one more result; it changes only at a threshold.
+
+        Kubernetes: `doProbe`.
+        """
         if success:
             successes = self.successes + 1
             passing = self.passing or successes >= max(1, probe.success_threshold)
@@ -47,7 +50,7 @@ def initial(kind: Kind) -> Verdict:
     return Verdict(passing=kind is Kind.LIVENESS)
 
 
-def of(container: Container) -> dict[Kind, Probe]:
+def probes_of(container: Container) -> dict[Kind, Probe]:
     """Return a container's probes by kind."""
     probes = {
         Kind.STARTUP: container.startup_probe,
@@ -68,8 +71,11 @@ class Health:
 
 
 def health(container: Container, verdicts: dict[Kind, Verdict]) -> Health:
-    """Combine a running container's verdicts; an undefined probe counts as passed."""
-    probes = of(container)
+    """Combine a running container's verdicts; an undefined probe counts as passed.
+
+    Kubernetes: `UpdatePodStatus`.
+    """
+    probes = probes_of(container)
 
     def verdict(kind: Kind) -> Verdict:
         return verdicts.get(kind, initial(kind))

@@ -10,11 +10,16 @@ QOS_RESOURCES = ("cpu", "memory")
 
 
 def qos_class(pod: Pod) -> str:
-    """Return Guaranteed, Burstable or BestEffort."""
+    """Return Guaranteed, Burstable or BestEffort.
+
+    Kubernetes: `GetPodQOS`, `ComputePodQOS`.
+    """
     if pod.status.qos_class:  # immutable, so a running pod keeps its cgroup across an upgrade
         return pod.status.qos_class
-    requirements = [each.resources for each in (*pod.spec.init_containers, *pod.spec.containers)]
-    if (pod_level := pod.spec.resources) and (pod_level.requests or pod_level.limits):
+    containers = (*pod.spec.init_containers, *pod.spec.containers)
+    requirements = [container.resources for container in containers]
+    pod_level = pod.spec.resources
+    if pod_level and (pod_level.requests or pod_level.limits):
         requirements = [pod_level]
     guaranteed = True
     any_set = False

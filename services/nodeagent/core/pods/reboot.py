@@ -1,5 +1,9 @@
 """Corrects what a runtime reports of a pod after its node's reboot. Pure.
 
+A *run* is one execution of a container. After a reboot, the runtime may have lost a run, or may
+show one as successful that the shutdown has cut short. `pods/termination.py` applies the
+corrections.
+
 Source: kubelet, pkg/kubelet/kubelet_pods.go (convertToAPIContainerStatuses).
 """
 
@@ -11,18 +15,18 @@ from pybernetes.api.core_v1 import ContainerState, ContainerStatus, Pod
 
 from ..volumes.ephemeral import all_containers
 from .observed import UNKNOWN, UNKNOWN_CODE, ContainerRun, Observed, Phase
-from .restarts import restarts
+from .restarts import should_restart
 
 LOST: Final = "The container could not be located after the node restarted"
 INTERRUPTED: Final = "The node shut down, and the container exited with code 0 on its stop signal"
 
 
-def completed(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
+def completed_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
     """Yield the runs that count as finished work: they exited with 0, and that is final."""
     for container in all_containers(pod):
         for run in observed.runs.get(container.name, ()):
             is_success = run.phase is Phase.EXITED and run.exit_code == 0
-            if is_success and not restarts(container, pod.spec.restart_policy, 0):
+            if is_success and not should_restart(container, pod.spec.restart_policy, 0):
                 yield run
 
 
@@ -34,20 +38,30 @@ def as_interrupted(run: ContainerRun) -> ContainerRun:
 def lost_runs(pod: Pod, observed: Observed) -> Iterator[ContainerRun]:
     """Yield the runs that the pod's status shows, but the runtime no longer has."""
     status = pod.status
-    for each in (
+    for container in (
         *status.init_container_statuses,
         *status.container_statuses,
         *status.ephemeral_container_statuses,
     ):
-        known = [run.attempt for run in observed.runs.get(each.name, ())]
+        observed_attempts = [run.attempt for run in observed.runs.get(container.name, ())]
         # while a container waits for its restart, lastState is the newest run
-        states = (each.last_state,) if each.state.waiting else (each.state, each.last_state)
-        for attempt, state in zip(range(each.restart_count, -1, -1), states, strict=False):
-            if attempt not in known and (run := _run(each, state, attempt)):
+        states = (
+            (container.last_state,)
+            if container.state.waiting
+            else (container.state, container.last_state)
+        )
+        attempts_newest_first = range(container.restart_count, -1, -1)
+        for attempt, state in zip(attempts_newest_first, states, strict=False):
+            if attempt not in observed_attempts and (
+                run := _rebuild_run(container, state, attempt)
+            ):
                 yield run
 
 
-def _run(status: ContainerStatus, state: ContainerState, attempt: int) -> ContainerRun | None:
+def _rebuild_run(
+    status: ContainerStatus, state: ContainerState, attempt: int
+) -> ContainerRun | None:
+    """Rebuild an exited run from a reported state; None if the container never started."""
     reported = state.terminated or state.running
     if reported is None or reported.started_at is None:
         return None

@@ -63,8 +63,8 @@ class Resize:
 
 def limits_of(pod: Pod, container: Container) -> Limits:
     """Return a container's limits, falling back to the pod-level limits."""
-    common = pod.spec.resources.limits if pod.spec.resources else {}
-    limits = {**common, **container.resources.limits}
+    pod_limits = pod.spec.resources.limits if pod.spec.resources else {}
+    limits = {**pod_limits, **container.resources.limits}
     cpu = quantity.milli(limits.get("cpu", "0"))
     request = container.resources.requests.get("cpu")
     return Limits(
@@ -75,8 +75,11 @@ def limits_of(pod: Pod, container: Container) -> Limits:
 
 
 def with_allocated_resources(pod: Pod) -> Pod:
-    """Return the pod with the allocated resources from its status copied into its spec."""
-    reported = _statuses(pod)
+    """Return the pod with the allocated resources from its status copied into its spec.
+
+    Kubernetes: `UpdatePodFromAllocation`.
+    """
+    reported = _statuses_by_name(pod)
 
     def with_allocated(container: Container) -> Container:
         status = reported.get(container.name)
@@ -112,16 +115,25 @@ def with_effective_resources(pod: Pod) -> Pod:
 
 def is_pending(pod: Pod) -> bool:
     """Return whether the pod has the PodResizePending condition."""
-    return any(each.type == PENDING and each.status == "True" for each in pod.status.conditions)
+    return any(
+        condition.type == PENDING and condition.status == "True"
+        for condition in pod.status.conditions
+    )
 
 
 def is_deferred(pod: Pod) -> bool:
     """Return whether the pod's status says that its resize waits for capacity."""
-    return any(each.type == PENDING and each.reason == DEFERRED for each in pod.status.conditions)
+    return any(
+        condition.type == PENDING and condition.reason == DEFERRED
+        for condition in pod.status.conditions
+    )
 
 
 def requests_increase(pod: Pod) -> bool:
-    """Return whether the pod requests more CPU or memory than it is allocated."""
+    """Return whether the pod requests more CPU or memory than it is allocated.
+
+    Kubernetes: `isResizeIncreasingRequests`.
+    """
     before = with_allocated_resources(pod)
     if before is pod:
         return False
@@ -136,20 +148,28 @@ def resize(
     shortage: str = "",
     started_with: Mapping[str, ResourceRequirements] | None = None,
 ) -> Resize:
-    """Compare desired and actual resources. The arguments are those of `Inputs`."""
-    reported = _statuses(pod)
-    running = _running(pod, observed)
-    before = {
-        each.name: _reported_resources(run, reported.get(each.name))
-        or (started_with or {}).get(each.name, each.resources)
-        for each, run in running
-    }
+    """Compare the desired and the actual resources of a pod's running containers.
+
+    `shortage` describes the resource that the node lacks, if any. `started_with` has, by container
+    name, the resources of containers that the pod's status may not show yet.
+
+    Kubernetes: `computePodResizeAction`.
+    """
+    reported = _statuses_by_name(pod)
+    running = _running_containers(pod, observed)
+    started_with = started_with or {}
+    actual: dict[str, ResourceRequirements] = {}
+    for container, run in running:
+        from_status = _reported_resources(run, reported.get(container.name))
+        actual[container.name] = from_status or started_with.get(
+            container.name, container.resources
+        )
     if shortage:
         return Resize(
             pending=(DEFERRED, shortage),
-            resources=before,
+            resources=actual,
             allocated={
-                name: reported[name].allocated_resources for name in before if name in reported
+                name: reported[name].allocated_resources for name in actual if name in reported
             },
         )
     changes: list[Change] = []
@@ -159,13 +179,14 @@ def resize(
         name = container.name
         desired = limits_of(pod, container)
         resources[name] = container.resources
-        restarts = _restarts(pod, container, run, before[name])
-        if run.limits is None and before[name].limits != container.resources.limits:
-            resources[name] = before[name]
+        needs_restart = _needs_restart(pod, container, run, actual[name])
+        cgroup_differs = run.limits and container_values(run.limits) != container_values(desired)
+        if run.limits is None and actual[name].limits != container.resources.limits:
+            resources[name] = actual[name]
             infeasible.append(name)
-        elif restarts or (run.limits and container_values(run.limits) != container_values(desired)):
-            resources[name] = before[name]
-            changes.append(Change(name, desired, restarts))
+        elif needs_restart or cgroup_differs:
+            resources[name] = actual[name]
+            changes.append(Change(name, desired, needs_restart))
     if infeasible:
         message = (
             f"this node does not enforce cpu or memory limits (containers: {', '.join(infeasible)})"
@@ -177,10 +198,14 @@ def resize(
 def memory_decrease_error(
     name: str, current: Limits | None, desired: Limits, used_bytes: int
 ) -> str:
-    """Return an error if a decreased memory limit is below current usage, otherwise ""."""
+    """Return an error if a decreased memory limit is below current usage, otherwise "".
+
+    Kubernetes: `validateMemoryResizeAction`.
+    """
     before = current.memory_bytes if current else 0
     limit = desired.memory_bytes
-    if not limit or (before and limit >= before) or used_bytes < limit:
+    is_decrease = limit and (not before or limit < before)  # 0 means unlimited
+    if not is_decrease or used_bytes < limit:
         return ""
     prefix = f'attempting to set container "{name}" memory limit ({limit})'
     return f"cannot decrease memory limits: {prefix} below current usage ({used_bytes})"
@@ -190,46 +215,53 @@ def condition_deletions(
     desired: Sequence[PodCondition], current: Sequence[PodCondition]
 ) -> list[Json]:
     """Return `$patch: delete` entries for the resize conditions that no longer apply."""
-    stale = {each.type for each in current if each.type in CONDITIONS}
-    stale -= {each.type for each in desired}
+    stale = {condition.type for condition in current if condition.type in CONDITIONS}
+    stale -= {condition.type for condition in desired}
     return [{"type": name, "$patch": "delete"} for name in sorted(stale)]
 
 
 def resize_events(pod: Pod, desired: PodStatus) -> Iterator[tuple[str, str, str]]:
     """Yield (type, reason, message) of the resize events for a status change."""
-    before = {each.type: each for each in pod.status.conditions}
-    current = {each.type: each for each in desired.conditions}
+    before = {condition.type: condition for condition in pod.status.conditions}
+    current = {condition.type: condition for condition in desired.conditions}
     pending = current.get(PENDING)
     was_pending = before.get(PENDING)
     if pending is not None and (was_pending is None or was_pending.reason != pending.reason):
-        text = _summary(pod, f"Pod resize {pending.reason}", pending.message)
+        text = _event_message(pod, f"Pod resize {pending.reason}", pending.message)
         yield "Warning", f"Resize{pending.reason}", text
-    reported = _statuses(pod)
-    is_new = any(
-        each.name in reported
-        and reported[each.name].container_id == each.container_id
-        and reported[each.name].resources is not None
-        and reported[each.name].allocated_resources != each.allocated_resources
-        for each in (*desired.init_container_statuses, *desired.container_statuses)
-    )
-    if pod.status.resources is not None:
-        is_new = is_new or pod.status.allocated_resources != desired.allocated_resources
-    if is_new and pending is None:
-        yield "Normal", "ResizeStarted", _summary(pod, "Pod resize started")
-    if IN_PROGRESS not in current and pending is None and (is_new or IN_PROGRESS in before):
-        yield "Normal", "ResizeCompleted", _summary(pod, "Pod resize completed")
+    if pending is not None:
+        return
+    has_started = _changes_allocation(pod, desired)
+    if has_started:
+        yield "Normal", "ResizeStarted", _event_message(pod, "Pod resize started")
+    if IN_PROGRESS not in current and (has_started or IN_PROGRESS in before):
+        yield "Normal", "ResizeCompleted", _event_message(pod, "Pod resize completed")
 
 
-def _summary(pod: Pod, prefix: str, error: str = "") -> str:
+def _changes_allocation(pod: Pod, desired: PodStatus) -> bool:
+    """Return whether a new status changes what the pod or an existing container is allocated."""
+    reported = _statuses_by_name(pod)
+    for new in (*desired.init_container_statuses, *desired.container_statuses):
+        old = reported.get(new.name)
+        if old is None or old.container_id != new.container_id or old.resources is None:
+            continue
+        if old.allocated_resources != new.allocated_resources:
+            return True
+    if pod.status.resources is None:
+        return False
+    return pod.status.allocated_resources != desired.allocated_resources
+
+
+def _event_message(pod: Pod, prefix: str, error: str = "") -> str:
     """Format an event message with the desired resources, as the kubelet does."""
     lists = {"initContainers": pod.spec.init_containers, "containers": pod.spec.containers}
     tree: Json = {
         name: [
-            {"name": each.name, "resources": msgspec.to_builtins(each.resources)}
-            for each in resources
+            {"name": container.name, "resources": msgspec.to_builtins(container.resources)}
+            for container in containers
         ]
-        for name, resources in lists.items()
-        if resources
+        for name, containers in lists.items()
+        if containers
     }
     tree["generation"] = pod.metadata.generation
     if error:
@@ -237,30 +269,35 @@ def _summary(pod: Pod, prefix: str, error: str = "") -> str:
     return f"{prefix}: {json.dumps(tree, separators=(',', ':'))}"
 
 
-def _statuses(pod: Pod) -> Mapping[str, ContainerStatus]:
+def _statuses_by_name(pod: Pod) -> Mapping[str, ContainerStatus]:
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-    return {each.name: each for each in statuses}
+    return {status.name: status for status in statuses}
 
 
-def _running(pod: Pod, observed: Observed) -> list[tuple[Container, ContainerRun]]:
+def _running_containers(pod: Pod, observed: Observed) -> list[tuple[Container, ContainerRun]]:
     containers = (*pod.spec.init_containers, *pod.spec.containers)
-    runs = ((each, observed.newest(each.name)) for each in containers)
-    return [(each, run) for each, run in runs if run is not None and run.phase is Phase.RUNNING]
+    runs = ((container, observed.newest(container.name)) for container in containers)
+    return [
+        (container, run)
+        for container, run in runs
+        if run is not None and run.phase is Phase.RUNNING
+    ]
 
 
 def _reported_resources(
     run: ContainerRun, reported: ContainerStatus | None
 ) -> ResourceRequirements | None:
+    """Return the resources in a container's status; None if that status is not about this run."""
     return reported.resources if reported and reported.container_id == run.id else None
 
 
-def _restarts(
+def _needs_restart(
     pod: Pod, container: Container, run: ContainerRun, before: ResourceRequirements
 ) -> bool:
     """Return whether a resource changes whose resizePolicy is RestartContainer.
 
-    `before` shows changes that no cgroup does, such as that of a memory request. The run's limits
-    show those that come from the pod-level resources.
+    Two comparisons are needed. `before` reveals changes that affect no cgroup, such as that of a
+    memory request. The run's limits reveal changes that come from the pod-level resources.
     """
     desired = container_values(limits_of(pod, container))
     actual = container_values(run.limits) if run.limits else desired
@@ -269,15 +306,18 @@ def _restarts(
         MEMORY: actual.memory_bytes != desired.memory_bytes,
     }
     names = (
-        each.resource_name
-        for each in container.resize_policy
-        if each.restart_policy == "RestartContainer"
+        policy.resource_name
+        for policy in container.resize_policy
+        if policy.restart_policy == "RestartContainer"
     )
     return any(
-        differs.get(name) or _amounts(before, name) != _amounts(container.resources, name)
+        differs.get(name)
+        or _request_and_limit(before, name) != _request_and_limit(container.resources, name)
         for name in names
     )
 
 
-def _amounts(resources: ResourceRequirements, name: str) -> list[int]:
-    return [quantity.milli(each.get(name, "0")) for each in (resources.requests, resources.limits)]
+def _request_and_limit(resources: ResourceRequirements, name: str) -> list[int]:
+    return [
+        quantity.milli(amounts.get(name, "0")) for amounts in (resources.requests, resources.limits)
+    ]

@@ -29,7 +29,8 @@ class Resolver(NamedTuple):
         """The contents of the file."""
         lines = [f"search {' '.join(self.searches)}"] if self.searches else []
         lines += [f"nameserver {server}" for server in self.servers]
-        lines += [f"options {' '.join(self.options)}"] if self.options else []
+        if self.options:
+            lines.append(f"options {' '.join(self.options)}")
         return "".join(f"{line}\n" for line in lines)
 
 
@@ -50,21 +51,24 @@ def parse(text: str) -> Resolver:
             case ["nameserver", server, *_]:
                 servers.append(server)
             case ["search", *values]:
-                searches = tuple(each.removesuffix(".") for each in values if each != ".")
+                searches = tuple(domain.removesuffix(".") for domain in values if domain != ".")
             case ["options", *values]:
-                options = _merged((*options, *values))
+                options = _merge_options((*options, *values))
     return Resolver(tuple(servers), searches, options)
 
 
 def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str) -> ResolverResult:
-    """Return a pod's resolver settings; `node` holds those of the host."""
+    """Return a pod's resolver settings; `node` holds those of the host.
+
+    Kubernetes: `GetPodDNS`.
+    """
     policy = pod.spec.dns_policy or "ClusterFirst"
     if policy == "None":
         base = Resolver()
     elif pod.spec.host_network and policy in ("Default", "ClusterFirst"):
         base = node
     elif policy == "Default":
-        base = node._replace(servers=_reachable(node.servers, dns_address))
+        base = node._replace(servers=_reachable_servers(node.servers, dns_address))
     else:
         domains = (f"{pod.metadata.namespace}.svc.{cluster_domain}", f"svc.{cluster_domain}")
         searches = _unique((*domains, cluster_domain, *node.searches))
@@ -72,24 +76,25 @@ def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str)
     dns_config = pod.spec.dns_config
     if dns_config is not None:
         options = [
-            f"{each.name}:{each.value}" if each.value else each.name for each in dns_config.options
+            f"{option.name}:{option.value}" if option.value else option.name
+            for option in dns_config.options
         ]
         base = Resolver(
             _unique((*base.servers, *dns_config.nameservers)),
             _unique((*base.searches, *dns_config.searches)),
-            _merged((*base.options, *options)),
+            _merge_options((*base.options, *options)),
         )
-    return _fit(base)
+    return _fit_to_limits(base)
 
 
-def _reachable(servers: tuple[str, ...], dns_address: str) -> tuple[str, ...]:
+def _reachable_servers(servers: tuple[str, ...], dns_address: str) -> tuple[str, ...]:
     """Replace servers on the host's loopback with cluster DNS, which forwards to them.
 
     Differs: the kubelet passes them on, although a pod has its own loopback.
     """
     if not dns_address or not any(map(_is_loopback, servers)):
         return servers
-    replaced = [dns_address if _is_loopback(each) else each for each in servers]
+    replaced = [dns_address if _is_loopback(server) else server for server in servers]
     if _is_loopback(dns_address):  # rootless pods may use the host's network, without cluster DNS
         return _unique((*replaced, *servers))[:SERVERS_MAX]
     return _unique(replaced)
@@ -99,7 +104,7 @@ def _is_loopback(server: str) -> bool:
     return server.startswith("127.") or server in ("::1", "0.0.0.0")
 
 
-def _fit(resolver: Resolver) -> ResolverResult:
+def _fit_to_limits(resolver: Resolver) -> ResolverResult:
     """Drop the nameservers and search domains that exceed the limits of C libraries."""
     warnings = []
     servers = resolver.servers[:SERVERS_MAX]
@@ -109,11 +114,11 @@ def _fit(resolver: Resolver) -> ResolverResult:
             f" the applied nameserver line is: {' '.join(servers)}"
         )
     searches = tuple(
-        each for each in resolver.searches[:SEARCHES_MAX] if len(each) <= DOMAIN_CHARS_MAX
+        domain for domain in resolver.searches[:SEARCHES_MAX] if len(domain) <= DOMAIN_CHARS_MAX
     )
-    ends = accumulate(len(each) + 1 for each in searches)
+    ends = accumulate(len(domain) + 1 for domain in searches)  # a space follows each domain
     searches = tuple(
-        each for each, end in zip(searches, ends, strict=True) if end - 1 <= SEARCH_CHARS_MAX
+        domain for domain, end in zip(searches, ends, strict=True) if end - 1 <= SEARCH_CHARS_MAX
     )
     if searches != resolver.searches:
         warnings.append(
@@ -127,6 +132,6 @@ def _unique(values: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(values))
 
 
-def _merged(options: Iterable[str]) -> tuple[str, ...]:
+def _merge_options(options: Iterable[str]) -> tuple[str, ...]:
     """Merge options; the last one of each name wins."""
-    return tuple({each.partition(":")[0]: each for each in options}.values())
+    return tuple({option.partition(":")[0]: option for option in options}.values())

@@ -1,5 +1,9 @@
 """Restart policy and CrashLoopBackOff: when an exited or failed container may start again.
 
+A *run* is one execution of a container. `Backoff` delays the restart after a run has exited, and
+`Failure` delays the retry of a start that failed, as for a missing image. A `Reset` restarts all
+containers of a pod. Pure.
+
 Source: kubelet, pkg/kubelet/kuberuntime (doBackOff), client-go's flowcontrol.Backoff, and
 pkg/api/v1/pod/util.go (ContainerShouldRestart).
 """
@@ -75,12 +79,14 @@ def next_failure(
     return Failure(reason, message, now + timedelta(seconds=delay_s), count + 1, image)
 
 
-def restarts(container: Container, policy: str, exit_code: int) -> bool:
+def should_restart(container: Container, policy: str, exit_code: int) -> bool:
     """Return whether an exited container should be restarted.
 
     Precedence: its restartPolicyRules, its restartPolicy, then the pod's restartPolicy.
+
+    Kubernetes: `ContainerShouldRestart`.
     """
-    if _rule(container, exit_code) is not None:
+    if _matching_rule(container, exit_code) is not None:
         return True
     policy = container.restart_policy or policy
     return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
@@ -100,35 +106,43 @@ class Reset:
 
 
 def reset_of(pod: Pod, observed: Observed) -> Reset | None:
-    """Return the last container exit that triggered RestartAllContainers, if any."""
+    """Return the last container exit that triggered RestartAllContainers, if any.
+
+    Kubernetes: `ShouldAllContainersRestart`.
+    """
     exits = []
     for container in (*pod.spec.init_containers, *pod.spec.containers):
         for run in observed.runs.get(container.name, ()):
             if run.phase is Phase.EXITED and run.finished_at is not None:
-                rule = _rule(container, run.exit_code)
+                rule = _matching_rule(container, run.exit_code)
                 if rule is not None and rule.action == RESTART_ALL_ACTION:
                     exits.append((run.finished_at, run.name, run.attempt))
     if not exits:
         return None
-    at, source, attempt = max(exits)
-    newest = observed.newest(source)
-    if newest is not None and newest.attempt != attempt:
-        return Reset(at)
-    names = [each.name for each in pod.spec.containers]
-    return Reset(at, frozenset(name for name in names if _is_late(observed, name, at)))
+    exited_at, trigger, attempt = max(exits)
+    newest = observed.newest(trigger)
+    if newest is not None and newest.attempt != attempt:  # the trigger has been restarted already
+        return Reset(exited_at)
+    names = [container.name for container in pod.spec.containers]
+    return Reset(
+        exited_at, frozenset(name for name in names if _is_late(observed, name, exited_at))
+    )
 
 
-def _is_late(observed: Observed, name: str, at: datetime) -> bool:
-    """Return whether a container started after `at` without first being stopped for the restart."""
-    *before, newest = observed.runs.get(name) or (None,)
-    if newest is None or newest.started_before(at):
+def _is_late(observed: Observed, name: str, reset_at: datetime) -> bool:
+    """Return whether a container started after a reset without first being stopped for it."""
+    runs = observed.runs.get(name)
+    if not runs or runs[-1].started_before(reset_at):
         return False
-    last = before[-1] if before else None
-    return last is None or last.finished_at is None or last.finished_at < at
+    previous = runs[-2] if len(runs) > 1 else None
+    return previous is None or previous.finished_at is None or previous.finished_at < reset_at
 
 
-def _rule(container: Container, exit_code: int) -> ContainerRestartRule | None:
-    """Return the first rule for an exit code. Source: FindMatchingContainerRestartRule."""
+def _matching_rule(container: Container, exit_code: int) -> ContainerRestartRule | None:
+    """Return the first restart rule that matches an exit code.
+
+    Kubernetes: `FindMatchingContainerRestartRule`.
+    """
     for rule in container.restart_policy_rules:
         codes = rule.exit_codes
         if codes is not None and (exit_code in codes.values) == (codes.operator == "In"):

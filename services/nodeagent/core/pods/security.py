@@ -37,17 +37,25 @@ def security_of(pod: Pod, container: Container, *, seccomp_default: bool = False
     """Return the effective security context; the container's overrides the pod's.
 
     Raises ConfigError for a Localhost profile without a name, which must not mean Unconfined.
+
+    Kubernetes: `DetermineEffectiveSecurityContext`.
     """
     container_context = container.security_context
     pod_context = pod.spec.security_context
-    contexts = [each for each in (container_context, pod_context) if each is not None]
-    seccomp = next((each.seccomp_profile for each in contexts if each.seccomp_profile), None)
-    apparmor = next((each.app_armor_profile for each in contexts if each.app_armor_profile), None)
-    non_root = [each.run_as_non_root for each in contexts if each.run_as_non_root is not None]
+    contexts = [context for context in (container_context, pod_context) if context is not None]
+    seccomp = next(
+        (context.seccomp_profile for context in contexts if context.seccomp_profile), None
+    )
+    apparmor = next(
+        (context.app_armor_profile for context in contexts if context.app_armor_profile), None
+    )
+    non_root = [
+        context.run_as_non_root for context in contexts if context.run_as_non_root is not None
+    ]
     base = Security(
         must_not_be_root=bool(non_root and non_root[0]),
-        seccomp=_profile(seccomp) or (RUNTIME_DEFAULT if seccomp_default else UNCONFINED),
-        apparmor=_profile(apparmor),
+        seccomp=_profile_name(seccomp) or (RUNTIME_DEFAULT if seccomp_default else UNCONFINED),
+        apparmor=_profile_name(apparmor),
     )
     if container_context is None:
         return base
@@ -95,7 +103,8 @@ def non_root_violation(user: int | None, image_user: str | None) -> str:
     return "" if int(name) else "container has runAsNonRoot and image will run as root"
 
 
-def _profile(profile: SeccompProfile | AppArmorProfile | None) -> str:
+def _profile_name(profile: SeccompProfile | AppArmorProfile | None) -> str:
+    """Return a profile's type, or its name if the type is Localhost; "" if it is unset."""
     if profile is None:
         return ""
     if profile.type != "Localhost":

@@ -22,17 +22,21 @@ UID_DIGITS = 32
 
 
 def static_pod(tree: Json, file: str, node_name: str, release: Release = DEFAULT) -> Pod:
-    """Build a static pod from its manifest. Raises ValueError if the manifest is invalid."""
+    """Build a static pod from its manifest. Raises ValueError if the manifest is invalid.
+
+    Kubernetes: `tryDecodeSinglePod`, `applyDefaults`.
+    """
     if (tree.get("apiVersion"), tree.get("kind")) != ("v1", "Pod"):
         raise ValueError("couldn't parse as pod: apiVersion must be v1, and kind Pod")
     if problems := normalise(scheme.load().types["core.v1.Pod"], tree):
-        raise ValueError("; ".join(each.message for each in problems))
+        raise ValueError("; ".join(problem.message for problem in problems))
     meta = tree.setdefault("metadata", {})
     spec = tree.setdefault("spec", {})
     if not meta.get("name"):
         raise ValueError("invalid pod: name is needed for the pod")
     if not spec.get("containers"):
         raise ValueError("spec.containers: Required value")
+    # The UID is a hash of the manifest, so an edited manifest describes a new pod.
     text = json.dumps([tree, node_name, file], sort_keys=True)
     uid = meta.get("uid") or hashlib.sha256(text.encode()).hexdigest()[:UID_DIGITS]
     annotations = meta.get("annotations", {}) | {SOURCE: "file", HASH: uid}
@@ -69,7 +73,9 @@ def _references(pod: Pod, release: Release) -> Iterator[str]:
             yield "persistentvolumeclaims"
         if volume.csi:
             yield "csidrivers (via CSI volumes)"
-        for source in volume.projected.sources if volume.projected else ():
+        if not volume.projected:
+            continue
+        for source in volume.projected.sources:
             if source.service_account_token:
                 yield "serviceaccounts (via projected volumes)"
             if source.cluster_trust_bundle and not release.disables("1.37"):

@@ -1,6 +1,9 @@
-"""The status that the agent reports of a pod: phase, conditions, container statuses. Pure.
+"""Computes the status that the agent reports for a pod, and the patch that writes it. Pure.
 
-Source: kubelet, pkg/kubelet/kubelet_pods.go (generateAPIPodStatus, getPhase).
+`inits` are the statuses of a pod's init containers and sidecars, and `mains` are those of its
+regular containers. `pods/reporter.py` sends the patch.
+
+Source: kubelet, pkg/kubelet/kubelet_pods.go and pkg/kubelet/status.
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,7 +28,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rules.declared_features import can_restart_all
 from pybernetes.rules.pod_resources import CPU, is_sidecar, requested
 
-from ..volumes.ephemeral import ephemeral
+from ..volumes.ephemeral import ephemeral_containers
 from .admission import is_terminal
 from .conditions import conditions, is_owned, was_true
 from .container_status import Report, container_status
@@ -33,7 +36,7 @@ from .observed import UNKNOWN, UNKNOWN_CODE
 from .plan import Inputs
 from .qos import qos_class
 from .resize import condition_deletions
-from .restarts import restarts
+from .restarts import should_restart
 
 NEVER_RAN = ContainerState(
     terminated=ContainerStateTerminated(
@@ -43,25 +46,33 @@ NEVER_RAN = ContainerState(
     )
 )
 Statuses = tuple[ContainerStatus, ...]
-_EMPTY: Json = {"reason": None, "message": None}
+_CLEAR_REASON: Json = {"reason": None, "message": None}
 """Clears an old reason and message in a strategic merge patch."""
 
 
 def status(report: Report) -> PodStatus:
-    """Compute the pod's complete status."""
+    """Compute the pod's complete status.
+
+    Kubernetes: `generateAPIPodStatus`.
+    """
     inputs = report.inputs
     plan = report.plan
     pod = inputs.pod
-    inits = tuple(container_status(report, each, init=True) for each in pod.spec.init_containers)
-    mains = tuple(
-        container_status(report, each, init=False)
-        for each in sorted(pod.spec.containers, key=lambda each: each.name)
+    inits = tuple(
+        container_status(report, container, init=True) for container in pod.spec.init_containers
     )
-    phase = pod.status.phase if is_terminal(pod) else plan.terminal or _phase(inputs, inits, mains)
+    mains = tuple(
+        container_status(report, container, init=False)
+        for container in sorted(pod.spec.containers, key=lambda container: container.name)
+    )
+    phase = pod.status.phase
+    if not is_terminal(pod):
+        phase = plan.terminal or _phase(inputs, inits, mains)
     if phase in ("Succeeded", "Failed"):
-        inits, mains = _aborted(pod, inits, mains)
+        inits, mains = _terminate_waiting(pod, inits, mains)
     ip = inputs.shown_sandbox.ip if inputs.shown_sandbox else pod.status.pod_ip
     is_resizing = report.resize.pending or report.resize.changes or report.resize.error
+    # The last reason and message stay for as long as the phase does.
     cause = plan.ending or (pod.status if phase == pod.status.phase else PodStatus())
     return PodStatus(
         observed_generation=pod.metadata.generation,
@@ -74,16 +85,16 @@ def status(report: Report) -> PodStatus:
         pod_ip=ip,
         pod_ips=(PodIP(ip=ip),) if ip else (),
         start_time=start_time(inputs),
-        init_container_statuses=_still_terminated(pod, inits),
+        init_container_statuses=_hide_init_reruns(pod, inits),
         container_statuses=mains,
         ephemeral_container_statuses=tuple(
-            replace(container_status(report, each, init=False), ready=False, started=None)
-            for each in sorted(ephemeral(pod), key=lambda each: each.name)
+            replace(container_status(report, container, init=False), ready=False, started=None)
+            for container in sorted(ephemeral_containers(pod), key=lambda container: container.name)
         ),
         qos_class=qos_class(pod),
         resources=pod.status.resources if is_resizing else pod.spec.resources,
         allocated_resources=(
-            pod.status.allocated_resources if report.resize.pending else _allocated(pod)
+            pod.status.allocated_resources if report.resize.pending else _allocated_resources(pod)
         ),
     )
 
@@ -93,18 +104,23 @@ def start_time(inputs: Inputs) -> datetime:
     if inputs.pod.status.start_time:
         return inputs.pod.status.start_time
     sandbox = inputs.observed.sandbox
-    runs = [run.started_at for runs in inputs.observed.runs.values() for run in runs]
+    run_starts = [run.started_at for runs in inputs.observed.runs.values() for run in runs]
     created_at = sandbox.created_at if sandbox else None
-    return min(inputs.now, created_at or inputs.now, *runs)
+    return min(inputs.now, created_at or inputs.now, *run_starts)
 
 
-def _allocated(pod: Pod) -> dict[str, str]:
+def _allocated_resources(pod: Pod) -> dict[str, str]:
     """Return the pod-level requests, or else the sum of the containers' requests."""
     if pod.spec.resources and pod.spec.resources.requests:
         return pod.spec.resources.requests
     containers = (*pod.spec.init_containers, *pod.spec.containers)
-    formats = {name: text for each in containers for name, text in each.resources.requests.items()}
+    formats = {
+        name: text
+        for container in containers
+        for name, text in container.resources.requests.items()
+    }
     amounts = requested(pod.spec) if formats else {}
+    # Each sum is written in the notation of a container's request. CPU is summed in millicores.
     return {
         name: quantity.format_like(Decimal(amounts[name]) / (1000 if name == CPU else 1), text)
         for name, text in formats.items()
@@ -112,21 +128,24 @@ def _allocated(pod: Pod) -> dict[str, str]:
 
 
 def _phase(inputs: Inputs, inits: Statuses, mains: Statuses) -> str:
-    """Return the phase of a non-terminal pod; a terminating pod keeps its phase."""
+    """Return the phase of a non-terminal pod; a terminating pod keeps its phase.
+
+    Kubernetes: `getPhase`.
+    """
     pod = inputs.pod
     sandbox = inputs.observed.sandbox
     if pod.metadata.deletion_timestamp is not None:
         return pod.status.phase or "Pending"
     current = inputs.observed.since(sandbox.created_at if sandbox else None)
-    was_initialised = any(current.newest(each.name) for each in mains)  # since the last reboot
-    is_initialising = any(
-        each.state.running and not (is_sidecar(container) and (each.started or was_initialised))
-        for container, each in zip(pod.spec.init_containers, inits, strict=True)
-    )
-    return "Pending" if is_initialising or not all(x.container_id for x in mains) else "Running"
+    was_initialised = any(current.newest(main.name) for main in mains)  # since the last reboot
+    for container, init in zip(pod.spec.init_containers, inits, strict=True):
+        is_started_sidecar = is_sidecar(container) and (init.started or was_initialised)
+        if init.state.running and not is_started_sidecar:
+            return "Pending"
+    return "Running" if all(main.container_id for main in mains) else "Pending"
 
 
-def _still_terminated(pod: Pod, inits: Statuses) -> Statuses:
+def _hide_init_reruns(pod: Pod, inits: Statuses) -> Statuses:
     """Hide that an init container runs again after a reboot, if the API would refuse that.
 
     Differs: a kubelet reports no status at all until it has finished.
@@ -135,28 +154,37 @@ def _still_terminated(pod: Pod, inits: Statuses) -> Statuses:
         return inits
     reported = {status.name: status for status in pod.status.init_container_statuses}
 
-    def shown(container: Container, new: ContainerStatus) -> ContainerStatus:
+    def status_to_show(container: Container, new: ContainerStatus) -> ContainerStatus:
         old = reported.get(new.name, new)
         if new.state.terminated or old.state.terminated is None:
             return new
-        may_restart = restarts(container, pod.spec.restart_policy, old.state.terminated.exit_code)
+        may_restart = should_restart(
+            container, pod.spec.restart_policy, old.state.terminated.exit_code
+        )
         return new if may_restart else old
 
-    return tuple(map(shown, pod.spec.init_containers, inits))
+    return tuple(map(status_to_show, pod.spec.init_containers, inits))
 
 
-def _aborted(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Statuses, Statuses]:
+def _terminate_waiting(pod: Pod, inits: Statuses, mains: Statuses) -> tuple[Statuses, Statuses]:
     """Show the containers that a finished pod was waiting for as terminated.
 
-    Source: kubelet, pkg/kubelet/status/status_manager.go (TerminatePod).
+    Containers whose turn had not come stay waiting. Kubernetes: `TerminatePod`.
     """
 
-    def ended(statuses: Statuses) -> Statuses:
-        return tuple(replace(x, state=NEVER_RAN) if x.state.waiting else x for x in statuses)
+    def mark_never_ran(statuses: Statuses) -> Statuses:
+        return tuple(
+            replace(entry, state=NEVER_RAN) if entry.state.waiting else entry for entry in statuses
+        )
 
-    reached = max((at + 1 for at, each in enumerate(inits) if each.container_id), default=1)
-    is_due = not inits or any(x.container_id for x in mains) or was_true(pod, "Initialized")
-    return (*ended(inits[:reached]), *inits[reached:]), ended(mains) if is_due else mains
+    started = (count for count, init in enumerate(inits, start=1) if init.container_id)
+    reached = max(started, default=1)
+    was_initialised = (
+        not inits or any(main.container_id for main in mains) or was_true(pod, "Initialized")
+    )
+    if was_initialised:
+        mains = mark_never_ran(mains)
+    return mark_never_ran(inits[:reached]) + inits[reached:], mains
 
 
 def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str, str]]:
@@ -170,28 +198,33 @@ def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str
             after.ephemeral_container_statuses,
         ),
     ):
-        previous = _terminated(old)
-        for id, each in _terminated(new).items():
-            if id not in previous:
-                yield kind, str(each.exit_code), each.reason
+        previous = _terminations_by_id(old)
+        for container_id, state in _terminations_by_id(new).items():
+            if container_id not in previous:
+                yield kind, str(state.exit_code), state.reason
 
 
-def _terminated(statuses: Sequence[ContainerStatus]) -> dict[str, ContainerStateTerminated]:
-    states = (state.terminated for each in statuses for state in (each.last_state, each.state))
-    return {each.container_id: each for each in states if each and each.container_id}
+def _terminations_by_id(statuses: Sequence[ContainerStatus]) -> dict[str, ContainerStateTerminated]:
+    states = (state.terminated for entry in statuses for state in (entry.last_state, entry.state))
+    return {state.container_id: state for state in states if state and state.container_id}
 
 
 def status_patch(pod: Pod, desired: PodStatus) -> Json | None:
-    """Return the strategic merge patch from a pod's status to `desired`; None if equal."""
-    if desired == _comparable(pod.status, desired):
+    """Return the strategic merge patch from a pod's status to `desired`; None if equal.
+
+    Kubernetes: `mergePodStatus`.
+    """
+    if desired == _comparable_status(pod.status, desired):
         return None
     # a copy of another owner's condition may be stale, and would undo its last change
     owned = tuple(filter(is_owned, desired.conditions))
     tree = msgspec.to_builtins(replace(desired, conditions=owned))
     deletions = condition_deletions(desired.conditions, pod.status.conditions)
-    tree["conditions"] = [_EMPTY | each for each in tree.get("conditions", ())] + deletions
+    tree["conditions"] = [
+        _CLEAR_REASON | condition for condition in tree.get("conditions", ())
+    ] + deletions
     if desired.phase != pod.status.phase:
-        tree = _EMPTY | tree
+        tree = _CLEAR_REASON | tree
     if desired.pod_ips:  # a new sandbox may have a different IP
         tree["podIPs"] = [{"$patch": "replace"}, *tree["podIPs"]]
     if pod.status.host_ips and pod.status.host_ips != desired.host_ips:
@@ -206,15 +239,19 @@ def guard_phase(pod: Pod, patch: Json) -> Json:
     phase is written only when it changes, and then only to the version of the pod that we know.
     """
     if patch["status"]["phase"] == pod.status.phase:
-        return patch | {"status": {k: v for k, v in patch["status"].items() if k != "phase"}}
+        return patch | {
+            "status": {key: value for key, value in patch["status"].items() if key != "phase"}
+        }
     version = {"resourceVersion": pod.metadata.resource_version}
     return patch | {"metadata": patch["metadata"] | version}
 
 
-def _comparable(current: PodStatus, desired: PodStatus) -> PodStatus:
+def _comparable_status(current: PodStatus, desired: PodStatus) -> PodStatus:
     """Return the current status, with the fields of other owners copied from `desired`."""
-    order = {each.type: i for i, each in enumerate(desired.conditions)}
-    conditions = sorted(current.conditions, key=lambda each: order.get(each.type, len(order)))
+    order = {condition.type: index for index, condition in enumerate(desired.conditions)}
+    conditions = sorted(
+        current.conditions, key=lambda condition: order.get(condition.type, len(order))
+    )
     return replace(
         current,
         conditions=tuple(conditions),

@@ -1,4 +1,4 @@
-"""Container termination: the order and the grace periods. Pure.
+"""Plans the termination of a pod: the order of its containers, and their grace periods. Pure.
 
 Source: kubelet, pkg/kubelet/kuberuntime/kuberuntime_termination_order.go and
 setTerminationGracePeriod.
@@ -9,7 +9,7 @@ from pybernetes.rules.pod_resources import is_sidecar
 
 from .observed import Observed
 from .plan import Inputs, Plan, PodFailure, ReleaseNetwork, RemoveSandbox, StopContainer
-from .probes import Kind, of
+from .probes import Kind, probes_of
 
 DEFAULT_GRACE_S = 30
 DEADLINE_EXCEEDED = PodFailure(
@@ -30,13 +30,21 @@ def spec_grace_s(pod: Pod) -> int:
 
 
 def probe_grace_s(pod: Pod, container: Container, failed: Kind) -> int:
-    """Return the grace period after a failed probe; the probe's own setting takes precedence."""
-    configured = of(container)[failed].termination_grace_period_seconds
+    """Return the grace period after a failed probe; the probe's own setting takes precedence.
+
+    Kubernetes: `setTerminationGracePeriod`.
+    """
+    configured = probes_of(container)[failed].termination_grace_period_seconds
     return spec_grace_s(pod) if configured is None else configured
 
 
 def terminate(inputs: Inputs, terminal: str) -> Plan:
-    """Plan a pod's termination: stop its containers, then release its network or remove it."""
+    """Plan a pod's termination: stop its containers, then release its network or remove it.
+
+    `terminal` is the pod's final phase, or "" for a deleted pod, whose exit codes will decide it.
+
+    Kubernetes: `SyncTerminatingPod`, `SyncTerminatedPod`.
+    """
     pod = inputs.pod
     if not pod.spec.containers:  # an orphaned pod, of which only the UID is known
         return Plan(finished=True)
@@ -47,40 +55,43 @@ def terminate(inputs: Inputs, terminal: str) -> Plan:
         has_network = inputs.observed.sandbox is not None
         return Plan((ReleaseNetwork(),) if has_network else (), terminal=terminal)
     if inputs.observed.sandbox is not None:
-        return Plan((RemoveSandbox(),), terminal=_outcome(inputs))
-    return Plan(finished=True, terminal=_outcome(inputs))
+        return Plan((RemoveSandbox(),), terminal=_final_phase(inputs))
+    return Plan(finished=True, terminal=_final_phase(inputs))
 
 
 def stop_steps(
     pod: Pod, observed: Observed, grace_max_s: int | None = None
 ) -> tuple[StopContainer, ...]:
-    """Stop all containers: regular ones first, then sidecars in reverse order.
+    """Return the steps that stop all containers: regular ones, then sidecars in reverse order.
 
     They share one grace period, and their preStop hooks start together.
+
+    Kubernetes: `newTerminationOrdering`.
     """
     running = [run.name for run in observed.running()]
     grace = grace_s(pod)
-    grace = grace if grace_max_s is None else min(grace, grace_max_s)
+    if grace_max_s is not None:
+        grace = min(grace, grace_max_s)
     sidecars = [
-        each.name
-        for each in reversed(pod.spec.init_containers)
-        if is_sidecar(each) and each.name in running
+        container.name
+        for container in reversed(pod.spec.init_containers)
+        if is_sidecar(container) and container.name in running
     ]
-    before = tuple(name for name in running if name not in sidecars)
-    steps = [StopContainer(name, grace, f"Stopping container {name}") for name in before]
+    earlier = tuple(name for name in running if name not in sidecars)
+    steps = [StopContainer(name, grace, f"Stopping container {name}") for name in earlier]
     for name in sidecars:
-        steps.append(StopContainer(name, grace, f"Stopping container {name}", before))
-        before += (name,)
+        steps.append(StopContainer(name, grace, f"Stopping container {name}", after=earlier))
+        earlier += (name,)
     return tuple(steps)
 
 
-def _outcome(inputs: Inputs) -> str:
+def _final_phase(inputs: Inputs) -> str:
     """Return a deleted pod's terminal phase: Succeeded only if all containers exited with 0.
 
     Controllers that replace only terminal pods wait for this phase.
     """
     if inputs.pod.status.phase in ("Succeeded", "Failed"):
         return inputs.pod.status.phase
-    newest = [inputs.observed.newest(each.name) for each in inputs.pod.spec.containers]
+    newest = [inputs.observed.newest(container.name) for container in inputs.pod.spec.containers]
     is_done = all(run is not None and run.exit_code == 0 for run in newest)
     return "Succeeded" if is_done else "Failed"

@@ -11,15 +11,22 @@ from pybernetes.api.core_v1 import Pod
 SAFE: Final = frozenset(
     (
         "kernel.shm_rmid_forced",
-        *(f"net.ipv4.ip_{each}" for each in ("local_port_range", "local_reserved_ports")),
+        "net.ipv4.ip_local_port_range",
+        "net.ipv4.ip_local_reserved_ports",
         "net.ipv4.ip_unprivileged_port_start",
         "net.ipv4.ping_group_range",
-        *(f"net.ipv4.tcp_keepalive_{each}" for each in ("intvl", "probes", "time")),
-        *(f"net.ipv4.tcp_{each}" for each in ("fin_timeout", "rmem", "syncookies", "wmem")),
+        "net.ipv4.tcp_fin_timeout",
+        "net.ipv4.tcp_keepalive_intvl",
+        "net.ipv4.tcp_keepalive_probes",
+        "net.ipv4.tcp_keepalive_time",
+        "net.ipv4.tcp_rmem",
+        "net.ipv4.tcp_syncookies",
+        "net.ipv4.tcp_wmem",
     )
 )
 """Sysctls that cannot affect other pods."""
 SAFE_SINCE_37: Final = ("net.ipv4.tcp_notsent_lowat", "net.ipv4.tcp_slow_start_after_idle")
+"""Sysctls that Kubernetes 1.37 adds to the safe ones."""
 IPC: Final = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
 """Prefixes of the sysctls that belong to an IPC namespace."""
 NETWORK: Final = ("net.",)
@@ -40,27 +47,37 @@ def network_defaults(gid_map: str) -> dict[str, str]:
 
 def namespace_of(name: str) -> str:
     """Return a sysctl's namespace, `ipc` or `net`; empty if it is not namespaced."""
-    return "ipc" if name.startswith(IPC) else "net" if name.startswith(NETWORK) else ""
+    if name.startswith(IPC):
+        return "ipc"
+    return "net" if name.startswith(NETWORK) else ""
 
 
-def forbidden(pod: Pod, allowed: Iterable[str]) -> str:
-    """Return why a pod's sysctls are forbidden; `allowed` holds names or `prefix*` patterns."""
+def forbidden_reason(pod: Pod, allowed: Iterable[str]) -> str:
+    """Return why a pod's sysctls are forbidden, or "".
+
+    `allowed` has the names or `prefix*` patterns of the unsafe sysctls that the node permits.
+
+    Kubernetes: `validateSysctl`.
+    """
     context = pod.spec.security_context
+    if context is None:
+        return ""
     shared = {"ipc": pod.spec.host_ipc, "net": pod.spec.host_network}
     allowed = tuple(allowed)
-    for each in context.sysctls if context else ():
-        name = normalize(each.name)
+    for sysctl in context.sysctls:
+        name = normalize(sysctl.name)
         if name not in SAFE and not any(_matches(name, pattern) for pattern in allowed):
             return f'forbidden sysctl: "{name}" not allowlisted'
-        if shared.get(kind := namespace_of(name)):
+        kind = namespace_of(name)
+        if shared.get(kind):
             return f'forbidden sysctl: "{name}" not allowed with host {kind} enabled'
     return ""
 
 
 def normalize(name: str) -> str:
     """Normalize a sysctl name to dot separators as sysctl(8) does, swapping dots and slashes."""
-    first = next((each for each in name if each in "./"), ".")
-    return name if first == "." else name.translate({ord("."): "/", ord("/"): "."})
+    first_separator = next((char for char in name if char in "./"), ".")
+    return name if first_separator == "." else name.translate({ord("."): "/", ord("/"): "."})
 
 
 def _matches(name: str, pattern: str) -> bool:

@@ -13,7 +13,7 @@ LOG_LINES_MAX = 80
 
 
 def falls_back_to_log(container: Container, run: ContainerRun, written: bytes) -> bool:
-    """Return whether FallbackToLogsOnError applies to a run."""
+    """Return whether FallbackToLogsOnError applies; `written` is the message file's content."""
     has_fallback = container.termination_message_policy == "FallbackToLogsOnError"
     return has_fallback and not written and run.exit_code != 0 and run.reason != START_ERROR
 

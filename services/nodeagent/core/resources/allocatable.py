@@ -30,11 +30,11 @@ def allocatable(capacity: Mapping[str, str], settings: Settings) -> dict[str, st
 def reserved(name: str, settings: Settings) -> Decimal:
     """Return the sum of kubeReserved and systemReserved for a resource."""
     reservations = (settings.kube_reserved, settings.system_reserved)
-    return sum((quantity.parse(each.get(name, "0")) for each in reservations), Decimal(0))
+    return sum((quantity.parse(amounts.get(name, "0")) for amounts in reservations), Decimal(0))
 
 
 def _eviction_reserve(name: str, total: Decimal, settings: Settings) -> int:
-    for each in settings.thresholds():
-        if each.is_hard and each.signal == _EVICTION_SIGNALS.get(name):
-            return each.minimum.of(int(total))
+    for threshold in settings.thresholds():
+        if threshold.is_hard and threshold.signal == _EVICTION_SIGNALS.get(name):
+            return threshold.minimum.of(int(total))
     return 0

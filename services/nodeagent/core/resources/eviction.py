@@ -1,4 +1,7 @@
-"""Node-pressure eviction: selects the pod to evict, and the message. Pure.
+"""Selects the pods to evict, for node pressure or for exceeding their own storage limits. Pure.
+
+A threshold is *due* once it has been met for its grace period (`pressure.py`). `has_image_fs` means
+that images and writable layers are on a file system of their own.
 
 Source: Kubernetes, pkg/kubelet/eviction (helpers.go, eviction_manager.go).
 """
@@ -38,7 +41,12 @@ RESOURCES: Final[Mapping[str, str]] = {
     signals.CONTAINER_INODES: INODES,
 }
 """The resource of each eviction signal; other signals refer to ephemeral storage."""
-_IMAGE_FS_SIGNALS: Final = (signals.IMAGE_DISK, signals.IMAGE_INODES, signals.CONTAINER_DISK)
+_IMAGE_FS_SIGNALS: Final = (
+    signals.IMAGE_DISK,
+    signals.IMAGE_INODES,
+    signals.CONTAINER_DISK,
+    signals.CONTAINER_INODES,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +83,10 @@ def for_pressure(
     *,
     has_image_fs: bool = False,
 ) -> Eviction | None:
-    """Select the pod to evict for the first due threshold; `stats` is keyed by pod UID."""
+    """Select the pod to evict for the first due threshold; `stats` is keyed by pod UID.
+
+    Kubernetes: `rankMemoryPressure`, `rankPIDPressure`, `rankDiskPressureFunc`.
+    """
     if not due:
         return None
     first = due[0]
@@ -87,41 +98,47 @@ def for_pressure(
         priority = pod.spec.priority or 0
         if usage is None:
             return False, False, priority, 0
-        used = _used(usage, first.signal, has_image_fs=has_image_fs)
+        used = _usage_of(usage, first.signal, has_image_fs=has_image_fs)
         excess_usage = used - requested(pod.spec).get(resource, 0)
-        return True, excess_usage <= 0 and resource != PIDS, priority, -excess_usage
+        is_within_request = excess_usage <= 0 and resource != PIDS
+        return True, is_within_request, priority, -excess_usage
 
-    victim = min((each for each in pods if not is_critical(each)), key=rank, default=None)
+    victim = min((pod for pod in pods if not is_critical(pod)), key=rank, default=None)
     if victim is None:
         return None
     spec_grace_s = victim.spec.termination_grace_period_seconds
-    soft_s = grace_max_s if spec_grace_s is None else min(grace_max_s, spec_grace_s)
+    soft_grace_s = grace_max_s if spec_grace_s is None else min(grace_max_s, spec_grace_s)
     usage = stats.get(victim.metadata.uid)
     offenders = [*_over_requests(victim, resource, usage)] if usage else []
     message = _message(resource, offenders, due, availability)
     annotations = _annotations(resource, offenders) if usage else {}
-    grace_s = IMMEDIATE_GRACE_S if first.is_hard else soft_s
-    return Eviction(victim, message, first.signal, grace_s, True, annotations)
+    grace_s = IMMEDIATE_GRACE_S if first.is_hard else soft_grace_s
+    return Eviction(
+        victim, message, first.signal, grace_s, is_disruption=True, annotations=annotations
+    )
 
 
 def for_limits(pod: Pod, usage: PodStats, *, has_image_fs: bool = False) -> Eviction | None:
-    """Return an eviction if the pod exceeds an ephemeral storage limit."""
+    """Return an eviction if the pod exceeds an ephemeral storage limit.
+
+    Kubernetes: `localStorageEviction`.
+    """
     if is_critical(pod):
         return None
-    volumes = {each.name: each.used_bytes or 0 for each in usage.volumes}
+    volumes = {volume.name: volume.used_bytes or 0 for volume in usage.volumes}
     limit = limited(pod.spec, partly=True).get(STORAGE)
-    if text := excess(pod, volumes):
+    if text := empty_dir_violation(pod, volumes):
         return Eviction(pod, text, "emptydirfs.limit")
-    if limit is not None and _bytes(usage.ephemeral_storage) > limit:
-        formatted = _binary(limit)
+    if limit is not None and _used_bytes(usage.ephemeral_storage) > limit:
+        formatted = _format_binary(limit)
         text = (
             f"Pod ephemeral local storage usage exceeds the total limit of containers {formatted}. "
         )
         return Eviction(pod, text, "ephemeralpodfs.limit")
-    used = {each.name: each for each in usage.containers}
+    used = {stats.name: stats for stats in usage.containers}
     for container in (*pod.spec.containers, *filter(is_sidecar, pod.spec.init_containers)):
         container_limit = container.resources.limits.get(STORAGE)
-        used_bytes = _on_disk(used.get(container.name), layers=not has_image_fs)
+        used_bytes = _disk_bytes(used.get(container.name), layers=not has_image_fs)
         if container_limit is not None and 0 < quantity.value(container_limit) < used_bytes:
             name = container.name
             text = (
@@ -132,39 +149,40 @@ def for_limits(pod: Pod, usage: PodStats, *, has_image_fs: bool = False) -> Evic
 
 
 def has_dead_containers(pod: Pod, observed: Observed) -> bool:
-    """Return whether a pod has containers whose outcome its final status has recorded.
+    """Return whether a finished pod has containers that can be removed to free disk space.
 
-    Those of a static pod are its only durable record: without them it would run again.
+    The pod's status has recorded their outcome. A static pod is exempt: its containers are its only
+    durable record, and without them it would run again.
     """
     is_over = is_terminal(pod) and observed.sandbox is None and not observed.running()
     has_runs = any(not run.is_lost for runs in observed.runs.values() for run in runs)
     return is_over and has_runs and not is_static(pod)
 
 
-def limits_storage(pod: Pod) -> bool:
+def has_storage_limits(pod: Pod) -> bool:
     """Return whether a pod has ephemeral storage limits to enforce."""
     containers = (*pod.spec.containers, *pod.spec.init_containers)
-    return any(STORAGE in each.resources.limits for each in containers) or any(
-        each.empty_dir and each.empty_dir.size_limit for each in pod.spec.volumes
-    )
+    if any(STORAGE in container.resources.limits for container in containers):
+        return True
+    return any(volume.empty_dir and volume.empty_dir.size_limit for volume in pod.spec.volumes)
 
 
-def _used(usage: PodStats, signal: str, *, has_image_fs: bool) -> int:
+def _usage_of(usage: PodStats, signal: str, *, has_image_fs: bool) -> int:
     """Return a pod's usage of the resource that a signal measures."""
     resource = RESOURCES.get(signal, STORAGE)
     if resource == MEMORY:
-        return (usage.memory.working_set_bytes or 0) if usage.memory else 0
+        return _working_set_bytes(usage)
     if resource == PIDS:
         return (usage.process_stats.process_count or 0) if usage.process_stats else 0
-    is_image_fs = signal in (*_IMAGE_FS_SIGNALS, signals.CONTAINER_INODES)
+    is_image_fs = signal in _IMAGE_FS_SIGNALS
     parts: list[FsStats | None] = []
     if not has_image_fs or is_image_fs:
-        parts += [each.rootfs for each in usage.containers]
+        parts += [container.rootfs for container in usage.containers]
     if not has_image_fs or not is_image_fs:
-        parts += [*(each.logs for each in usage.containers), *usage.volumes]
+        parts += [*(container.logs for container in usage.containers), *usage.volumes]
     if resource == INODES:
-        return sum(each.inodes_used or 0 for each in parts if each)
-    return sum(map(_bytes, parts))
+        return sum(part.inodes_used or 0 for part in parts if part)
+    return sum(map(_used_bytes, parts))
 
 
 def _message(
@@ -173,12 +191,19 @@ def _message(
     due: Iterable[Threshold],
     availability: Mapping[str, Availability],
 ) -> str:
+    """Return the status message of a pod that is evicted for node pressure.
+
+    Kubernetes: `evictionMessage`.
+    """
     text = f"The node was low on resource: {resource}. "
-    for each in due:
-        if RESOURCES.get(each.signal, STORAGE) == resource and each.signal in availability:
-            available, capacity = availability[each.signal]
-            format_amount = _binary if resource in (MEMORY, STORAGE) else str
-            minimum = format_amount(each.minimum.of(capacity))
+    for threshold in due:
+        if (
+            RESOURCES.get(threshold.signal, STORAGE) == resource
+            and threshold.signal in availability
+        ):
+            available, capacity = availability[threshold.signal]
+            format_amount = _format_binary if resource in (MEMORY, STORAGE) else str
+            minimum = format_amount(threshold.minimum.of(capacity))
             text += f"Threshold quantity: {minimum}, available: {format_amount(available)}. "
             break
     return text + "".join(
@@ -189,13 +214,13 @@ def _message(
 
 
 def _annotations(resource: str, offenders: Sequence[_Offender]) -> dict[str, str]:
-    containers = [each for each in offenders if each.kind == "Container"]
+    containers = [offender for offender in offenders if offender.kind == "Container"]
     annotations = {
         "starved_resource": resource,
-        "offending_containers": ",".join(each.name for each in containers),
-        "offending_containers_usage": ",".join(each.used for each in containers),
+        "offending_containers": ",".join(offender.name for offender in containers),
+        "offending_containers_usage": ",".join(offender.used for offender in containers),
     }
-    for pod in (each for each in offenders if each.kind == "Pod"):
+    for pod in (offender for offender in offenders if offender.kind == "Pod"):
         annotations |= {"offending_pod": pod.name, "offending_pod_usage": pod.used}
     return annotations
 
@@ -204,37 +229,43 @@ def _over_requests(pod: Pod, resource: str, usage: PodStats) -> Iterator[_Offend
     """Yield the pod and containers whose usage exceeds their requests."""
     pod_requests = pod.spec.resources.requests if pod.spec.resources else {}
     if resource == MEMORY and MEMORY in pod_requests:
-        used = (usage.memory.working_set_bytes or 0) if usage.memory else 0
-        yield _Offender("Pod", pod.metadata.name, _binary(used), pod_requests[MEMORY])
+        used = _working_set_bytes(usage)
+        yield _Offender("Pod", pod.metadata.name, _format_binary(used), pod_requests[MEMORY])
     containers: dict[str, Container] = {
-        each.name: each for each in (*pod.spec.init_containers, *pod.spec.containers)
+        container.name: container for container in (*pod.spec.init_containers, *pod.spec.containers)
     }
-    for each in usage.containers:
-        if resource not in (MEMORY, STORAGE) or each.name not in containers:
+    for stats in usage.containers:
+        if resource not in (MEMORY, STORAGE) or stats.name not in containers:
             continue
-        request = containers[each.name].resources.requests.get(resource, "0")
-        used = (each.memory.working_set_bytes or 0) if each.memory else 0
-        used = used if resource == MEMORY else _on_disk(each)
+        request = containers[stats.name].resources.requests.get(resource, "0")
+        used = _working_set_bytes(stats) if resource == MEMORY else _disk_bytes(stats)
         if used > quantity.value(request):
-            yield _Offender("Container", each.name, _binary(used), request)
+            yield _Offender("Container", stats.name, _format_binary(used), request)
 
 
-def _on_disk(usage: ContainerStats | None, *, layers: bool = True) -> int:
+def _working_set_bytes(usage: PodStats | ContainerStats) -> int:
+    return (usage.memory.working_set_bytes or 0) if usage.memory else 0
+
+
+def _disk_bytes(usage: ContainerStats | None, *, layers: bool = True) -> int:
     if usage is None:
         return 0
-    return _bytes(usage.logs) + (_bytes(usage.rootfs) if layers else 0)
+    return _used_bytes(usage.logs) + (_used_bytes(usage.rootfs) if layers else 0)
 
 
-def _bytes(fs: FsStats | None) -> int:
+def _used_bytes(fs: FsStats | None) -> int:
     return (fs.used_bytes or 0) if fs else 0
 
 
-def _binary(amount: int) -> str:
+def _format_binary(amount: int) -> str:
     return quantity.format_like(Decimal(amount), "1Ki")
 
 
-def excess(pod: Pod, used_bytes: Mapping[str, int]) -> str:
-    """Return the eviction message if an emptyDir exceeds its sizeLimit, otherwise ""."""
+def empty_dir_violation(pod: Pod, used_bytes: Mapping[str, int]) -> str:
+    """Return the eviction message if an emptyDir exceeds its sizeLimit, otherwise "".
+
+    Kubernetes: `emptyDirLimitEviction`.
+    """
     for volume in pod.spec.volumes:
         if volume.empty_dir is None or volume.empty_dir.size_limit is None:
             continue

@@ -15,11 +15,11 @@ from .groups import SHARES_MAX, SHARES_MIN, Values
 
 WEIGHT_MIN = 1
 WEIGHT_MAX = 10_000
-NONE_V1 = "-1"
-NONE_V2 = "max"
+NO_LIMIT_V1 = "-1"
+NO_LIMIT_V2 = "max"
 UNLIMITED: Final = 1 << 60
 """Larger limits mean unlimited: cgroup v1 reports that as the largest page-aligned value."""
-_MICRO: Final = 1000
+_NANOS_PER_MICRO: Final = 1000
 
 
 class Setting(NamedTuple):
@@ -72,8 +72,10 @@ class Usage:
 def total(usages: Iterable[Usage]) -> Usage:
     """Sum several usages, excluding disk I/O and the memory limit."""
     all_usages = list(usages)
-    names = {each.name for each in fields(Usage)} - {"disks", "memory_limit_bytes"}
-    sums: dict[str, Any] = {name: sum(getattr(each, name) for each in all_usages) for name in names}
+    names = {field.name for field in fields(Usage)} - {"disks", "memory_limit_bytes"}
+    sums: dict[str, Any] = {
+        name: sum(getattr(usage, name) for usage in all_usages) for name in names
+    }
     return Usage(**sums)
 
 
@@ -83,6 +85,7 @@ def weight_of(shares: int) -> int:
         return WEIGHT_MIN
     if shares >= SHARES_MAX:
         return WEIGHT_MAX
+    # This curve maps the minimum, default and maximum of v1 to those of v2.
     exponent = log2(shares)
     return ceil(10 ** ((exponent**2 + 125 * exponent) / 612 - 7 / 34))
 
@@ -93,11 +96,11 @@ def settings_v1(values: Values) -> Iterator[Setting]:
         yield Setting("cpu", "cpu.shares", str(values.shares))
     if values.quota_us is not None:
         yield Setting("cpu", "cpu.cfs_period_us", str(values.period_us))
-        yield Setting("cpu", "cpu.cfs_quota_us", str(values.quota_us or NONE_V1))
+        yield Setting("cpu", "cpu.cfs_quota_us", str(values.quota_us or NO_LIMIT_V1))
     if values.memory_bytes is not None:
-        yield Setting("memory", "memory.limit_in_bytes", str(values.memory_bytes or NONE_V1))
+        yield Setting("memory", "memory.limit_in_bytes", str(values.memory_bytes or NO_LIMIT_V1))
     if values.pids is not None:
-        yield Setting("pids", "pids.max", str(values.pids or NONE_V2))
+        yield Setting("pids", "pids.max", str(values.pids or NO_LIMIT_V2))
     for size, limit in values.huge_bytes.items():
         yield Setting("hugetlb", f"hugetlb.{size}.limit_in_bytes", str(limit))
 
@@ -107,14 +110,14 @@ def settings_v2(values: Values) -> Iterator[Setting]:
     if values.shares is not None:
         yield Setting("cpu", "cpu.weight", str(weight_of(values.shares)))
     if values.quota_us is not None:
-        yield Setting("cpu", "cpu.max", f"{values.quota_us or NONE_V2} {values.period_us}")
+        yield Setting("cpu", "cpu.max", f"{values.quota_us or NO_LIMIT_V2} {values.period_us}")
     if values.memory_bytes is not None:
-        yield Setting("memory", "memory.max", str(values.memory_bytes or NONE_V2))
-        yield Setting("memory", "memory.swap.max", "0" if values.memory_bytes else NONE_V2)
+        yield Setting("memory", "memory.max", str(values.memory_bytes or NO_LIMIT_V2))
+        yield Setting("memory", "memory.swap.max", "0" if values.memory_bytes else NO_LIMIT_V2)
     if values.oom_group:
         yield Setting("memory", "memory.oom.group", "1")
     if values.pids is not None:
-        yield Setting("pids", "pids.max", str(values.pids or NONE_V2))
+        yield Setting("pids", "pids.max", str(values.pids or NO_LIMIT_V2))
     for size, limit in values.huge_bytes.items():
         yield Setting("hugetlb", f"hugetlb.{size}.max", str(limit))
 
@@ -135,6 +138,7 @@ READ_V1: Final = (
     ("memory", "memory.oom_control"),
     ("pids", "pids.current"),
 )
+"""The controllers and files that `usage_v1` needs."""
 READ_V2: Final = (
     "cpu.stat",
     "memory.stat",
@@ -146,10 +150,11 @@ READ_V2: Final = (
     "pids.current",
     "io.stat",
 )
+"""The files that `usage_v2` needs."""
 TOTALS: Final = frozenset(
     ("cpuacct.usage", "memory.stat", "memory.usage_in_bytes", "cpu.stat", "memory.current")
 )
-"""Those of both versions' files that have the CPU time and the memory in use."""
+"""The files, of both cgroup versions, that suffice for the CPU time and the memory in use."""
 
 
 def usage_v1(contents: Mapping[str, str], ticks_per_s: int) -> Usage:
@@ -190,12 +195,12 @@ def usage_v2(contents: Mapping[str, str]) -> Usage:
     used = _number(contents.get("memory.current"))
     events = numbers(contents.get("memory.events", ""))
     return Usage(
-        cpu_ns=cpu.get("usage_usec", 0) * _MICRO,
-        user_ns=cpu.get("user_usec", 0) * _MICRO,
-        system_ns=cpu.get("system_usec", 0) * _MICRO,
+        cpu_ns=cpu.get("usage_usec", 0) * _NANOS_PER_MICRO,
+        user_ns=cpu.get("user_usec", 0) * _NANOS_PER_MICRO,
+        system_ns=cpu.get("system_usec", 0) * _NANOS_PER_MICRO,
         periods=cpu.get("nr_periods", 0),
         throttled_periods=cpu.get("nr_throttled", 0),
-        throttled_ns=cpu.get("throttled_usec", 0) * _MICRO,
+        throttled_ns=cpu.get("throttled_usec", 0) * _NANOS_PER_MICRO,
         memory_bytes=used,
         memory_peak_bytes=_number(contents.get("memory.peak")),
         memory_limit_bytes=_limit(contents.get("memory.max")),
@@ -214,24 +219,33 @@ def usage_v2(contents: Mapping[str, str]) -> Usage:
 
 
 def _disks_v1(bytes_text: str, operations_text: str) -> Iterator[DiskIo]:
-    """Read lines such as `254:0 Read 4096`."""
-    sizes, counts = (
-        {(line[0], line[1]): int(line[2]) for line in map(str.split, text.splitlines()) if line[2:]}
-        for text in (bytes_text, operations_text)
-    )
+    """Combine the two blkio files, which count bytes and operations."""
+    sizes = _blkio_counters(bytes_text)
+    counts = _blkio_counters(operations_text)
     for device in dict.fromkeys(device for device, _ in sizes):
-        values = (
-            each.get((device, direction), 0)
-            for each in (sizes, counts)
-            for direction in ("Read", "Write")
+        yield DiskIo(
+            device,
+            read_bytes=sizes.get((device, "Read"), 0),
+            written_bytes=sizes.get((device, "Write"), 0),
+            reads=counts.get((device, "Read"), 0),
+            writes=counts.get((device, "Write"), 0),
         )
-        yield DiskIo(device, *values)
+
+
+def _blkio_counters(text: str) -> dict[tuple[str, str], int]:
+    """Parse lines such as `254:0 Read 4096`, by device and operation."""
+    counters = {}
+    for line in text.splitlines():
+        match line.split():
+            case [device, operation, number, *_]:
+                counters[device, operation] = int(number)
+    return counters
 
 
 def _disks_v2(text: str) -> Iterator[DiskIo]:
     """Read lines such as `254:0 rbytes=4096 wbytes=0 rios=1 wios=0`."""
     for device, *pairs in filter(None, map(str.split, text.splitlines())):
-        values = dict(pair.partition("=")[::2] for pair in pairs)
+        values = {key: value for key, _, value in (pair.partition("=") for pair in pairs)}
         if "rbytes" in values:  # a device without any I/O has no counters
             keys = ("rbytes", "wbytes", "rios", "wios")
             yield DiskIo(device, *(_number(values.get(key)) for key in keys))

@@ -52,12 +52,18 @@ class Values:
 
 
 def shares_of(milli: int) -> int:
-    """Convert millicores to CPU shares."""
+    """Convert millicores to CPU shares.
+
+    Kubernetes: `MilliCPUToShares`.
+    """
     return min(max(milli * SHARES_PER_CPU // MILLI, SHARES_MIN), SHARES_MAX)
 
 
 def quota_of(milli: int, period_us: int = PERIOD_US) -> int:
-    """Convert millicores to a CFS quota, which may exceed the host's capacity."""
+    """Convert millicores to a CFS quota, which may exceed the host's capacity.
+
+    Kubernetes: `MilliCPUToQuota`.
+    """
     return max(milli * period_us // MILLI, QUOTA_MIN_US) if milli else 0
 
 
@@ -74,7 +80,10 @@ def pod_path(pod: Pod) -> str:
 
 
 def pod_values(pod: Pod, pids: int = 0, period_us: int = PERIOD_US) -> Values:
-    """Return a pod's cgroup settings, from pod-level resources or its containers' sums."""
+    """Return a pod's cgroup settings, from pod-level resources or its containers' sums.
+
+    Kubernetes: `ResourceConfigForPod`.
+    """
     requests = requested(pod.spec)
     limits = limited(pod.spec)
     return Values(
@@ -83,7 +92,7 @@ def pod_values(pod: Pod, pids: int = 0, period_us: int = PERIOD_US) -> Values:
         period_us=period_us,
         memory_bytes=limits.get(MEMORY, 0),
         pids=pids,
-        huge_bytes=dict(_huge(requests)),
+        huge_bytes=dict(_huge_page_limits(requests)),
     )
 
 
@@ -99,15 +108,15 @@ def container_values(limits: Limits, period_us: int = PERIOD_US) -> Values:
 
 def class_values(pods: Iterable[Pod]) -> Mapping[str, Values]:
     """Return the settings of the Burstable and BestEffort cgroups for these pods."""
-    burstable = (each for each in pods if qos_class(each) == "Burstable")
-    milli = sum(requested(each.spec).get(CPU, 0) for each in burstable)
+    burstable = (pod for pod in pods if qos_class(pod) == "Burstable")
+    milli = sum(requested(pod.spec).get(CPU, 0) for pod in burstable)
     return {
         f"{PODS}/{BURSTABLE}": Values(shares=shares_of(milli)),
         f"{PODS}/{BEST_EFFORT}": Values(shares=SHARES_MIN),
     }
 
 
-def _huge(requests: Mapping[str, int]) -> Iterator[tuple[str, int]]:
+def _huge_page_limits(requests: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     """Yield limits of huge pages under the kernel's names: `hugepages-2Mi` is `2MB`."""
     for name, amount in requests.items():
         if name.startswith(_HUGE):

@@ -10,8 +10,8 @@ from pybernetes.rules.pod_resources import MEMORY, amounts, is_sidecar, requeste
 
 from ..pods.qos import qos_class
 
-LAST = -997
-FIRST = 1000
+KILLED_LAST = -997
+KILLED_FIRST = 1000
 SCALE: Final = 1000
 NODE_CRITICAL: Final = 2_000_001_000
 """Priority of system-node-critical."""
@@ -21,25 +21,34 @@ def oom_score(pod: Pod, container: Container, memory_bytes: int) -> int:
     """Return a container's oom_score_adj on a host with `memory_bytes` of memory.
 
     A larger memory request gives a lower score.
+
+    Kubernetes: `GetContainerOOMScoreAdjust`.
     """
-    kind = qos_class(pod)
-    if (pod.spec.priority or 0) >= NODE_CRITICAL or kind == "Guaranteed":
-        return LAST
-    if kind == "BestEffort":
-        return FIRST
-    request = _request(container) + _spare(pod)
+    qos = qos_class(pod)
+    if (pod.spec.priority or 0) >= NODE_CRITICAL or qos == "Guaranteed":
+        return KILLED_LAST
+    if qos == "BestEffort":
+        return KILLED_FIRST
+    request = _memory_request(container) + _pod_level_share(pod)
     if container in pod.spec.init_containers and is_sidecar(container):
-        request = max(request, min(map(_request, pod.spec.containers)) + _spare(pod))
-    return min(max(SCALE - SCALE * request // memory_bytes, SCALE + LAST), FIRST - 1)
+        # A sidecar's score must not exceed that of the smallest regular container.
+        request = max(
+            request, min(map(_memory_request, pod.spec.containers)) + _pod_level_share(pod)
+        )
+    score = SCALE - SCALE * request // memory_bytes
+    # Burstable pods stay between the other classes, even if a Guaranteed pod uses all memory.
+    return min(max(score, SCALE + KILLED_LAST), KILLED_FIRST - 1)
 
 
-def _request(container: Container) -> int:
+def _memory_request(container: Container) -> int:
     return amounts(container.resources.requests).get(MEMORY, 0)
 
 
-def _spare(pod: Pod) -> int:
+def _pod_level_share(pod: Pod) -> int:
     """Return each container's share of the pod-level memory request beyond their own."""
     if pod.spec.resources is None or MEMORY not in pod.spec.resources.requests:
         return 0
     containers = [*pod.spec.containers, *filter(is_sidecar, pod.spec.init_containers)]
-    return max(0, requested(pod.spec)[MEMORY] - sum(map(_request, containers))) // len(containers)
+    return max(0, requested(pod.spec)[MEMORY] - sum(map(_memory_request, containers))) // len(
+        containers
+    )

@@ -5,7 +5,7 @@ are evicted once a threshold has been met for its grace period, until the minimu
 reached. Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go (synchronize).
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import field
 from typing import Final, NamedTuple
 
@@ -49,15 +49,18 @@ class Pressure:
 
 
 def observe(node: NodeStats) -> Mapping[str, Availability]:
-    """Return the availability of each signal that has statistics."""
+    """Return the availability of each signal that has statistics.
+
+    Kubernetes: `makeSignalObservations`.
+    """
     availability: dict[str, Availability] = {}
     if node.memory is not None and node.memory.available_bytes is not None:
         available = node.memory.available_bytes
         used = node.memory.working_set_bytes or 0
         availability[signals.MEMORY] = Availability(available, available + used)
-    for each in node.system_containers:
-        memory = each.memory
-        if each.name == ALL_PODS and memory is not None and memory.available_bytes is not None:
+    for container in node.system_containers:
+        memory = container.memory
+        if container.name == ALL_PODS and memory is not None and memory.available_bytes is not None:
             capacity = memory.available_bytes + (memory.working_set_bytes or 0)
             availability[signals.PODS_MEMORY] = Availability(memory.available_bytes, capacity)
     if node.rlimit is not None and node.rlimit.maxpid is not None:
@@ -65,9 +68,9 @@ def observe(node: NodeStats) -> Mapping[str, Availability]:
         availability[signals.PIDS] = Availability(free, node.rlimit.maxpid)
     images = node.runtime.image_fs if node.runtime else None
     layers = node.runtime.container_fs if node.runtime else None
-    availability |= _disk(node.fs, signals.NODE_DISK, signals.NODE_INODES)
-    availability |= _disk(images, signals.IMAGE_DISK, signals.IMAGE_INODES)
-    availability |= _disk(layers, signals.CONTAINER_DISK, signals.CONTAINER_INODES)
+    availability |= _disk_availability(node.fs, signals.NODE_DISK, signals.NODE_INODES)
+    availability |= _disk_availability(images, signals.IMAGE_DISK, signals.IMAGE_INODES)
+    availability |= _disk_availability(layers, signals.CONTAINER_DISK, signals.CONTAINER_INODES)
     return availability
 
 
@@ -78,20 +81,26 @@ def evaluate(
     now_s: float,
     transition_s: float,
 ) -> Pressure:
-    """Evaluate the thresholds and return the next pressure state."""
-    met = [each for each in thresholds if _is_met(each, availability)]
+    """Evaluate the thresholds and return the next pressure state.
+
+    Kubernetes: `thresholdsMet`, `thresholdsMetGracePeriod`, `nodeConditionsObservedSince`.
+    """
+    met = [threshold for threshold in thresholds if _is_met(threshold, availability)]
+    # A threshold that was due stays met until its minimum reclaim is reached as well.
     met += [
-        each for each in before.due if each not in met and _is_met(each, availability, reclaim=True)
+        threshold
+        for threshold in before.due
+        if threshold not in met and _is_met(threshold, availability, reclaim=True)
     ]
-    since = {each: before.met_since_s.get(each, now_s) for each in met}
+    since = {threshold: before.met_since_s.get(threshold, now_s) for threshold in met}
     last_true_s = {**before.last_true_s, **dict.fromkeys(map(condition_of, met), now_s)}
-    due = [each for each in met if now_s - since[each] >= each.grace_s]
+    due = [threshold for threshold in met if now_s - since[threshold] >= threshold.grace_s]
+    recent = frozenset(
+        name for name, last_s in last_true_s.items() if now_s - last_s < transition_s
+    )
     return Pressure(
-        conditions=frozenset(
-            name for name, last_s in last_true_s.items() if now_s - last_s < transition_s
-        )
-        | frozenset(map(condition_of, met)),
-        due=tuple(sorted(due, key=lambda each: condition_of(each) != MEMORY)),
+        conditions=recent | frozenset(map(condition_of, met)),
+        due=tuple(sorted(due, key=lambda threshold: condition_of(threshold) != MEMORY)),
         met_since_s=since,
         last_true_s=last_true_s,
     )
@@ -99,7 +108,7 @@ def evaluate(
 
 def is_relieved(thresholds: Iterable[Threshold], availability: Mapping[str, Availability]) -> bool:
     """Return whether no threshold is met, including its minimum reclaim."""
-    return not any(_is_met(each, availability, reclaim=True) for each in thresholds)
+    return not any(_is_met(threshold, availability, reclaim=True) for threshold in thresholds)
 
 
 def condition_of(threshold: Threshold) -> str:
@@ -118,14 +127,14 @@ def _is_met(
     return observed.available < minimum + margin
 
 
-def _disk(fs: FsStats | None, bytes_signal: str, inodes_signal: str) -> Mapping[str, Availability]:
-    return dict(_parts(fs, bytes_signal, inodes_signal)) if fs is not None else {}
-
-
-def _parts(
-    fs: FsStats, bytes_signal: str, inodes_signal: str
-) -> Iterator[tuple[str, Availability]]:
+def _disk_availability(
+    fs: FsStats | None, bytes_signal: str, inodes_signal: str
+) -> Mapping[str, Availability]:
+    availability: dict[str, Availability] = {}
+    if fs is None:
+        return availability
     if fs.available_bytes is not None and fs.capacity_bytes is not None:
-        yield bytes_signal, Availability(fs.available_bytes, fs.capacity_bytes)
+        availability[bytes_signal] = Availability(fs.available_bytes, fs.capacity_bytes)
     if fs.inodes_free is not None and fs.inodes:  # some file systems allocate inodes dynamically
-        yield inodes_signal, Availability(fs.inodes_free, fs.inodes)
+        availability[inodes_signal] = Availability(fs.inodes_free, fs.inodes)
+    return availability

@@ -9,7 +9,7 @@ from typing import Final
 from ..node.stats import PsiData, PsiStats
 
 KINDS: Final = ("cpu", "memory", "io")
-_NANOS_OF_MICRO: Final = 1000
+_NANOS_PER_MICRO: Final = 1000
 _NONE: Final = PsiData(total=0, avg10=0.0, avg60=0.0, avg300=0.0)
 
 Stalls = Mapping[str, PsiStats]
@@ -18,16 +18,17 @@ Stalls = Mapping[str, PsiStats]
 
 def stalls_of(contents: Mapping[str, str]) -> Stalls:
     """Parse the contents of the pressure files by resource, skipping empty ones."""
-    return {kind: _read(text) for kind, text in contents.items() if text}
+    return {kind: _parse(text) for kind, text in contents.items() if text}
 
 
-def _read(text: str) -> PsiStats:
+def _parse(text: str) -> PsiStats:
+    """Parse lines such as `some avg10=0.00 avg60=0.00 avg300=0.00 total=0`."""
     by_kind = {}
     for line in text.splitlines():
         name, *pairs = line.split()
         values = dict(pair.split("=") for pair in pairs)
         by_kind[name] = PsiData(
-            total=int(values["total"]) * _NANOS_OF_MICRO,
+            total=int(values["total"]) * _NANOS_PER_MICRO,
             avg10=float(values["avg10"]),
             avg60=float(values["avg60"]),
             avg300=float(values["avg300"]),

@@ -1,9 +1,9 @@
-"""Disk usage statistics."""
+"""The types in which runtimes and the host report disk usage, for statistics and eviction."""
 
 from typing import Final, NamedTuple
 
 SHARED: Final = ""
-"""In place of a container's name: the files in /etc that a pod's containers share."""
+"""The key, in place of a container's name, for the files in /etc that a pod's containers share."""
 
 
 class DiskUsage(NamedTuple):

@@ -1,4 +1,6 @@
-"""Builds the kubelet's Summary from measurements. Pure.
+"""Builds the response of the kubelet's Summary API from what `node/statistics.py` measures.
+
+Pure.
 
 Source: Kubernetes, pkg/kubelet/stats (cri_stats_provider.go, helper.go).
 """
@@ -90,7 +92,7 @@ class Node:
 
 def node_stats(
     node: Node,
-    at: datetime,
+    now: datetime,
     *,
     nanocores: int | None = None,
     cpu_ns: int | None = None,
@@ -101,32 +103,33 @@ def node_stats(
     """Build the node's part of the Summary."""
     kib = node.meminfo
     psi = stalls or {}
-    swap = kib.get("SwapTotal", 0), kib.get("SwapFree", 0)
-    images = _fs(node.image_disk or node.disk, at, image_bytes)
+    swap_free_bytes = kib.get("SwapFree", 0) * KIB
+    swap_used_bytes = kib.get("SwapTotal", 0) * KIB - swap_free_bytes
+    images = _fs(node.image_disk or node.disk, now, image_bytes)
     return NodeStats(
         node_name=node.name,
         start_time=node.booted_at,
-        system_containers=_all_pods(node, at),
+        system_containers=_all_pods(node, now),
         cpu=CpuStats(
-            time=at,
+            time=now,
             usage_nano_cores=nanocores,
             usage_core_nano_seconds=cpu_ns,
             psi=psi.get("cpu"),
         ),
-        io=_io(psi, at),
-        memory=msgspec.structs.replace(_node_memory(node, at), psi=psi.get("memory")),
+        io=_io(psi, now),
+        memory=msgspec.structs.replace(_node_memory(node, now), psi=psi.get("memory")),
         network=network,
-        fs=_fs(node.disk, at, node.disk.size_bytes - node.disk.free_bytes),
+        fs=_fs(node.disk, now, node.disk.size_bytes - node.disk.free_bytes),
         runtime=RuntimeStats(image_fs=images, container_fs=images),
-        rlimit=RlimitStats(time=at, maxpid=node.pids_max, curproc=node.pids),
+        rlimit=RlimitStats(time=now, maxpid=node.pids_max, curproc=node.pids),
         swap=SwapStats(
-            time=at, swap_available_bytes=swap[1] * KIB, swap_usage_bytes=(swap[0] - swap[1]) * KIB
+            time=now, swap_available_bytes=swap_free_bytes, swap_usage_bytes=swap_used_bytes
         ),
     )
 
 
-def _node_memory(node: Node, at: datetime) -> MemoryStats:
-    """Return the machine's memory, or for a node with a size, that of its pods."""
+def _node_memory(node: Node, now: datetime) -> MemoryStats:
+    """Return the machine's memory usage, or that of the pods if the node has a --node-memory."""
     kib = node.meminfo
     size = kib["MemTotal"]
     free = kib.get("MemFree", 0)
@@ -134,9 +137,9 @@ def _node_memory(node: Node, at: datetime) -> MemoryStats:
     if node.size_bytes and node.pods is not None:
         # The sizes of a machine's nodes may add up to more than it has.
         limit_bytes = min(node.size_bytes, node.pods.working_set_bytes + available * KIB)
-        return _memory(node.pods, at, limit_bytes)
+        return _memory(node.pods, now, limit_bytes)
     return MemoryStats(
-        time=at,
+        time=now,
         available_bytes=available * KIB,
         usage_bytes=(size - free) * KIB,
         working_set_bytes=(size - available) * KIB,
@@ -144,72 +147,75 @@ def _node_memory(node: Node, at: datetime) -> MemoryStats:
     )
 
 
-def pod_stats(pod: Pod, measurements: PodMeasurements, disk: Disk, at: datetime) -> PodStats:
+def pod_stats(pod: Pod, measurements: PodMeasurements, disk: Disk, now: datetime) -> PodStats:
     """Build a pod's part of the Summary."""
     meta = pod.metadata
-    usage = measurements.usage or total(each.usage for each in measurements.containers)
-    disk_usage = [each for container in measurements.containers for each in container.storage]
-    disk_usage.append(measurements.shared)
-    disk_usage += [
-        each for name, each in measurements.volumes.items() if name not in measurements.in_memory
-    ]
+    usage = measurements.usage or total(container.usage for container in measurements.containers)
+    ephemeral = _ephemeral_usage(measurements)
     return PodStats(
         pod_ref=PodReference(name=meta.name, namespace=meta.namespace, uid=meta.uid),
-        start_time=pod.status.start_time or at,
-        containers=tuple(_container(each, disk, at) for each in measurements.containers),
+        start_time=pod.status.start_time or now,
+        containers=tuple(_container(container, disk, now) for container in measurements.containers),
         cpu=msgspec.structs.replace(
-            _cpu(usage, sum(each.nanocores for each in measurements.containers), at),
+            _cpu(usage, sum(container.nanocores for container in measurements.containers), now),
             psi=measurements.stalls.get("cpu"),
         ),
-        memory=msgspec.structs.replace(_memory(usage, at), psi=measurements.stalls.get("memory")),
-        io=_io(measurements.stalls, at),
+        memory=msgspec.structs.replace(_memory(usage, now), psi=measurements.stalls.get("memory")),
+        io=_io(measurements.stalls, now),
         network=measurements.network,
         volumes=tuple(
-            _volume(pod, name, disk_usage, disk, at)
+            _volume(pod, name, disk_usage, disk, now)
             for name, disk_usage in measurements.volumes.items()
         ),
-        ephemeral_storage=_fs(
-            disk, at, sum(k.bytes for k in disk_usage), sum(k.inodes for k in disk_usage)
-        ),
+        ephemeral_storage=_fs(disk, now, ephemeral.bytes, ephemeral.inodes),
         process_stats=ProcessStats(process_count=usage.pids),
-        swap=SwapStats(time=at, swap_usage_bytes=usage.swap_bytes),
+        swap=SwapStats(time=now, swap_usage_bytes=usage.swap_bytes),
     )
 
 
-def _io(stalls: Stalls, at: datetime) -> IoStats | None:
-    return IoStats(time=at, psi=stalls["io"]) if "io" in stalls else None
+def _ephemeral_usage(measurements: PodMeasurements) -> DiskUsage:
+    """Return the sum of a pod's writable layers, logs, shared files and disk-backed volumes."""
+    usage = measurements.shared
+    for container in measurements.containers:
+        usage = usage.plus(container.storage.layer).plus(container.storage.logs)
+    for name, volume_usage in measurements.volumes.items():
+        if name not in measurements.in_memory:
+            usage = usage.plus(volume_usage)
+    return usage
 
 
-def _container(measurements: Container, disk: Disk, at: datetime) -> ContainerStats:
+def _io(stalls: Stalls, now: datetime) -> IoStats | None:
+    return IoStats(time=now, psi=stalls["io"]) if "io" in stalls else None
+
+
+def _container(measurements: Container, disk: Disk, now: datetime) -> ContainerStats:
     return ContainerStats(
         name=measurements.name,
         start_time=measurements.started_at,
-        cpu=_cpu(measurements.usage, measurements.nanocores, at),
-        memory=_memory(measurements.usage, at),
-        rootfs=_fs(disk, at, *measurements.storage.layer),
-        logs=_fs(disk, at, *measurements.storage.logs),
-        swap=SwapStats(time=at, swap_usage_bytes=measurements.usage.swap_bytes),
+        cpu=_cpu(measurements.usage, measurements.nanocores, now),
+        memory=_memory(measurements.usage, now),
+        rootfs=_fs(disk, now, *measurements.storage.layer),
+        logs=_fs(disk, now, *measurements.storage.logs),
+        swap=SwapStats(time=now, swap_usage_bytes=measurements.usage.swap_bytes),
     )
 
 
-def _all_pods(node: Node, at: datetime) -> tuple[ContainerStats, ...]:
+def _all_pods(node: Node, now: datetime) -> tuple[ContainerStats, ...]:
     if node.pods is None:
         return ()
-    memory = _memory(node.pods, at, node.pods_memory_bytes)
-    cpu = CpuStats(time=at, usage_core_nano_seconds=node.pods.cpu_ns)
-    name = ALL_PODS
-    started_at = node.booted_at
-    return (ContainerStats(name=name, start_time=started_at, cpu=cpu, memory=memory),)
+    memory = _memory(node.pods, now, node.pods_memory_bytes)
+    cpu = CpuStats(time=now, usage_core_nano_seconds=node.pods.cpu_ns)
+    return (ContainerStats(name=ALL_PODS, start_time=node.booted_at, cpu=cpu, memory=memory),)
 
 
-def _cpu(usage: Usage, nanocores: int, at: datetime) -> CpuStats:
-    return CpuStats(time=at, usage_nano_cores=nanocores, usage_core_nano_seconds=usage.cpu_ns)
+def _cpu(usage: Usage, nanocores: int, now: datetime) -> CpuStats:
+    return CpuStats(time=now, usage_nano_cores=nanocores, usage_core_nano_seconds=usage.cpu_ns)
 
 
-def _memory(usage: Usage, at: datetime, limit_bytes: int = 0) -> MemoryStats:
+def _memory(usage: Usage, now: datetime, limit_bytes: int = 0) -> MemoryStats:
     limit_bytes = limit_bytes or usage.memory_limit_bytes
     return MemoryStats(
-        time=at,
+        time=now,
         available_bytes=max(0, limit_bytes - usage.working_set_bytes) if limit_bytes else None,
         usage_bytes=usage.memory_bytes,
         working_set_bytes=usage.working_set_bytes,
@@ -219,17 +225,17 @@ def _memory(usage: Usage, at: datetime, limit_bytes: int = 0) -> MemoryStats:
     )
 
 
-def _volume(pod: Pod, name: str, disk_usage: DiskUsage, disk: Disk, at: datetime) -> VolumeStats:
+def _volume(pod: Pod, name: str, disk_usage: DiskUsage, disk: Disk, now: datetime) -> VolumeStats:
     pvc_names = {
-        each.name: each.persistent_volume_claim.claim_name
-        for each in pod.spec.volumes
-        if each.persistent_volume_claim is not None
+        volume.name: volume.persistent_volume_claim.claim_name
+        for volume in pod.spec.volumes
+        if volume.persistent_volume_claim is not None
     }
     pvc_name = pvc_names.get(name)
     namespace = pod.metadata.namespace
     return VolumeStats(
         name=name,
-        time=at,
+        time=now,
         available_bytes=disk.free_bytes,
         capacity_bytes=disk.size_bytes,
         used_bytes=disk_usage.bytes,
@@ -240,9 +246,9 @@ def _volume(pod: Pod, name: str, disk_usage: DiskUsage, disk: Disk, at: datetime
     )
 
 
-def _fs(disk: Disk, at: datetime, used: int | None, inodes: int | None = None) -> FsStats:
+def _fs(disk: Disk, now: datetime, used: int | None, inodes: int | None = None) -> FsStats:
     return FsStats(
-        time=at,
+        time=now,
         available_bytes=disk.free_bytes,
         capacity_bytes=disk.size_bytes,
         used_bytes=used,
@@ -272,13 +278,13 @@ def cpu_and_memory(summary: Summary) -> Summary:
                 swap=pod.swap,
                 containers=tuple(
                     ContainerStats(
-                        name=each.name,
-                        start_time=each.start_time,
-                        cpu=each.cpu,
-                        memory=each.memory,
-                        swap=each.swap,
+                        name=container.name,
+                        start_time=container.start_time,
+                        cpu=container.cpu,
+                        memory=container.memory,
+                        swap=container.swap,
                     )
-                    for each in pod.containers
+                    for container in pod.containers
                 ),
             )
             for pod in summary.pods

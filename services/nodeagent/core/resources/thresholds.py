@@ -1,4 +1,4 @@
-"""Eviction thresholds. Pure.
+"""Parses the eviction thresholds of a KubeletConfiguration. Pure.
 
 Source: Kubernetes, pkg/kubelet/eviction/helpers.go and api/types.go.
 """
@@ -39,6 +39,7 @@ DEFAULT_HARD: Final[Mapping[str, str]] = {
     IMAGE_INODES: "5%",
 }
 _OFF: Final = ("0%", "100%")
+"""The values that disable a threshold."""
 _NANOS: Final = 1e9
 
 
@@ -77,35 +78,39 @@ def thresholds(
     graces: Mapping[str, str],
     reclaims: Mapping[str, str],
 ) -> tuple[Threshold, ...]:
-    """Parse the eviction settings of a KubeletConfiguration. ValueError names the field."""
-    grace_periods = dict(_graces(graces))
+    """Parse the eviction settings of a KubeletConfiguration. ValueError names the field.
+
+    Kubernetes: `ParseThresholdConfig`.
+    """
+    grace_periods = dict(_parse_grace_periods(graces))
     reclaimed = {
-        signal: _amount("evictionMinimumReclaim", signal, text) for signal, text in reclaims.items()
+        signal: _parse_amount("evictionMinimumReclaim", signal, text)
+        for signal, text in reclaims.items()
     }
     parsed = []
     for signal, text in hard.items():
         if text not in _OFF:
-            minimum = _positive("evictionHard", signal, text)
-            parsed.append(Threshold(signal, minimum, 0.0, reclaimed.get(signal, Amount())))
+            minimum = _parse_positive("evictionHard", signal, text)
+            parsed.append(Threshold(signal, minimum, reclaim=reclaimed.get(signal, Amount())))
     for signal, text in soft.items():
         if signal not in grace_periods:
             raise ValueError(f"evictionSoftGracePeriod.{signal}: required for a soft threshold")
         if text not in _OFF:
-            minimum = _positive("evictionSoft", signal, text)
+            minimum = _parse_positive("evictionSoft", signal, text)
             parsed.append(
                 Threshold(signal, minimum, grace_periods[signal], reclaimed.get(signal, Amount()))
             )
     allocatable = [
-        Threshold(PODS_MEMORY, each.minimum, 0.0, each.reclaim)
-        for each in parsed
-        if each.signal == MEMORY and each.is_hard
+        Threshold(PODS_MEMORY, threshold.minimum, reclaim=threshold.reclaim)
+        for threshold in parsed
+        if threshold.signal == MEMORY and threshold.is_hard
     ]
     return (*parsed, *allocatable)
 
 
-def _graces(periods: Mapping[str, str]) -> Iterator[tuple[str, float]]:
+def _parse_grace_periods(periods: Mapping[str, str]) -> Iterator[tuple[str, float]]:
     for signal, text in periods.items():
-        field = _field("evictionSoftGracePeriod", signal)
+        field = _field_path("evictionSoftGracePeriod", signal)
         try:
             seconds = durations.parse(text) / _NANOS
         except ValueError as error:
@@ -115,15 +120,15 @@ def _graces(periods: Mapping[str, str]) -> Iterator[tuple[str, float]]:
         yield signal, seconds
 
 
-def _positive(field: str, signal: str, text: str) -> Amount:
-    amount = _amount(field, signal, text)
+def _parse_positive(field: str, signal: str, text: str) -> Amount:
+    amount = _parse_amount(field, signal, text)
     if amount == Amount():
         raise ValueError(f"{field}.{signal}: must be positive, got {text}")
     return amount
 
 
-def _amount(field: str, signal: str, text: str) -> Amount:
-    path = _field(field, signal)
+def _parse_amount(field: str, signal: str, text: str) -> Amount:
+    path = _field_path(field, signal)
     try:
         if text.endswith("%"):
             amount = Amount(share=float(text.removesuffix("%")) / 100)
@@ -136,7 +141,8 @@ def _amount(field: str, signal: str, text: str) -> Amount:
     return amount
 
 
-def _field(field: str, signal: str) -> str:
+def _field_path(field: str, signal: str) -> str:
+    """Return a setting's path for messages. Raises ValueError if the signal is unknown."""
     if signal not in SIGNALS:
         raise ValueError(f"{field}.{signal}: unsupported eviction signal")
     return f"{field}.{signal}"

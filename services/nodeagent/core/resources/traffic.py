@@ -28,22 +28,27 @@ class Traffic(NamedTuple):
 def traffic_of(text: str) -> list[Traffic]:
     """Parse /proc/PID/net/dev."""
     interfaces = []
-    for line in text.splitlines()[2:]:
+    for line in text.splitlines()[2:]:  # after two header lines
         name, _, numbers = line.partition(":")
         if not name.strip().startswith(IGNORED):
-            counters = [int(each) for each in numbers.split()]
-            interfaces.append(Traffic(name.strip(), *counters[:4], *counters[8:12]))
+            # Each direction has eight columns, which begin with bytes, packets, errors and drops.
+            counters = [int(number) for number in numbers.split()]
+            received = counters[:4]
+            transmitted = counters[8:12]
+            interfaces.append(Traffic(name.strip(), *received, *transmitted))
     return interfaces
 
 
-def network_of(text: str, at: datetime) -> NetworkStats | None:
+def network_of(text: str, now: datetime) -> NetworkStats | None:
     """Convert /proc/PID/net/dev to Summary stats; None if all interfaces are ignored."""
     traffic = traffic_of(text)
     if not traffic:
         return None
-    main = next((each for each in traffic if each.name == DEFAULT_INTERFACE), traffic[0])
+    main = next(
+        (interface for interface in traffic if interface.name == DEFAULT_INTERFACE), traffic[0]
+    )
     return NetworkStats(
-        time=at,
+        time=now,
         name=main.name,
         rx_bytes=main.rx_bytes,
         rx_errors=main.rx_errors,
@@ -51,12 +56,12 @@ def network_of(text: str, at: datetime) -> NetworkStats | None:
         tx_errors=main.tx_errors,
         interfaces=tuple(
             InterfaceStats(
-                name=each.name,
-                rx_bytes=each.rx_bytes,
-                rx_errors=each.rx_errors,
-                tx_bytes=each.tx_bytes,
-                tx_errors=each.tx_errors,
+                name=interface.name,
+                rx_bytes=interface.rx_bytes,
+                rx_errors=interface.rx_errors,
+                tx_bytes=interface.tx_bytes,
+                tx_errors=interface.tx_errors,
             )
-            for each in traffic
+            for interface in traffic
         ),
     )

@@ -1,1 +1,3 @@
-"""Pure logic of simulated nodes: their Node objects and the lifecycle of their pods. Pure."""
+"""Pure logic of simulated nodes, which run nothing: their Node objects and their pods'
+lifecycle.
+"""

@@ -12,7 +12,8 @@ BLOCK_BITS: Final = 8
 PODS_MAX: Final = (1 << BLOCK_BITS) - 3
 """Maximum pods per node: the block size minus the network, broadcast and node addresses."""
 NODES_MAX: Final = NETWORK.num_addresses >> BLOCK_BITS
-_FREE: Final = ((1 << PODS_MAX) - 1) << 2
+_POD_OFFSETS: Final = ((1 << PODS_MAX) - 1) << 2
+"""A bit for each offset that a pod can have; 0 is the network's address, and 1 is the node's."""
 
 
 class Block:
@@ -40,17 +41,20 @@ class Block:
 
     def take(self) -> int:
         """Allocate the next free address and return its offset. Raises LookupError."""
-        free = _FREE & ~self._used
+        free = _POD_OFFSETS & ~self._used
         if not free:
             raise LookupError(f"no address is left in {self.cidr}")
-        later = free >> (self._last + 1) << (self._last + 1) or free
-        self._last = (later & -later).bit_length() - 1
+        start = self._last + 1
+        free_after_last = free >> start << start
+        candidates = free_after_last or free  # wraps around at the end of the block
+        lowest_bit = candidates & -candidates
+        self._last = lowest_bit.bit_length() - 1
         self._used |= 1 << self._last
         return self._last
 
     def reserve(self, address: str) -> int | None:
         """Mark an address as used and return its offset; None if it is outside this block."""
-        if ":" in address:
+        if ":" in address:  # IPv6
             return None
         offset = int(IPv4Address(address)) - self._first
         if not 1 < offset <= PODS_MAX + 1:
@@ -85,7 +89,7 @@ class Blocks:
         """
         number = _number_of(cidr)
         if number is None or number in self._taken:
-            number = self._free()
+            number = self._next_free_number()
         self._taken.add(number)
         block = self._by_node[node] = Block(number)
         return block
@@ -95,7 +99,7 @@ class Blocks:
         if block := self._by_node.pop(node, None):
             self._taken.discard(block.number)
 
-    def _free(self) -> int:
+    def _next_free_number(self) -> int:
         if len(self._taken) >= NODES_MAX:
             raise LookupError(f"no pod CIDR is left for another node in {NETWORK}")
         while self._next in self._taken:

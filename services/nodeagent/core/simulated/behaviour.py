@@ -1,6 +1,8 @@
-"""The behaviour of simulated pods, from a file's matching rules and from pod annotations.
+"""How a simulated pod behaves: when it starts, becomes ready and exits, and what it uses. Pure.
 
-Pure. A value may be a range such as `1s..5s`; each pod gets a stable value within it.
+Users write `Rule`s, which select pods, and annotations, which override a rule for one pod.
+`behaviour_of` resolves both into a `Behaviour`. A value may be a range such as `1s..5s`; each pod
+gets a stable value within it.
 """
 
 import math
@@ -23,7 +25,7 @@ PREFIX: Final = "simulated.pybernetes.io/"
 INVALID: Final = "CreateContainerConfigError"
 """The waiting reason of a pod whose settings are invalid."""
 _ENDLESS: Final = ("never", "forever")
-_OF_PODS: Final = ("starts", "stops", "cpu", "memory", "load")
+_POD_ONLY_FIELDS: Final = ("starts", "stops", "cpu", "memory", "load")
 """The fields that a rule for one container cannot have."""
 _NANOS: Final = 1e9
 _CRC_END: Final = 1 << 32
@@ -107,12 +109,12 @@ class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
             raise ValueError("container: Required value: a rule with `restarts` needs it")
         if self.restarts is not None and self.fails:
             raise ValueError("fails: Forbidden: `restarts` selects a container that has started")
-        if self.container and (name := self.first_set(_OF_PODS)):
+        if self.container and (name := self.first_set(_POD_ONLY_FIELDS)):
             raise ValueError(f"{name}: Forbidden: it applies to a whole pod, not to a `container`")
 
     def first_set(self, names: Iterable[str]) -> str:
         """Return the first of the fields that differs from its default, or ""."""
-        changed = (each for each in names if getattr(self, each) != getattr(_DEFAULT_RULE, each))
+        changed = (name for name in names if getattr(self, name) != getattr(_DEFAULT_RULE, name))
         return next(changed, "")
 
     def matches(self, pod: Pod) -> bool:
@@ -158,31 +160,41 @@ def behaviour_of(pod: Pod, rules: Sequence[Rule], lasts_s: float | None = None) 
 
     `lasts_s` is the default run time of its regular containers.
     """
-    index, rule = next(
-        (each for each in enumerate(rules) if not each[1].container and each[1].matches(pod)),
-        (-1, _DEFAULT_RULE),
-    )
+    index, rule = _first_pod_rule(pod, rules)
     annotations = pod.metadata.annotations
     overrides = tuple(
         sorted((key, annotations[key]) for key in annotations if key.startswith(PREFIX))
     )
     try:
-        merged = _overlaid(rule, overrides)
+        merged = _with_annotations(rule, overrides)
     except ValueError as error:
         return Behaviour(fails=(INVALID, str(error)))
     load = index if rule.load and f"{PREFIX}cpu" not in annotations else None
-    behaviour = _resolved(merged, pod, lasts_s, load)
-    if named := [each for each in rules if each.container and each.matches(pod)]:
-        defaults = {each.name: lasts_s for each in pod.spec.containers}
-        defaults |= {each.name: 0 for each in pod.spec.init_containers if not is_sidecar(each)}
-        containers = ((each, _resolved(each, pod, defaults.get(each.container))) for each in named)
-        return replace(behaviour, containers=tuple(containers))
-    return behaviour
+    behaviour = _resolve(merged, pod, lasts_s, load)
+    container_rules = [rule for rule in rules if rule.container and rule.matches(pod)]
+    if not container_rules:
+        return behaviour
+    # By default an init container exits at once, and a sidecar never does.
+    run_times_s = {container.name: lasts_s for container in pod.spec.containers}
+    run_times_s |= {init.name: 0 for init in pod.spec.init_containers if not is_sidecar(init)}
+    containers = tuple(
+        (rule, _resolve(rule, pod, run_times_s.get(rule.container))) for rule in container_rules
+    )
+    return replace(behaviour, containers=containers)
 
 
-def _resolved(
+def _first_pod_rule(pod: Pod, rules: Sequence[Rule]) -> tuple[int, Rule]:
+    """Return the first rule for the whole pod, with its index; or else the default rule."""
+    for index, rule in enumerate(rules):
+        if not rule.container and rule.matches(pod):
+            return index, rule
+    return -1, _DEFAULT_RULE
+
+
+def _resolve(
     merged: PodBehaviour, pod: Pod, lasts_s: float | None, load: int | None = None
 ) -> Behaviour:
+    """Pick the pod's value from each range. `lasts_s` is the default run time."""
     lasts_s = merged.lasts.of(pod) if merged.lasts else lasts_s
     return Behaviour(
         starts_after_s=merged.starts.of(pod),
@@ -202,11 +214,13 @@ def convert(type_: type, value: Any) -> Any:
     """The msgspec `dec_hook` for the Span types. Raises ValueError."""
     if type_ is Delay and value in _ENDLESS:
         return Delay((math.inf, math.inf))
-    low, _, high = str(value).partition("..")
-    bounds = [_PARSERS[type_](end) for end in (low, high or low)]
-    if not 0 <= bounds[0] <= bounds[1]:
+    low_text, _, high_text = str(value).partition("..")
+    parse = _PARSERS[type_]
+    low = parse(low_text)
+    high = parse(high_text or low_text)
+    if not 0 <= low <= high:
         raise ValueError(f"must be 0 or more, or an ascending range: {value!r}")
-    return type_(bounds)
+    return type_((low, high))
 
 
 def format_error(error: msgspec.ValidationError) -> str:
@@ -222,7 +236,7 @@ def _selector(text: str) -> labels.Selector:
 
 
 @memoized
-def _overlaid(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> PodBehaviour:
+def _with_annotations(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> PodBehaviour:
     """Return a rule with the annotations applied. Raises ValueError."""
     if not annotations:
         return rule

@@ -1,5 +1,8 @@
 """Applies the behaviour of simulated pods to the pods of the fake runtime. Pure.
 
+The fake runtime runs no programs, but has a real node agent. A pod's `Behaviour` says when it
+starts, becomes ready or fails, and this module edits the inputs of the agent's decisions to match.
+
 Differs from simulated nodes: the pods of Jobs and of Helm hooks finish by default.
 """
 
@@ -13,7 +16,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules.pod_resources import is_sidecar
 
-from ..pods.plan import Inputs
+from ..pods.plan import SANDBOX, Inputs
 from ..pods.restarts import Failure
 from .behaviour import Behaviour, Rule, convert, format_error
 from .lifecycle import failures_of, has_mount_failure, next_change, ready_at, starts_at
@@ -25,7 +28,7 @@ _HELM_HOOK: Final = "helm.sh/hook"
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """What a fake pod's behaviour has in store for it."""
+    """When a fake pod changes next, and whether `settle`, which awaits a quiet cluster, waits."""
 
     changes_at: datetime | None
     is_changing: bool
@@ -49,14 +52,15 @@ def rules_of(tree: Any) -> tuple[Rule, ...]:
 def default_lasts_s(pod: Pod) -> float | None:
     """Return the run time of a pod's regular containers if no rule sets it."""
     meta = pod.metadata
-    is_task = _HELM_HOOK in meta.annotations or any(
-        each.controller and (each.api_version, each.kind) == ("batch/v1", "Job")
-        for each in meta.owner_references
+    is_of_job = any(
+        owner.controller and (owner.api_version, owner.kind) == ("batch/v1", "Job")
+        for owner in meta.owner_references
     )
+    is_task = is_of_job or _HELM_HOOK in meta.annotations
     return JOB_S if is_task and pod.spec.restart_policy != "Always" else None
 
 
-def steered(inputs: Inputs, behaviour: Behaviour) -> tuple[Inputs, Outlook]:
+def apply_behaviour(inputs: Inputs, behaviour: Behaviour) -> tuple[Inputs, Outlook]:
     """Return the inputs with the delays and failures of a behaviour, and the pod's outlook."""
     pod = inputs.pod
     observed = inputs.observed
@@ -66,18 +70,20 @@ def steered(inputs: Inputs, behaviour: Behaviour) -> tuple[Inputs, Outlook]:
     if configured_failures:  # they prevent the start that would mount the volumes
         inputs = replace(inputs, awaits_volumes=has_mount_failure(failures))
     start = starts_at(pod, behaviour, now)
-    is_late = observed.sandbox is None and behaviour.starts_after_s > 0 and start > now
-    if is_late:
-        failures[""] = Failure("", "", retry_at=start)
+    is_delayed = observed.sandbox is None and behaviour.starts_after_s > 0 and start > now
+    if is_delayed:
+        # A failure without a reason makes the agent wait before it creates the sandbox.
+        failures[SANDBOX] = Failure(reason="", message="", retry_at=start)
     health = dict(inputs.health)
     for run in observed.running():
         if run.name in health and behaviour.of(run.name, run.attempt).ready_after_s:
             is_ready = health[run.name].ready and ready_at(run, behaviour) <= now
             health[run.name] = replace(health[run.name], ready=is_ready)
-    changes_at = next_change(inputs, behaviour, start if is_late else None)
-    inits = {each.name for each in pod.spec.init_containers if not is_sidecar(each)}
-    return replace(inputs, health=health, failures=failures), Outlook(
+    changes_at = next_change(inputs, behaviour, start if is_delayed else None)
+    inits = {init.name for init in pod.spec.init_containers if not is_sidecar(init)}
+    outlook = Outlook(
         changes_at,
         is_changing=changes_at is not None and changes_at - now <= timedelta(seconds=JOB_S),
-        is_held=is_late or any(run.name in inits for run in observed.running()),
+        is_held=is_delayed or any(run.name in inits for run in observed.running()),
     )
+    return replace(inputs, health=health, failures=failures), outlook

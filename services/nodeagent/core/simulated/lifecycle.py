@@ -2,6 +2,9 @@
 
 It runs the real agent's decisions on in-memory containers. All state is in the pod's status, so a
 restarted process resumes where the previous one stopped.
+
+`advance` rebuilds the containers from the status. Then it asks `decide` for steps and applies them,
+until there are none or the pod's `Behaviour` delays them. A *run* is one execution of a container.
 """
 
 import math
@@ -32,8 +35,9 @@ from ..pods.probes import Health
 from ..pods.resize import limits_of, resize
 from ..pods.restarts import BACKOFF_INITIAL_S, BACKOFF_MAX_S, NOT_MOUNTED, Backoff, Failure
 from ..pods.status import status
+from ..volumes.ephemeral import all_containers
 from .behaviour import Behaviour
-from .observed import containers_of, observed_of, started_run
+from .observed import observed_of, started_run
 
 TERMINATED: Final = 143
 """The exit code after SIGTERM."""
@@ -63,7 +67,7 @@ class PodState:
 
 def is_terminal(status: PodStatus) -> bool:
     """Return whether a pod is in a terminal phase with no running containers."""
-    is_running = any(each.state.running for each in status.container_statuses)
+    is_running = any(container.state.running for container in status.container_statuses)
     return status.phase in ("Succeeded", "Failed") and not is_running
 
 
@@ -74,17 +78,22 @@ def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
     pod_status = pod.status
     if meta.deletion_timestamp is not None:
         return False
-    return is_terminal(pod_status) or (
-        pod_status.phase == "Running"
-        and behaviour.lasts_s is None
+    if is_terminal(pod_status):
+        return True
+    has_no_change_ahead = (
+        behaviour.lasts_s is None
         and behaviour.fails is None
         and behaviour.ready_after_s < math.inf
         and not behaviour.containers
         and spec.active_deadline_seconds is None
         and not spec.readiness_gates
+    )
+    return (
+        has_no_change_ahead
+        and pod_status.phase == "Running"
         and pod_status.observed_generation == meta.generation
-        and all(each.state.running and each.ready for each in pod_status.container_statuses)
-        and all(each.status == "True" for each in pod_status.conditions if each.type in _READY)
+        and all(entry.state.running and entry.ready for entry in pod_status.container_statuses)
+        and all(entry.status == "True" for entry in pod_status.conditions if entry.type in _READY)
     )
 
 
@@ -103,7 +112,7 @@ def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodSt
             pod, observed, health, _backoffs(observed), now, failures, awaits_volumes=awaits_volumes
         )
         plan = decide(inputs)
-        due = _due(pod, plan, behaviour, now)
+        due = _due_at(pod, plan, behaviour, now)
         if due > now or not _steps(plan):
             break
         for step in _steps(plan):
@@ -120,21 +129,23 @@ def _steps(plan: Plan) -> list[Step]:
     return [step for step in plan.steps if not isinstance(step, ReleaseNetwork)]
 
 
-def _due(pod: Pod, plan: Plan, behaviour: Behaviour, now: datetime) -> datetime:
+def _due_at(pod: Pod, plan: Plan, behaviour: Behaviour, now: datetime) -> datetime:
     """Return when the plan's steps complete, given the start and stop delays."""
     deadline = pod.metadata.deletion_timestamp
     if any(isinstance(step, CreateSandbox) for step in plan.steps):
         return starts_at(pod, behaviour, now)
     if deadline and any(isinstance(step, StopContainer) for step in plan.steps):
         grace_s = pod.metadata.deletion_grace_period_seconds or 0
-        duration_s = _hooks_s(pod) + behaviour.stops_after_s
+        duration_s = _pre_stop_sleep_s(pod) + behaviour.stops_after_s
         return deadline - timedelta(seconds=max(0, grace_s - duration_s))
     return now
 
 
-def _hooks_s(pod: Pod) -> int:
+def _pre_stop_sleep_s(pod: Pod) -> int:
     """Return the duration of the longest preStop sleep hook."""
-    hooks = [each.lifecycle.pre_stop for each in pod.spec.containers if each.lifecycle]
+    hooks = [
+        container.lifecycle.pre_stop for container in pod.spec.containers if container.lifecycle
+    ]
     return max((hook.sleep.seconds for hook in hooks if hook and hook.sleep), default=0)
 
 
@@ -146,13 +157,13 @@ def _apply_step(pod: Pod, observed: Observed, step: Step, ips: PodIps, now: date
         case RemoveSandbox():
             return replace(observed, sandbox=None)
         case StartContainer(name, attempt):
-            container = next(each for each in containers_of(pod) if each.name == name)
+            container = next(spec for spec in all_containers(pod) if spec.name == name)
             id = f"simulated://{pod.metadata.uid}/{name}/{attempt}"
             run = started_run(name, container.image, id, attempt, now)
             return _with_run(observed, replace(run, limits=limits_of(pod, container)))
         case StopContainer(name):
             run = observed.runs[name][-1]
-            return _with_run(observed, _exited(run, now, TERMINATED))
+            return _with_run(observed, _as_exited(run, now, TERMINATED))
         case ResizeContainer(name, limits):
             return _with_run(observed, replace(observed.runs[name][-1], limits=limits))
         case ReleaseNetwork():
@@ -163,7 +174,7 @@ def _exit_expired(pod: Pod, observed: Observed, behaviour: Behaviour, now: datet
     """Exit the containers whose run time has elapsed."""
     for run, exits_at, exit_code in exits(pod, observed, behaviour):
         if exits_at <= now:
-            observed = _with_run(observed, _exited(run, exits_at, exit_code))
+            observed = _with_run(observed, _as_exited(run, exits_at, exit_code))
     return observed
 
 
@@ -171,13 +182,14 @@ def exits(
     pod: Pod, observed: Observed, behaviour: Behaviour
 ) -> Iterator[tuple[ContainerRun, datetime, int]]:
     """Yield (run, exit time, exit code) for the running containers that exit on their own."""
-    inits = {each.name for each in pod.spec.init_containers if not is_sidecar(each)}
-    mains = {each.name for each in pod.spec.containers}
+    inits = {init.name for init in pod.spec.init_containers if not is_sidecar(init)}
+    mains = {container.name for container in pod.spec.containers}
     for run in observed.running():
         own = behaviour.of(run.name, run.attempt)
-        if own is behaviour and run.name in inits:
+        has_own_rule = own is not behaviour
+        if not has_own_rule and run.name in inits:  # by default it succeeds at once
             yield run, run.started_at, 0
-        elif (own is not behaviour or run.name in mains) and own.lasts_s is not None:
+        elif (has_own_rule or run.name in mains) and own.lasts_s is not None:
             yield run, _after(run.started_at, own.lasts_s), own.exit_code
 
 
@@ -198,29 +210,29 @@ def next_change(inputs: Inputs, behaviour: Behaviour, *others: datetime | None) 
         *(ready_at(run, behaviour) for run in inputs.observed.running()),
         *(exits_at for _, exits_at, _ in exits(inputs.pod, inputs.observed, behaviour)),
     )
-    return min((each for each in times if each and inputs.now < each < _NEVER), default=None)
+    return min((time for time in times if time and inputs.now < time < _NEVER), default=None)
 
 
 def _after(start: datetime, delay_s: float) -> datetime:
     return _NEVER if delay_s == math.inf else start + timedelta(seconds=delay_s)
 
 
-def _exited(run: ContainerRun, at: datetime, exit_code: int) -> ContainerRun:
-    return replace(run, phase=Phase.EXITED, finished_at=at, exit_code=exit_code)
+def _as_exited(run: ContainerRun, finished_at: datetime, exit_code: int) -> ContainerRun:
+    return replace(run, phase=Phase.EXITED, finished_at=finished_at, exit_code=exit_code)
 
 
 def _with_run(observed: Observed, run: ContainerRun) -> Observed:
     """Add or replace a run, keeping the last two."""
-    before = [each for each in observed.runs.get(run.name, ()) if each.attempt != run.attempt]
+    before = [other for other in observed.runs.get(run.name, ()) if other.attempt != run.attempt]
     return replace(observed, runs={**observed.runs, run.name: (*before[-1:], run)})
 
 
 def failures_of(pod: Pod, behaviour: Behaviour) -> dict[str, Failure]:
     """Return the configured start failures, which last until the behaviour changes."""
     return {
-        each.name: Failure(*fails, retry_at=_NEVER)
-        for each in containers_of(pod)
-        if (fails := behaviour.of(each.name).fails)
+        container.name: Failure(*fails, retry_at=_NEVER)
+        for container in all_containers(pod)
+        if (fails := behaviour.of(container.name).fails)
     }
 
 
@@ -234,4 +246,7 @@ def _backoffs(observed: Observed) -> dict[str, Backoff]:
 
 
 def _delay_s(attempt: int) -> int:
-    return min(BACKOFF_INITIAL_S << min(attempt - 1, 5), BACKOFF_MAX_S) if attempt else 0
+    if attempt == 0:
+        return 0
+    doublings = min(attempt - 1, 5)  # five exceed the maximum already
+    return min(BACKOFF_INITIAL_S << doublings, BACKOFF_MAX_S)

@@ -1,4 +1,7 @@
-"""The Node object of a simulated node. Pure."""
+"""Builds and repairs the Node objects of simulated nodes, which run no containers. Pure.
+
+The configuration file describes *groups* of identical nodes, which are named `GROUP-INDEX`.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -15,7 +18,7 @@ from pybernetes.rules.node_labels import SIMULATED
 
 from ..node import report
 from ..node.conditions import Health, conditions
-from ..node.features import declared
+from ..node.features import node_features
 from ..node.registration import Registration, taints
 from ..node.report import Machine, NodeCapacity
 from .behaviour import PREFIX
@@ -96,7 +99,7 @@ def requested(group: Group, index: int, release: Release = DEFAULT) -> Json:
     capacity = group.full_capacity
     del tree["spec"]["podCIDR"], tree["spec"]["podCIDRs"]
     status: Json = {"capacity": capacity, "allocatable": capacity}
-    if features := declared(release, streams=False):
+    if features := node_features(release, streams=False):
         status["declaredFeatures"] = [*features]
     return {**tree, "status": status}
 
@@ -124,11 +127,14 @@ def repair_patches(
     if spec or not annotations.items() <= node.metadata.annotations.items():
         yield "", {"metadata": {"annotations": annotations}, "spec": spec}
     group = settings.group(node.metadata.labels.get(LABEL, ""))
-    capacity = group.full_capacity if group else node.status.capacity or DEFAULT_CAPACITY
+    capacity = node.status.capacity or DEFAULT_CAPACITY
+    if group:
+        capacity = group.full_capacity
     node_status, node_conditions = _status(
         node, node.metadata.name, capacity, addresses, now, release
     )
-    if report.needs_report(node, node_status, node_conditions, now, now):
+    # With `reported_at=now`, only a difference causes a write, never the passing of time.
+    if report.needs_report(node, node_status, node_conditions, reported_at=now, now=now):
         yield "status", report.patch(node, node_status, node_conditions)
 
 
@@ -144,6 +150,7 @@ def _status(
     now: datetime,
     release: Release,
 ) -> tuple[Json, list[Json]]:
+    """Return a node's desired status, and separately its conditions."""
     id = str(uuid5(_UUID_NAMESPACE, name))
     node_status = report.status(
         replace(_MACHINE, machine_id=id, system_uuid=id, boot_id=id),

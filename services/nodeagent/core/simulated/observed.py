@@ -3,7 +3,7 @@
 from dataclasses import replace
 from datetime import datetime
 
-from pybernetes.api.core_v1 import Container, ContainerState, ContainerStatus, Pod
+from pybernetes.api.core_v1 import ContainerState, ContainerStatus, Pod
 
 from ..pods.observed import ContainerRun, Limits, Observed, Phase, Sandbox
 from ..pods.resize import limits_of, with_allocated_resources
@@ -13,33 +13,35 @@ from ..volumes.ephemeral import all_containers
 def observed_of(pod: Pod) -> Observed:
     """Reconstruct the runtime state from a pod's status."""
     status = pod.status
-    limits = {
-        each.name: limits_of(pod, each) for each in containers_of(with_allocated_resources(pod))
-    }
+    containers = all_containers(with_allocated_resources(pod))
+    limits = {container.name: limits_of(pod, container) for container in containers}
     statuses = (
         *status.init_container_statuses,
         *status.container_statuses,
         *status.ephemeral_container_statuses,
     )
-    return Observed(
-        sandbox=Sandbox(status.pod_ip) if status.pod_ip else None,
-        runs={each.name: runs for each in statuses if (runs := _runs(each, limits.get(each.name)))},
-    )
+    runs_by_name = {}
+    for container_status in statuses:
+        if runs := _runs(container_status, limits.get(container_status.name)):
+            runs_by_name[container_status.name] = runs
+    return Observed(sandbox=Sandbox(status.pod_ip) if status.pod_ip else None, runs=runs_by_name)
 
 
 def _runs(status: ContainerStatus, limits: Limits | None) -> tuple[ContainerRun, ...]:
-    """Return the last two runs that a container's status shows."""
+    """Return the last two runs (executions) that a container's status shows, oldest first."""
     newest = status.state
     before = status.last_state
     if newest.waiting is not None:  # waiting to restart, so lastState is the newest run
         newest = before
         before = ContainerState()
-    runs = [_run(status, newest, status.restart_count, limits)]
-    runs.insert(0, _run(status, before, status.restart_count - 1, limits))
+    runs = (
+        _rebuild_run(status, before, status.restart_count - 1, limits),
+        _rebuild_run(status, newest, status.restart_count, limits),
+    )
     return tuple(run for run in runs if run is not None)
 
 
-def _run(
+def _rebuild_run(
     status: ContainerStatus, state: ContainerState, attempt: int, limits: Limits | None
 ) -> ContainerRun | None:
     if state.running is not None and state.running.started_at is not None:
@@ -63,7 +65,7 @@ def _run(
     )
 
 
-def started_run(name: str, image: str, id: str, attempt: int, at: datetime) -> ContainerRun:
+def started_run(name: str, image: str, id: str, attempt: int, started_at: datetime) -> ContainerRun:
     """Return a run that has just started."""
     return ContainerRun(
         name=name,
@@ -72,10 +74,6 @@ def started_run(name: str, image: str, id: str, attempt: int, at: datetime) -> C
         image=image,
         image_id=image,
         phase=Phase.RUNNING,
-        started_at=at,
+        started_at=started_at,
         spec_image=image,
     )
-
-
-def containers_of(pod: Pod) -> tuple[Container, ...]:
-    return tuple(all_containers(pod))

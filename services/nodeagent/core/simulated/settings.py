@@ -29,7 +29,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The number of nodes; None takes the count from the command line."""
     min: int = 0
     max: int | None = None
-    """With a `max`, the node autoscaler adds nodes to the first `min`."""
+    """If set, the group starts with `min` nodes, and the node autoscaler adds up to this many."""
     capacity: Mapping[str, str | int | float] = {}
     zones: tuple[str, ...] = ("zone-a", "zone-b", "zone-c")
     """The zones to spread the nodes over."""
@@ -64,11 +64,8 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
     @property
     def node_labels(self) -> dict[str, str]:
-        """The labels, with values that were not quoted as text."""
-        return {
-            key: value if isinstance(value, str) else "" if value is None else str(value).lower()
-            for key, value in self.labels.items()
-        }
+        """The labels as text; YAML gives other types to values that are not quoted."""
+        return {key: _label_text(value) for key, value in self.labels.items()}
 
     @property
     def full_capacity(self) -> dict[str, str]:
@@ -110,6 +107,12 @@ def settings_of(tree: Any, count: int | None) -> Settings:
     if sum(group.max or group.count or 0 for group in groups) > NODES_MAX:
         raise ValueError(f"nodes: the total count must be {NODES_MAX} or less")
     return msgspec.structs.replace(settings, nodes=groups)
+
+
+def _label_text(value: str | bool | int | None) -> str:
+    if isinstance(value, str):
+        return value
+    return "" if value is None else str(value).lower()
 
 
 def _without_empty_fields(tree: Any) -> Any:

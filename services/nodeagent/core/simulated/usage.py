@@ -1,4 +1,8 @@
-"""The CPU and memory usage of simulated pods. Pure."""
+"""The CPU and memory usage that simulated pods report. Pure.
+
+A rule of the configuration gives each of its pods a fixed usage, or gives all of them a *load*: a
+total of CPU that they share, so that more replicas use less each.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
@@ -23,7 +27,7 @@ class PodUsage(NamedTuple):
 def usage_of(status: PodStatus, behaviour: Behaviour) -> PodUsage:
     """Return a pod's current usage."""
     statuses = (*status.init_container_statuses, *status.container_statuses)
-    running = tuple(each.name for each in statuses if each.state.running is not None)
+    running = tuple(container.name for container in statuses if container.state.running is not None)
     if not running:
         return NO_USAGE
     return _intern(PodUsage(running, behaviour.cpu, behaviour.memory_bytes, behaviour.load))
@@ -34,19 +38,20 @@ class Loads:
 
     def __init__(self, rules: Sequence[Rule], pod_counts: Mapping[int | None, int]) -> None:
         """`pod_counts` is the number of running pods by rule index."""
-        self._parts = {
-            index: load[0] / pod_counts[index]
-            for index, rule in enumerate(rules)
-            if (load := rule.load) and pod_counts.get(index)
-        }
+        self._cores_per_pod: dict[int, float] = {}
+        for index, rule in enumerate(rules):
+            if rule.load and pod_counts.get(index):
+                cores, _ = rule.load  # both ends of the range are equal
+                self._cores_per_pod[index] = cores / pod_counts[index]
 
     def cpu(self, pod: PodUsage) -> float:
         """Return a pod's CPU usage in cores."""
-        return pod.cpu if pod.load is None else self._parts.get(pod.load, 0.0)
+        return pod.cpu if pod.load is None else self._cores_per_pod.get(pod.load, 0.0)
 
 
 @memoized
 def _intern(usage: PodUsage) -> PodUsage:
+    """Return one shared instance for equal values, which saves memory with many pods."""
     return usage
 
 

@@ -1,4 +1,7 @@
-"""Resolves each volume of a pod to its content, or to the reason why it is unavailable. Pure."""
+"""Resolves each volume of a pod to a description of what the node must set up. Pure.
+
+Such a description is called the volume's *content*; `kinds.py` has one type for each kind.
+"""
 
 import hashlib
 import re
@@ -16,7 +19,7 @@ from .written import written
 
 HUGE_PAGES = "hugepages-"
 MEMORY = "Memory"
-_MEDIUM = re.compile(r"^HugePages(?:-(.+))?$")
+_HUGE_PAGES_MEDIUM = re.compile(r"^HugePages(?:-(?P<size>.+))?$")
 _MIGRATED = {
     "aws_elastic_block_store": "ebs.csi.aws.com",
     "azure_disk": "disk.csi.azure.com",
@@ -27,14 +30,16 @@ _MIGRATED = {
     "vsphere_volume": "csi.vsphere.vmware.com",
 }
 """In-tree volume types that Kubernetes has migrated to CSI drivers."""
-_UNSUPPORTED = ("iscsi", "fc", "flex_volume")
+_UNSUPPORTED = {"iscsi": "iscsi", "fc": "fc", "flex_volume": "flexVolume"}
 """Differs: volume types that the kubelet supports and this agent does not."""
 
 
 def used_volumes(pod: Pod) -> list[Volume]:
     """Return the volumes of a pod that one of its containers uses."""
-    used = {mount.name for each in all_containers(pod) for mount in each.volume_mounts}
-    used |= {device.name for each in all_containers(pod) for device in each.volume_devices}
+    used = {mount.name for container in all_containers(pod) for mount in container.volume_mounts}
+    used |= {
+        device.name for container in all_containers(pod) for device in container.volume_devices
+    }
     return [volume for volume in pod.spec.volumes if volume.name in used]
 
 
@@ -51,7 +56,7 @@ def contents(
             yield _content(pod, volume, references, (host_ip, pod_ip))
         except ConfigError as error:
             sources = (volume.config_map, volume.secret, volume.downward_api, volume.projected)
-            if is_mounted and any(each is not None for each in sources):
+            if is_mounted and any(source is not None for source in sources):
                 yield Written(volume.name, (), in_memory=True, error=str(error))
             elif isinstance(error, NotMounted):
                 raise
@@ -60,9 +65,10 @@ def contents(
 
 
 def _content(pod: Pod, volume: Volume, references: References, ips: tuple[str, str]) -> Content:
+    """Resolve one volume. `ips` are the host's and the pod's. Raises ConfigError."""
     name = volume.name
     if volume.empty_dir is not None:
-        return _empty(pod, name, volume.empty_dir)
+        return _empty_dir(pod, name, volume.empty_dir)
     if volume.host_path is not None:
         return Host(name, volume.host_path.path, volume.host_path.type or "")
     if volume.persistent_volume_claim is not None or volume.ephemeral is not None:
@@ -72,7 +78,7 @@ def _content(pod: Pod, volume: Volume, references: References, ips: tuple[str, s
     if volume.nfs is not None:
         return remote(name, volume.nfs, (), read_only=volume.nfs.read_only)
     if volume.csi is not None:
-        return _inline(pod, volume)
+        return _inline_csi(pod, volume)
     content = written(pod, volume, references, ips)
     if content is None:
         raise _unsupported_error(volume)
@@ -84,7 +90,7 @@ def remote(name: str, nfs: NFSVolumeSource, options: tuple[str, ...], *, read_on
     return Remote(name, "nfs", f"{nfs.server}:{nfs.path}", options, read_only)
 
 
-def _inline(pod: Pod, volume: Volume) -> Csi:
+def _inline_csi(pod: Pod, volume: Volume) -> Csi:
     source = volume.csi
     assert source is not None
     secret = source.node_publish_secret_ref
@@ -100,13 +106,13 @@ def _inline(pod: Pod, volume: Volume) -> Csi:
     )
 
 
-def _empty(pod: Pod, name: str, source: EmptyDirVolumeSource) -> Empty:
+def _empty_dir(pod: Pod, name: str, source: EmptyDirVolumeSource) -> Empty:
     if source.medium == "":
         return Empty(name)
     if source.medium == MEMORY:
         limits = [int(quantity.parse(source.size_limit or "0")), _memory_limit(pod)]
         return Empty(name, in_memory=True, size_bytes=min(filter(None, limits), default=0))
-    if _MEDIUM.match(source.medium):
+    if _HUGE_PAGES_MEDIUM.match(source.medium):
         return Empty(name, in_memory=True, page_bytes=_page_bytes(pod, source.medium))
     raise ConfigError(f'unknown storage medium "{source.medium}"')
 
@@ -118,7 +124,7 @@ def _memory_limit(pod: Pod) -> int:
     """
     if pod.spec.resources is not None and "memory" in pod.spec.resources.limits:
         return int(quantity.parse(pod.spec.resources.limits["memory"]))
-    if not all(each.resources.limits.get("memory") for each in pod.spec.containers):
+    if not all(container.resources.limits.get("memory") for container in pod.spec.containers):
         return 0
     return limited(pod.spec, partly=True).get("memory", 0)
 
@@ -130,13 +136,13 @@ def _page_bytes(pod: Pod, medium: str) -> int:
         resource_lists += [container.resources.requests, container.resources.limits]
     sizes = {
         int(quantity.parse(name.removeprefix(HUGE_PAGES)))
-        for each in resource_lists
-        for name in each
+        for resources in resource_lists
+        for name in resources
         if name.startswith(HUGE_PAGES)
     }
-    match = _MEDIUM.match(medium)
-    if match is not None and match[1]:
-        sizes &= {int(quantity.parse(match[1]))}
+    match = _HUGE_PAGES_MEDIUM.match(medium)
+    if match is not None and match["size"]:
+        sizes &= {int(quantity.parse(match["size"]))}
     if len(sizes) > 1:
         text = f"medium: {medium} can't be used if container requests multiple huge page sizes"
         raise ConfigError(text)
@@ -154,10 +160,8 @@ def _unsupported_error(volume: Volume) -> ConfigError:
         if getattr(volume, kind) is not None:
             message = f"driver name {driver} not found in the list of registered CSI drivers"
             return ConfigError(f"{message}; use a PVC with that driver")
-    for kind in _UNSUPPORTED:
+    for kind, api_name in _UNSUPPORTED.items():
         if getattr(volume, kind) is not None:
-            return ConfigError(
-                f"this node does not support volumes of type {kind.replace('_v', 'V')}"
-            )
+            return ConfigError(f"this node does not support volumes of type {api_name}")
     prefix = f'failed to get Plugin from volumeSpec for volume "{volume.name}" err='
     return unmounted_error(volume, f"{prefix}no volume plugin matched")

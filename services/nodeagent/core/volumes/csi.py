@@ -1,5 +1,8 @@
 """How a CSIDriver object affects the driver's volumes. Pure.
 
+`driver` is None if the driver has no CSIDriver object. `volume.volume` is the name of the PV, so
+it is empty for an inline ephemeral volume.
+
 Source: Kubernetes pkg/volume/csi (csi_mounter.go, csi_util.go).
 """
 
@@ -55,8 +58,10 @@ def applies_fs_group(volume: Csi, driver: CSIDriver | None) -> bool:
     if volume.read_only or volume.is_device or policy == "None":
         return False
     modes = {volume.access_mode, *volume.other_access_modes}
-    is_single = not volume.volume or not modes.isdisjoint(("ReadWriteOnce", "ReadWriteOncePod"))
-    return policy == "File" or (bool(volume.type) and is_single)
+    has_single_writer = not volume.volume or not modes.isdisjoint(
+        ("ReadWriteOnce", "ReadWriteOncePod")
+    )
+    return policy == "File" or (bool(volume.type) and has_single_writer)
 
 
 def requires_attach(volume: Csi, driver: CSIDriver | None) -> bool:
@@ -93,7 +98,8 @@ def csi_node_driver(name: str, node_id: str, topology: Iterable[str], count: int
 def expanded_status(size: str) -> Json:
     """Return the strategic merge patch for a PVC's status after node expansion."""
     deletions = [
-        {"$patch": "delete", "type": each} for each in ("FileSystemResizePending", "Resizing")
+        {"$patch": "delete", "type": condition}
+        for condition in ("FileSystemResizePending", "Resizing")
     ]
     status = {
         "capacity": {"storage": size},

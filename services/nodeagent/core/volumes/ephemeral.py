@@ -10,27 +10,27 @@ import msgspec
 from pybernetes.api.core_v1 import Container, EphemeralContainer, Pod
 
 
-def as_container(each: EphemeralContainer) -> Container:
+def as_container(container: EphemeralContainer) -> Container:
     """Convert an ephemeral container to a Container, dropping `targetContainerName`."""
-    return msgspec.convert(msgspec.to_builtins(each), Container)
+    return msgspec.convert(msgspec.to_builtins(container), Container)
 
 
-def ephemeral(pod: Pod) -> Iterator[Container]:
+def ephemeral_containers(pod: Pod) -> Iterator[Container]:
     """Yield the pod's ephemeral containers."""
-    for each in pod.spec.ephemeral_containers:
-        yield as_container(each)
+    for container in pod.spec.ephemeral_containers:
+        yield as_container(container)
 
 
 def all_containers(pod: Pod) -> Iterator[Container]:
     """Yield a pod's init, regular and ephemeral containers."""
     yield from pod.spec.init_containers
     yield from pod.spec.containers
-    yield from ephemeral(pod)
+    yield from ephemeral_containers(pod)
 
 
 def target_of(pod: Pod, name: str) -> str:
     """Return an ephemeral container's `targetContainerName`, or ""."""
-    for each in pod.spec.ephemeral_containers:
-        if each.name == name:
-            return each.target_container_name
+    for container in pod.spec.ephemeral_containers:
+        if container.name == name:
+            return container.target_container_name
     return ""

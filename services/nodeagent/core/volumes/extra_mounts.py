@@ -25,14 +25,16 @@ def parse(values: Iterable[str]) -> list[ExtraMount]:
             raise ValueError(
                 f'--extra-mounts: Invalid value: "{text}": must have the form /host:/node[:ro]'
             )
-        mounts.append(ExtraMount(Path(host), Path(posixpath.normpath(node)), bool(options)))
-    return sorted(mounts, key=lambda each: each.node_path)
+        mounts.append(
+            ExtraMount(Path(host), Path(posixpath.normpath(node)), read_only=bool(options))
+        )
+    return sorted(mounts, key=lambda mount: mount.node_path)
 
 
 def resolve(mounts: Iterable[ExtraMount], path: Path) -> ExtraMount | None:
     """Return where a node's path is on the host; None if it is in no mount."""
-    holders = (each for each in mounts if path.is_relative_to(each.node_path))
-    mount = max(holders, key=lambda each: each.node_path, default=None)
+    enclosing = (mount for mount in mounts if path.is_relative_to(mount.node_path))
+    mount = max(enclosing, key=lambda mount: mount.node_path, default=None)
     if mount is None:
         return None
     return ExtraMount(mount.host_path / path.relative_to(mount.node_path), path, mount.read_only)

@@ -65,9 +65,11 @@ class Local:
     is_device: bool = False
     """A raw block volume."""
     volume: str = ""
+    """The PV's name."""
     type: str = ""
-    """The file system type, if the path is a block device to mount; likewise the mount options."""
+    """The file system type, if the path is a block device to mount."""
     options: tuple[str, ...] = ()
+    """The mount options, if the path is a block device to mount."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +82,7 @@ class Remote:
     options: tuple[str, ...] = ()
     read_only: bool = False
     volume: str = ""
+    """The PV's name; empty for an inline volume."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,13 +124,14 @@ class Csi:
 
 
 Content = Written | Empty | Host | Local | Remote | Image | Csi
+"""A volume of any kind. Its `name` is the one in the pod's spec."""
 
 
 def is_read_only(content: Content) -> bool:
     """Return whether a volume is read-only regardless of how it is mounted."""
-    return isinstance(content, Written | Image) or (
-        not isinstance(content, Empty) and content.read_only
-    )
+    if isinstance(content, Written | Image):
+        return True
+    return not isinstance(content, Empty) and content.read_only
 
 
 def label(content: Content) -> str:

@@ -28,4 +28,5 @@ def on_host(path: Path, data_dir: Path) -> Path:
 def on_node(path: Path, data_dir: Path) -> Path:
     """Undo `on_host` for a path in one of the `ENTRIES`."""
     first, *rest = path.relative_to(data_dir).parts
-    return PATH.joinpath(next(name for name, own in ENTRIES.items() if own == first), *rest)
+    name_on_node = next(name for name, name_on_host in ENTRIES.items() if name_on_host == first)
+    return PATH.joinpath(name_on_node, *rest)

@@ -38,35 +38,36 @@ def mounts(
 
     Volumes whose files the agent writes are always mounted read-only.
     """
-    read_only_volumes = {each.name for each in contents if is_read_only(each)}
+    read_only_volumes = {content.name for content in contents if is_read_only(content)}
     volume_mounts = [
         Mount(
-            volume=each.name,
-            target=posixpath.normpath(posixpath.join("/", each.mount_path)),
-            sub_path=_sub_path(each, variables),
-            read_only=each.read_only or each.name in read_only_volumes,
-            recursive_read_only=_is_recursive(each),
-            if_possible=each.recursive_read_only == "IfPossible",
-            propagation=_propagation(each),
+            volume=mount.name,
+            target=posixpath.normpath(posixpath.join("/", mount.mount_path)),
+            sub_path=_sub_path(mount, variables),
+            read_only=mount.read_only or mount.name in read_only_volumes,
+            recursive_read_only=_is_recursive(mount),
+            if_possible=mount.recursive_read_only == "IfPossible",
+            propagation=_propagation(mount),
         )
-        for each in container.volume_mounts
+        for mount in container.volume_mounts
     ]
     return sorted(volume_mounts, key=lambda mount: mount.target)
 
 
 def devices(container: Container, host_paths: Mapping[str, PurePath]) -> dict[str, str]:
     """Map a container's volumeDevices paths to device paths on the host."""
-    for each in container.volume_devices:
-        if each.name not in host_paths:
-            text = f'cannot find volume "{each.name}" to pass into container "{container.name}"'
+    for device in container.volume_devices:
+        if device.name not in host_paths:
+            text = f'cannot find volume "{device.name}" to pass into container "{container.name}"'
             raise ConfigError(text)
-    return {each.device_path: str(host_paths[each.name]) for each in container.volume_devices}
+    return {device.device_path: str(host_paths[device.name]) for device in container.volume_devices}
 
 
 def _sub_path(mount: VolumeMount, variables: Mapping[str, str]) -> str:
     if not mount.sub_path_expr:
         return relative_path(mount.sub_path)
-    names = [match[2] for match in REFERENCE.finditer(mount.sub_path_expr) if match[1] != "$"]
+    matches = REFERENCE.finditer(mount.sub_path_expr)
+    names = [match["name"] for match in matches if not match["escaped"]]
     if missing := sorted({name for name in names if not variables.get(name)}):
         raise ConfigError(f"missing value for {', '.join(missing)}")
     return relative_path(expand(mount.sub_path_expr, variables, "subPathExpr"))

@@ -16,7 +16,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ..pods.environment import Credentials
-from .trust_bundles import normalized
+from .trust_bundles import normalize_certificates
 
 NOT_ISSUED: Final = "credential bundle is not issued yet"
 OVERDUE_AFTER: Final = timedelta(minutes=10)
@@ -43,7 +43,7 @@ class Issued:
     refresh_at: datetime
     expires_at: datetime
     warned: frozenset[str] = frozenset()
-    """The reasons of the events that it has had."""
+    """The reasons of the warning events that were emitted for this certificate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,9 @@ class State:
     @property
     def content(self) -> Credentials | str:
         """What to project, or why there is nothing."""
-        return self.issued.credentials if self.issued else self.refusal or NOT_ISSUED
+        if self.issued:
+            return self.issued.credentials
+        return self.refusal or NOT_ISSUED
 
     def needs_request(self, now: datetime) -> bool:
         """Whether to create a PodCertificateRequest."""
@@ -66,36 +68,40 @@ class State:
         return is_due and self.pending is None and not self.refusal
 
 
-def answered(
+def apply_response(
     state: State, request: PodCertificateRequest | None, revision: int
 ) -> tuple[State, Warnings]:
-    """Apply the pending request, as a cache at `revision` has it."""
+    """Return the state after the signer's response to the pending request, if there is one.
+
+    `request` comes from an informer's cache, which is at `revision`.
+    """
     if state.pending is None:
         return state, []
     if request is None:
-        is_deleted = revision >= state.pending.revision
-        return replace(state, pending=None) if is_deleted else state, []
+        # The request is deleted only if the cache is recent enough to have seen its creation.
+        if revision >= state.pending.revision:
+            return replace(state, pending=None), []
+        return state, []
     meta = request.metadata
     status = request.status
-    for each in status.conditions:
-        if each.type == "Issued" and status.begin_refresh_at and status.not_after:
-            chain = b"".join(normalized(status.certificate_chain))
+    for condition in status.conditions:
+        if condition.type == "Issued" and status.begin_refresh_at and status.not_after:
+            chain = b"".join(normalize_certificates(status.certificate_chain))
             credentials = Credentials(state.pending.key, chain)
             return State(Issued(credentials, status.begin_refresh_at, status.not_after)), []
-        if each.type in ("Denied", "Failed"):
-            reason, message = (
-                json.dumps(x, ensure_ascii=False) for x in (each.reason, each.message)
-            )
-            verb = "was denied" if each.type == "Denied" else "failed"
+        if condition.type in ("Denied", "Failed"):
+            reason = json.dumps(condition.reason, ensure_ascii=False)  # in quotes
+            message = json.dumps(condition.message, ensure_ascii=False)
+            verb = "was denied" if condition.type == "Denied" else "failed"
             event = f"{meta.namespace}/{meta.name} {verb}, reason={reason}, message={message}"
-            refusal = f"was permanently {each.type.lower()}: reason={reason} message={message}"
-            return State(refusal=f"PodCertificateRequest {refusal}"), [
-                (each.type, f"PodCertificateRequest {event}")
-            ]
+            outcome = condition.type.lower()
+            refusal = f"was permanently {outcome}: reason={reason} message={message}"
+            warning = (condition.type, f"PodCertificateRequest {event}")
+            return State(refusal=f"PodCertificateRequest {refusal}"), [warning]
     return state, []
 
 
-def aged(state: State, now: datetime) -> tuple[State, Warnings]:
+def check_deadlines(state: State, now: datetime) -> tuple[State, Warnings]:
     """Warn once that a certificate is overdue for a refresh, and once that it has expired."""
     if (issued := state.issued) is None:
         return state, []

@@ -29,32 +29,35 @@ def resolve_pvc(pod: Pod, volume: Volume, references: References) -> Host | Loca
     if pv is None or not volumes.is_for(pv, pvc):
         text = f'PV "{pvc.spec.volume_name}" is not bound to the claim'
         raise unmounted_error(volume, f"{prefix}: {text}")
-    for reason in _volume_mode_errors(pod, volume, pv):
+    if reason := next(_volume_mode_errors(pod, volume, pv), ""):
         raise unmounted_error(volume, reason)
     source = volume.persistent_volume_claim
-    mounted = _volume(pod, volume, pv, read_only=source is not None and source.read_only)
+    mounted = _resolve_pv(pod, volume, pv, read_only=source is not None and source.read_only)
     if isinstance(mounted, Csi):
-        return replace(mounted, claim=name, grown_to=_grown_to(pvc, pv))
+        return replace(mounted, claim=name, grown_to=_pending_size(pvc, pv))
     return mounted
 
 
-def _grown_to(claim: PersistentVolumeClaim, pv: PersistentVolume) -> str:
+def _pending_size(claim: PersistentVolumeClaim, pv: PersistentVolume) -> str:
     """Return the PV's new size if a file system resize is pending, otherwise ""."""
     progress = claim.status.allocated_resource_statuses.get("storage", "")
     if progress == "NodeResizeInfeasible":
         return ""
     is_pending = progress.startswith("NodeResize")
-    has_condition = any(each.type == "FileSystemResizePending" for each in claim.status.conditions)
+    has_condition = any(
+        condition.type == "FileSystemResizePending" for condition in claim.status.conditions
+    )
     return pv.spec.capacity.get("storage", "") if is_pending or has_condition else ""
 
 
 def _pvc_error(pod: Pod, volume: Volume, claim: PersistentVolumeClaim) -> str:
+    """Return why the pod cannot use a PVC; empty if it can."""
     meta = claim.metadata
     if meta.deletion_timestamp is not None and well_known.PVC_FINALIZER not in meta.finalizers:
         return "PVC is being deleted"
     if claim.status.phase != "Bound":
         return "PVC is not bound"
-    owners = [each.uid for each in meta.owner_references if each.controller]
+    owners = [owner.uid for owner in meta.owner_references if owner.controller]
     if volume.ephemeral is not None and owners != [pod.metadata.uid]:
         return f"PVC was not created for pod {pod.metadata.name} (pod is not owner)"
     return ""
@@ -65,16 +68,16 @@ def _volume_mode_errors(pod: Pod, volume: Volume, pv: PersistentVolume) -> Itera
     containers: tuple[Container, ...] = (*pod.spec.init_containers, *pod.spec.containers)
     mode = pv.spec.volume_mode or "Filesystem"
     for container in containers:
-        mounts = any(each.name == volume.name for each in container.volume_mounts)
-        devices = any(each.name == volume.name for each in container.volume_devices)
+        is_mounted = any(mount.name == volume.name for mount in container.volume_mounts)
+        is_device = any(device.name == volume.name for device in container.volume_devices)
         text = f"volume {volume.name} has volumeMode {mode}, but is specified in"
-        if mounts and mode == "Block":
+        if is_mounted and mode == "Block":
             yield f"{text} volumeMounts"
-        if devices and mode != "Block":
+        if is_device and mode != "Block":
             yield f"{text} volumeDevices"
 
 
-def _volume(
+def _resolve_pv(
     pod: Pod, volume: Volume, pv: PersistentVolume, *, read_only: bool
 ) -> Host | Local | Remote | Csi:
     name = pv.metadata.name
@@ -89,19 +92,27 @@ def _volume(
     if spec.local is not None:
         provisioner = pv.metadata.annotations.get(volumes.PROVISIONED_BY)
         is_local_provisioner = provisioner == local_volumes.PROVISIONER
-        may_make = is_local_provisioner and not is_device and pv.metadata.deletion_timestamp is None
-        local = Local(volume.name, spec.local.path, read_only, may_make, is_device, name)
-        return replace(local, type=spec.local.fs_type or "", options=spec.mount_options)
+        is_deleted = pv.metadata.deletion_timestamp is not None
+        return Local(
+            name=volume.name,
+            path=spec.local.path,
+            read_only=read_only,
+            may_create=is_local_provisioner and not is_device and not is_deleted,
+            is_device=is_device,
+            volume=name,
+            type=spec.local.fs_type or "",
+            options=spec.mount_options,
+        )
     if (nfs := spec.nfs) is not None:
         source = f"{nfs.server}:{nfs.path}"
         read_only = read_only or nfs.read_only
         return Remote(volume.name, "nfs", source, spec.mount_options, read_only, name)
     if spec.csi is not None:
-        return _csi(volume, pv, read_only=read_only)
+        return _resolve_csi(volume, pv, read_only=read_only)
     raise setup_error(name, "no volume plugin matched")
 
 
-def _csi(volume: Volume, pv: PersistentVolume, *, read_only: bool) -> Csi:
+def _resolve_csi(volume: Volume, pv: PersistentVolume, *, read_only: bool) -> Csi:
     source = pv.spec.csi
     spec = pv.spec
     assert source is not None

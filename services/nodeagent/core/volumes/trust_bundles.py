@@ -21,20 +21,21 @@ if TYPE_CHECKING:
 PEM_COLUMNS: Final = 64
 
 
-def selected(
+def select_bundles(
     source: ClusterTrustBundleProjection, bundles: "Iterable[ClusterTrustBundle]"
 ) -> "list[ClusterTrustBundle]":
     """Return the bundles that a projection selects. Raises ConfigError."""
     if source.name is not None:
-        return [each for each in bundles if each.metadata.name == source.name]
+        return [bundle for bundle in bundles if bundle.metadata.name == source.name]
     try:
         selector = labels.from_label_selector(source.label_selector)
     except BadRequest as error:
         raise ConfigError(f"while parsing label selector: {error.message}") from error
     return [
-        each
-        for each in bundles
-        if each.spec.signer_name == source.signer_name and selector.matches(each.metadata.labels)
+        bundle
+        for bundle in bundles
+        if bundle.spec.signer_name == source.signer_name
+        and selector.matches(bundle.metadata.labels)
     ]
 
 
@@ -42,9 +43,9 @@ def trust_anchors(
     source: ClusterTrustBundleProjection, bundles: "Iterable[ClusterTrustBundle]"
 ) -> bytes:
     """Return each certificate of the selected bundles once, as PEM. Raises ConfigError."""
-    found = selected(source, bundles)
-    if found or source.optional:
-        return _merged(frozenset(each.spec.trust_bundle for each in found))
+    matching = select_bundles(source, bundles)
+    if matching or source.optional:
+        return _merge_bundles(frozenset(bundle.spec.trust_bundle for bundle in matching))
     if source.name is None:
         text = "combination of signerName and labelSelector matched zero ClusterTrustBundles"
         raise ConfigError(text)
@@ -52,14 +53,16 @@ def trust_anchors(
     raise ConfigError(f"while getting ClusterTrustBundle: {message}")
 
 
-def normalized(pem: str) -> Iterator[bytes]:
+def normalize_certificates(pem: str) -> Iterator[bytes]:
     """Yield the certificates of a PEM text, without headers and the text between them."""
     for block in blocks(pem):
         text = base64.b64encode(block.der)
-        lines = (text[at : at + PEM_COLUMNS] for at in range(0, len(text), PEM_COLUMNS))
+        lines = (text[start : start + PEM_COLUMNS] for start in range(0, len(text), PEM_COLUMNS))
         yield b"\n".join((b"-----BEGIN CERTIFICATE-----", *lines, b"-----END CERTIFICATE-----\n"))
 
 
 @memoized  # every sync of a pod asks for it
-def _merged(texts: frozenset[str]) -> bytes:
-    return b"".join(sorted({each for text in texts for each in normalized(text)}))
+def _merge_bundles(texts: frozenset[str]) -> bytes:
+    return b"".join(
+        sorted({certificate for text in texts for certificate in normalize_certificates(text)})
+    )

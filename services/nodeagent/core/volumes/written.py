@@ -1,4 +1,6 @@
-"""The files of configMap, secret, downwardAPI and projected volumes. Pure.
+"""The files of the volumes that the agent writes: configMap, secret, downwardAPI, projected.
+
+Pure. `ips` are the host's IP and the pod's, for the downward API.
 
 Source: Kubernetes pkg/volume/configmap, secret, downwardapi, projected.
 """
@@ -42,27 +44,29 @@ def written(
     """Return the files of a volume; None if the agent does not write this volume type."""
     name = volume.name
     if (config := volume.config_map) is not None:
-        mode = _or(config.default_mode, DEFAULT_MODE)
+        mode = _or_default(config.default_mode, DEFAULT_MODE)
         optional = bool(config.optional)
         return Written(
-            name, tuple(_config_map(references, config.name, config.items, mode, optional))
+            name, tuple(_config_map_files(references, config.name, config.items, mode, optional))
         )
     if (secret := volume.secret) is not None:
-        mode = _or(secret.default_mode, DEFAULT_MODE)
+        mode = _or_default(secret.default_mode, DEFAULT_MODE)
         optional = bool(secret.optional)
-        files = _secret(references, secret.secret_name, secret.items, mode, optional)
+        files = _secret_files(references, secret.secret_name, secret.items, mode, optional)
         return Written(name, tuple(files), in_memory=True)
     if (downward := volume.downward_api) is not None:
-        mode = _or(downward.default_mode, DEFAULT_MODE)
+        mode = _or_default(downward.default_mode, DEFAULT_MODE)
         return Written(
-            name, tuple(_downward(pod, downward.items, references, mode, ips)), in_memory=True
+            name,
+            tuple(_downward_api_files(pod, downward.items, references, mode, ips)),
+            in_memory=True,
         )
     if (projected := volume.projected) is not None:
-        mode = _or(projected.default_mode, DEFAULT_MODE)
+        mode = _or_default(projected.default_mode, DEFAULT_MODE)
         by_path = {  # if two sources have the same path, the last one wins
             file.path: file
             for index, source in enumerate(projected.sources)
-            for file in _projected(pod, (name, index), source, references, mode, ips)
+            for file in _projected_files(pod, (name, index), source, references, mode, ips)
         }
         return Written(name, tuple(by_path.values()), in_memory=True)
     return None
@@ -71,8 +75,9 @@ def written(
 def projections(pod: Pod) -> Iterator[tuple[SourceId, VolumeProjection]]:
     """Yield the sources of a pod's projected volumes."""
     for volume in pod.spec.volumes:
-        for index, source in enumerate(volume.projected.sources if volume.projected else ()):
-            yield (volume.name, index), source
+        if volume.projected:
+            for index, source in enumerate(volume.projected.sources):
+                yield (volume.name, index), source
 
 
 def token_keys(pod: Pod) -> list[TokenKey]:
@@ -91,15 +96,15 @@ def relative_path(path: str) -> str:
     return normal
 
 
-def _or(value: int | None, default: int) -> int:
+def _or_default(value: int | None, default: int) -> int:
     return default if value is None else value
 
 
 def _token_key(source: ServiceAccountTokenProjection) -> TokenKey:
-    return TokenKey(source.audience, _or(source.expiration_seconds, TOKEN_LIFETIME_S))
+    return TokenKey(source.audience, _or_default(source.expiration_seconds, TOKEN_LIFETIME_S))
 
 
-def _projected(
+def _projected_files(
     pod: Pod,
     id: SourceId,
     source: VolumeProjection,
@@ -111,11 +116,11 @@ def _projected(
     private_mode = mode if user is None and fs_group(pod) is None else PRIVATE_MODE
     if (config := source.config_map) is not None:
         optional = bool(config.optional)
-        yield from _config_map(references, config.name, config.items, mode, optional)
+        yield from _config_map_files(references, config.name, config.items, mode, optional)
     elif (secret := source.secret) is not None:
-        yield from _secret(references, secret.name, secret.items, mode, bool(secret.optional))
+        yield from _secret_files(references, secret.name, secret.items, mode, bool(secret.optional))
     elif source.downward_api is not None:
-        yield from _downward(pod, source.downward_api.items, references, mode, ips)
+        yield from _downward_api_files(pod, source.downward_api.items, references, mode, ips)
     elif (token := source.service_account_token) is not None:
         text = references.tokens[_token_key(token)]
         yield File(relative_path(token.path), text.encode(), private_mode, user)
@@ -126,7 +131,8 @@ def _projected(
         yield File(relative_path(bundle.path), content, private_mode, user)
     elif (certificate := source.pod_certificate) is not None:
         absent = f"no certificate for the pod: this cluster has no signer {certificate.signer_name}"
-        if isinstance(issued := references.certificates.get(id, absent), str):
+        issued = references.certificates.get(id, absent)
+        if isinstance(issued, str):  # the reason why there is no certificate
             raise ConfigError(issued)
         for path, content in (
             (certificate.credential_bundle_path, issued.key + issued.chain),
@@ -137,7 +143,7 @@ def _projected(
                 yield File(relative_path(path), content, private_mode, user)
 
 
-def _config_map(
+def _config_map_files(
     references: References, name: str, items: Sequence[KeyToPath], mode: int, optional: bool
 ) -> Iterator[File]:
     texts = config_map_data(references, name, optional=optional)
@@ -145,29 +151,35 @@ def _config_map(
     config_map = references.config_maps.get(name)
     if config_map is not None:
         data |= {key: base64.b64decode(value) for key, value in config_map.binary_data.items()}
-    return _pick(data, items, mode, optional, "configmap references non-existent config key")
+    return _select_files(
+        data, items, mode, optional, "configmap references non-existent config key"
+    )
 
 
-def _secret(
+def _secret_files(
     references: References, name: str, items: Sequence[KeyToPath], mode: int, optional: bool
 ) -> Iterator[File]:
     data = secret_data(references, name, optional=optional)
-    return _pick(data, items, mode, optional, "references non-existent secret key")
+    return _select_files(data, items, mode, optional, "references non-existent secret key")
 
 
-def _pick(
+def _select_files(
     data: dict[str, bytes], items: Sequence[KeyToPath], mode: int, optional: bool, missing: str
 ) -> Iterator[File]:
+    """Yield a file for each of `items`, or for every key if there are no items.
+
+    Raises ConfigError, with the text `missing`, if a key is absent and not optional.
+    """
     if not items:
         yield from (File(key, value, mode) for key, value in sorted(data.items()))
     for item in items:
         if item.key in data:
-            yield File(relative_path(item.path), data[item.key], _or(item.mode, mode))
+            yield File(relative_path(item.path), data[item.key], _or_default(item.mode, mode))
         elif not optional:
             raise ConfigError(f"{missing}: {item.key}")
 
 
-def _downward(
+def _downward_api_files(
     pod: Pod,
     items: Sequence[DownwardAPIVolumeFile],
     references: References,
@@ -181,4 +193,4 @@ def _downward(
             text = resource_value(pod, None, ref, references.allocatable)
         else:
             continue
-        yield File(relative_path(item.path), text.encode(), _or(item.mode, mode))
+        yield File(relative_path(item.path), text.encode(), _or_default(item.mode, mode))

@@ -2,7 +2,7 @@ import asyncio
 
 import pytest
 
-from pybernetes.services.nodeagent.boundaries import contained, restarted
+from pybernetes.services.nodeagent.boundaries import contain_errors, run_with_retries
 
 
 async def test_work_is_restarted_after_an_error_and_after_cancelling_itself():
@@ -18,7 +18,7 @@ async def test_work_is_restarted_after_an_error_and_after_cancelling_itself():
             await asyncio.sleep(0)
         return "done"
 
-    assert await restarted("work", work, errors.append) == "done"
+    assert await run_with_retries("work", work, errors.append) == "done"
     assert (len(attempts), errors) == (3, ["out of descriptors"])
 
 
@@ -27,13 +27,13 @@ async def test_a_bug_in_a_loop_of_the_agent_is_raised():
         raise KeyError("a bug")
 
     with pytest.raises(ExceptionGroup) as raised:
-        await restarted("work", work)
+        await run_with_retries("work", work)
     assert raised.group_contains(KeyError)
 
 
 async def test_a_cancellation_is_not_lost_when_its_cleanup_fails():
     async def work():
-        with contained("work"):
+        with contain_errors("work"):
             try:
                 await asyncio.Event().wait()
             finally:

@@ -23,7 +23,7 @@ def created(root: Path, *mounted: tuple[str, str]) -> list[str]:
     pod = builders.pod(containers=[{"name": "a", "volumeMounts": volume_mounts}], volumes=VOLUMES)
     [container] = pod.spec.containers
     bound = [BoundMount(str(root / each.volume), each.target) for each in mounts(container, {})]
-    mount_points.create(mount_points.nested(pod, container, bound))
+    mount_points.create(mount_points.find_nested(pod, container, bound))
     paths = sorted(root.glob("*/**/*"))
     return [f"{each.relative_to(root)}{'/' * each.is_dir()}" for each in paths]
 

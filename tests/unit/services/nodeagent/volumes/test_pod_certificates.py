@@ -22,7 +22,7 @@ from pybernetes.services.nodeagent.core.volumes.pod_certificates import (
     NOT_ISSUED,
     Pending,
     State,
-    answered,
+    apply_response,
 )
 from pybernetes.services.nodeagent.volumes.pod_certificates import PodCertificates
 from pybernetes.testing.pod_signer import Signer
@@ -149,7 +149,7 @@ async def test_deleted_request_is_replaced_at_the_next_sync(bench):
 
 def test_request_that_the_cache_has_not_reached_is_not_deleted():
     state = State(pending=Pending("req-a", 7, b"key"))
-    assert [answered(state, None, each)[0] for each in (6, 7)] == [state, State()]
+    assert [apply_response(state, None, each)[0] for each in (6, 7)] == [state, State()]
 
 
 async def test_failed_request_is_the_error_of_the_volume(bench):

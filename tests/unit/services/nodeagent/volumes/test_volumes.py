@@ -19,7 +19,7 @@ from pybernetes.services.nodeagent.core.pods.environment import (
     TokenKey,
 )
 from pybernetes.services.nodeagent.core.pods.identity import Identity, fs_group, identity_of
-from pybernetes.services.nodeagent.core.resources.eviction import excess
+from pybernetes.services.nodeagent.core.resources.eviction import empty_dir_violation
 from pybernetes.services.nodeagent.core.volumes import kubelet_dir
 from pybernetes.services.nodeagent.core.volumes.contents import contents
 from pybernetes.services.nodeagent.core.volumes.kinds import (
@@ -204,8 +204,8 @@ def test_empty_dir_usage_is_measured_and_checked_against_size_limit(root: Path) 
     assert sizes.keys() == {"work"}
     assert 100_000 < sizes["work"] < 120_000
     text = 'Usage of EmptyDir volume "work" exceeds the limit "64Ki". '
-    assert excess(subject, sizes) == text
-    assert excess(subject, {"work": 64 << 10}) == ""
+    assert empty_dir_violation(subject, sizes) == text
+    assert empty_dir_violation(subject, {"work": 64 << 10}) == ""
 
 
 @needs_root

@@ -5,7 +5,7 @@ import pytest
 from pybernetes.machinery.releases import DEFAULT, NEWEST, parse
 from pybernetes.rules.declared_features import INIT_RESIZE, POD_RESIZE, RESTART_ALL
 from pybernetes.services.nodeagent.core.node import report
-from pybernetes.services.nodeagent.core.node.features import as_supported, declared
+from pybernetes.services.nodeagent.core.node.features import as_supported, node_features
 from pybernetes.services.nodeagent.core.pods.admission import Host, refusal
 from pybernetes.services.nodeagent.core.pods.static import static_pod
 from pybernetes.services.nodeagent.core.simulated import nodes
@@ -20,9 +20,14 @@ RESTARTING = pod(containers=[{"name": "main", **RULES}])
 
 
 def test_node_declares_the_features_whose_gates_are_on():
-    assert declared(NEWEST) == ("ExtendWebSocketsToKubelet", POD_RESIZE, INIT_RESIZE, RESTART_ALL)
-    assert declared(NO_RULES, streams=False) == (POD_RESIZE, INIT_RESIZE)
-    assert declared(DEFAULT) is None
+    assert node_features(NEWEST) == (
+        "ExtendWebSocketsToKubelet",
+        POD_RESIZE,
+        INIT_RESIZE,
+        RESTART_ALL,
+    )
+    assert node_features(NO_RULES, streams=False) == (POD_RESIZE, INIT_RESIZE)
+    assert node_features(DEFAULT) is None
 
 
 def test_autoscaler_template_declares_features():

@@ -63,7 +63,9 @@ class Node:
         names = [run.name for run in self.observed.running()]
         for name in names:
             self.exit(name, 137 if end == "killed" else 0)
-        marked = [run for run in reboot.completed(self.pod, self.observed) if run.name in names]
+        marked = [
+            run for run in reboot.completed_runs(self.pod, self.observed) if run.name in names
+        ]
         runs = self.observed.with_runs(map(reboot.as_interrupted, marked)).runs
         self.observed = Observed(None, {} if end == "records lost" else runs)
         self.started = []

@@ -11,7 +11,7 @@ from pybernetes.api.core_v1 import Pod, PodStatus
 from pybernetes.services.nodeagent.core.pods.admission import Host
 from pybernetes.services.nodeagent.core.pods.container_status import Report
 from pybernetes.services.nodeagent.core.pods.decide import decide
-from pybernetes.services.nodeagent.core.pods.deferred import deferral, granted
+from pybernetes.services.nodeagent.core.pods.deferred import deferral_reason, with_resize_granted
 from pybernetes.services.nodeagent.core.pods.observed import (
     ContainerRun,
     Limits,
@@ -216,14 +216,14 @@ def test_free_resources_go_to_one_resize_by_priority_then_age() -> None:
         return [
             each.metadata.uid
             for each in pods
-            if not deferral(each, [one for one in pods if one is not each], host, ["b", "a"])
+            if not deferral_reason(each, [one for one in pods if one is not each], host, ["b", "a"])
         ]
 
     a = growing("a")
     b = growing("b")
     assert fitting(a, b, growing("new")) == ["b"]
     assert fitting(a, b, growing("urgent", priority=1)) == ["urgent"]
-    assert fitting(granted(a), b) == ["a"]
+    assert fitting(with_resize_granted(a), b) == ["a"]
     assert fitting(a, growing("huge", priority=1, overhead={"memory": "2Gi"})) == ["a"]
 
 

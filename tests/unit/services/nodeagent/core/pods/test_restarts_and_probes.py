@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import (
 )
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Phase
 from pybernetes.services.nodeagent.core.pods.probes import Kind, Verdict, health, initial
-from pybernetes.services.nodeagent.core.pods.restarts import Backoff, restarts
+from pybernetes.services.nodeagent.core.pods.restarts import Backoff, should_restart
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -58,16 +58,20 @@ def test_backoff_resets_after_a_long_run() -> None:
 def test_restart_policy_decides_whether_a_container_restarts() -> None:
     each = Container(name="c")
     policies = ("Always", "OnFailure", "Never")
-    assert [restarts(each, policy, 0) for policy in policies] == [True, False, False]
-    assert [restarts(each, policy, 1) for policy in policies] == [True, True, False]
+    assert [should_restart(each, policy, 0) for policy in policies] == [True, False, False]
+    assert [should_restart(each, policy, 1) for policy in policies] == [True, True, False]
 
 
 def test_a_container_may_have_its_own_restart_policy_and_rules() -> None:
-    assert restarts(Container(name="c", restart_policy="OnFailure"), "Never", 1)
+    assert should_restart(Container(name="c", restart_policy="OnFailure"), "Never", 1)
     codes = ContainerRestartRuleOnExitCodes(operator="In", values=(42,))
     rule = ContainerRestartRule(action="Restart", exit_codes=codes)
     with_rules = Container(name="c", restart_policy="Never", restart_policy_rules=(rule,))
-    assert [restarts(with_rules, "Always", code) for code in (0, 1, 42)] == [False, False, True]
+    assert [should_restart(with_rules, "Always", code) for code in (0, 1, 42)] == [
+        False,
+        False,
+        True,
+    ]
 
 
 def test_probe_verdict_changes_only_at_its_threshold() -> None:

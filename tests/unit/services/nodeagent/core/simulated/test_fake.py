@@ -11,7 +11,11 @@ from pybernetes.services.nodeagent.core.pods.observed import Observed, Sandbox
 from pybernetes.services.nodeagent.core.pods.plan import Inputs
 from pybernetes.services.nodeagent.core.pods.probes import Health
 from pybernetes.services.nodeagent.core.simulated.behaviour import Behaviour, behaviour_of
-from pybernetes.services.nodeagent.core.simulated.fake import default_lasts_s, rules_of, steered
+from pybernetes.services.nodeagent.core.simulated.fake import (
+    apply_behaviour,
+    default_lasts_s,
+    rules_of,
+)
 from pybernetes.services.nodeagent.core.simulated.lifecycle import PodIps, advance
 from pybernetes.services.nodeagent.core.simulated.observed import started_run
 from tests.support.builders import pod_tree
@@ -81,7 +85,7 @@ def test_only_an_imminent_change_is_pending_work(
 ) -> None:
     observed = Observed(Sandbox("ip"), {"a": (started_run("a", "image", "id", 0, NOW),)})
     inputs = Inputs(pod(), observed, {"a": Health(started=True, ready=True)}, {}, NOW)
-    inputs, outlook = steered(inputs, behaviour_of(pod(), rules_of([{"ready": ready}])))
+    inputs, outlook = apply_behaviour(inputs, behaviour_of(pod(), rules_of([{"ready": ready}])))
     assert (inputs.health["a"].ready, outlook.is_changing) == (is_ready, is_changing)
     assert outlook.changes_at == (changes_in_s and NOW + timedelta(seconds=changes_in_s))
 
@@ -91,5 +95,5 @@ def test_only_an_imminent_change_is_pending_work(
 )
 def test_of_the_configured_failures_only_a_mount_hides_the_sandbox(reason, shown) -> None:
     inputs = Inputs(pod(), Observed(Sandbox("ip"), {}), {}, {}, NOW, awaits_volumes=True)
-    inputs, _ = steered(inputs, Behaviour(fails=(reason, "on purpose")))
+    inputs, _ = apply_behaviour(inputs, Behaviour(fails=(reason, "on purpose")))
     assert inputs.shown_sandbox == shown

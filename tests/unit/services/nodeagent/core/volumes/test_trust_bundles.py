@@ -8,7 +8,10 @@ import pytest
 from pybernetes.api.certificates_v1 import ClusterTrustBundle
 from pybernetes.api.core_v1 import ClusterTrustBundleProjection
 from pybernetes.services.nodeagent.core.pods.environment import ConfigError
-from pybernetes.services.nodeagent.core.volumes.trust_bundles import normalized, trust_anchors
+from pybernetes.services.nodeagent.core.volumes.trust_bundles import (
+    normalize_certificates,
+    trust_anchors,
+)
 
 
 def pem(der):
@@ -55,10 +58,13 @@ def test_comments_headers_and_line_ends_are_dropped():
     with_header = B.replace("-----\n", "-----\nName: b\n\n", 1)
     broken = "-----BEGIN CERTIFICATE-----\nabcde\n-----END CERTIFICATE-----\n"
     text = "# a\n" + A.replace("\n", "\r\n") + broken + with_header + C.rstrip()
-    assert b"".join(normalized(text)).decode() == A + B + C
+    assert b"".join(normalize_certificates(text)).decode() == A + B + C
 
 
 def test_bundle_at_the_size_limit():
     text = "".join(pem(number.to_bytes(700)) for number in range(1000))
     unfinished = "-----BEGIN CERTIFICATE-----\na: b\n" * 30_000
-    assert (len([*normalized(text)]), [*normalized(unfinished)]) == (1000, [])
+    assert (len([*normalize_certificates(text)]), [*normalize_certificates(unfinished)]) == (
+        1000,
+        [],
+    )

@@ -1,0 +1,179 @@
+"""Performs the steps of one pod's plans, and remembers how they went.
+
+Each pod worker has a `StepRunner`. A failed start or resize does not stop the other steps. It is
+recorded with a time to retry, which `core/pods/decide.py` takes into account in the next plan.
+"""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from functools import partial
+
+from pybernetes.api.core_v1 import Pod, ResourceRequirements
+from pybernetes.component.clock import Clock
+from pybernetes.logs import get_logger
+from pybernetes.machinery.errors import ApiError
+
+from ..boundaries import contain_errors, raise_as
+from ..core.pods.conditions import was_true
+from ..core.pods.observed import Observed
+from ..core.pods.plan import (
+    SANDBOX,
+    CreateSandbox,
+    Plan,
+    ReleaseNetwork,
+    RemoveSandbox,
+    ResizeContainer,
+    StartContainer,
+    Step,
+    StopContainer,
+    log_fields,
+)
+from ..core.pods.resize import with_effective_resources
+from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, next_failure
+from ..core.volumes.ephemeral import all_containers
+from ..runtime.protocol import Rejected, StartError
+from .actions import PodActions
+from .counts import OPERATIONS
+
+SANDBOX_FAILED = "Failed to create pod sandbox: "
+
+log = get_logger("pod-worker")
+
+
+class StepRunner:
+    """Performs steps for one pod, with their log entries, metrics and failure events."""
+
+    def __init__(self, actions: PodActions, clock: Clock, latest_pod: Callable[[], Pod]) -> None:
+        self.backoffs: dict[str, Backoff] = {}
+        """The CrashLoopBackOff delay of each container that has been restarted."""
+        self.failures: dict[str, Failure] = {}
+        """The last failed step, by container name or `SANDBOX`."""
+        self.started_with: dict[str, ResourceRequirements] = {}
+        """The resources that each container had when it was last started."""
+        self.starting: StartContainer | None = None
+        """The start that is in progress, which includes the postStart hook."""
+        self.is_released = False
+        """Whether the pod's volumes, devices and address have been released."""
+        self._actions = actions
+        self._clock = clock
+        self._latest_pod = latest_pod
+        self._counts = actions.prober.counts
+
+    @property
+    def _pod(self) -> Pod:
+        """The worker's latest pod, which may change during any await."""
+        return self._latest_pod()
+
+    async def perform(self, plan: Plan, observed: Observed) -> None:
+        """Stop the plan's containers concurrently, then perform its other steps in order.
+
+        Raises Rejected if the pod cannot run on this node. Kubernetes: the runtime manager's
+        `SyncPod`.
+        """
+        stops = [step for step in plan.steps if isinstance(step, StopContainer)]
+        if stops:
+            self._log(*stops)
+            with self._counts.operation(OPERATIONS[StopContainer]):
+                await self._actions.stop_containers(self._pod, stops, sandbox_ip(observed))
+        for step in plan.steps:
+            if not isinstance(step, StopContainer):
+                self._log(step)
+                with self._counts.operation(OPERATIONS[type(step)]):
+                    await self._perform_step(step, observed)
+
+    async def release_network(self) -> None:
+        """Release a terminal pod's resources, and record whether that succeeded."""
+        self.is_released = await self._actions.release_network(self._pod)
+
+    def _log(self, *steps: Step) -> None:
+        meta = self._pod.metadata
+        for step in steps:
+            log.info("step", pod=meta.name, namespace=meta.namespace, **log_fields(step))
+
+    async def _perform_step(self, step: Step, observed: Observed) -> None:
+        match step:
+            case ReleaseNetwork():
+                await self.release_network()
+            case RemoveSandbox():
+                await self._actions.remove(self._pod)
+            case CreateSandbox():
+                await self._create_sandbox(step, observed)
+            case ResizeContainer():
+                await self._resize_container(step)
+            case StartContainer():
+                await self._start_container(step, observed)
+
+    async def _create_sandbox(self, step: CreateSandbox, observed: Observed) -> None:
+        if observed.runs or was_true(self._pod, "PodReadyToStartContainers"):
+            text = "Pod sandbox changed, it will be killed and re-created."
+            self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
+        try:
+            with self._convert_errors("FailedCreatePodSandBox"), self._counts.sandbox(self._pod):
+                await self._actions.create_sandbox(self._pod)
+        except StartError as error:
+            self._record_failure(step, SANDBOX, error)
+        else:
+            self.failures.pop(SANDBOX, None)
+
+    async def _resize_container(self, step: ResizeContainer) -> None:
+        try:
+            with self._convert_errors("ResizeError"):
+                await self._actions.resize_container(self._pod, step)
+        except StartError as error:
+            self._record_failure(step, step.name, error)
+        else:
+            self.failures.pop(step.name, None)
+
+    async def _start_container(self, step: StartContainer, observed: Observed) -> None:
+        """Start a container. If this is a restart, update its CrashLoopBackOff delay."""
+        previous_run = observed.newest(step.name)
+        self.starting = step
+        containers = all_containers(with_effective_resources(self._pod))
+        container = next(container for container in containers if container.name == step.name)
+        self.started_with[step.name] = container.resources
+        try:
+            with self._convert_errors("CreateContainerError"):
+                await self._actions.start_container(self._pod, step, sandbox_ip(observed))
+        except StartError as error:
+            self._record_failure(step, step.name, error)
+            after_failure = await self._actions.runtime.inspect(self._pod.metadata.uid)
+            newest = after_failure.newest(step.name)
+            if newest is None or newest.attempt != step.attempt:
+                return
+            # The runtime has recorded the failed start as an exit, so the restart policy applies.
+        finally:
+            self.starting = None
+        self.failures.pop(step.name, None)
+        if previous_run is not None:
+            backoff = self.backoffs.get(step.name, self._actions.backoff)
+            self.backoffs[step.name] = backoff.after(previous_run, container.image)
+
+    def _convert_errors(self, reason: str) -> AbstractContextManager[None]:
+        """Convert an unexpected error of a step to a StartError, so that other steps continue."""
+        convert = raise_as(partial(StartError, reason))
+        expected = (StartError, Rejected, ApiError)
+        return contain_errors("step", convert, passing=expected, pod=self._pod.metadata.name)
+
+    def _record_failure(self, step: Step, name: str, error: StartError) -> None:
+        """Record a failed step of a container or the sandbox, and emit an event."""
+        self._counts.record_error(OPERATIONS[type(step)])
+        before = self.failures.get(name)
+        now = self._clock.now()
+        containers = all_containers(self._pod)
+        image = next((container.image for container in containers if container.name == name), "")
+        self.failures[name] = next_failure(before, error.reason, str(error), now, image)
+
+        detail = error.reason if error.reason == PULL_FAILED else str(error)
+        if name == SANDBOX:
+            reason = error.reason
+            text = f"{SANDBOX_FAILED}{detail}" if reason == "FailedCreatePodSandBox" else detail
+        else:
+            reason = error.event
+            text = f"Error: {detail}" if reason == "Failed" else detail
+        subject = "" if reason == "FailedMount" else name  # volumes belong to the pod
+        self._actions.event(self._pod, subject, "Warning", reason, text)
+
+
+def sandbox_ip(observed: Observed) -> str:
+    """Return a pod's IP address; empty if it has no sandbox."""
+    return observed.sandbox.ip if observed.sandbox else ""
