@@ -42,8 +42,8 @@ from .node.heartbeat import Heartbeat
 from .node.host_ports import HostPorts
 from .node.image_gc import ImageGarbageCollector
 from .node.plugins import Plugins
-from .node.runtimes import choose
-from .node.settings import overlaid, read
+from .node.runtimes import create_runtime
+from .node.settings import read_settings, with_file_settings
 from .node.shutdown import Shutdown
 from .node.size import enforce_size
 from .node.statistics import Statistics
@@ -171,12 +171,12 @@ async def _open_shared(
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
 
     config = _with_rootless_ranges(config)
-    settings = read(config.config)
-    config = overlaid(config, settings)
+    settings = read_settings(config.config)
+    config = with_file_settings(config, settings)
 
     groups = open_groups(config, settings)
     resources.callback(groups.release)
-    runtime = await choose(config, clock, settings, groups)
+    runtime = await create_runtime(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
     return _Shared(
         config=config,

@@ -22,14 +22,15 @@ ROOT: Final = re.compile(r"pybernetes-.+-[0-9a-f]{10}")
 log = get_logger("cgroups")
 
 
-def hold(hierarchy: Hierarchy, root: str) -> int:
-    """Create a node's root cgroup; `clear` spares it until the returned descriptor is closed.
+def create_locked_root(hierarchy: Hierarchy, root: str) -> int:
+    """Create and lock a node's root cgroup; return the descriptor that holds the lock.
 
-    The lock comes first: agents start together, and one may be clearing while we create.
+    The root is locked before anything is created in it, because agents start together, and another
+    one may be removing stale roots at that moment.
     """
     directory = hierarchy.directory(root)
     lock_fd = None
-    while lock_fd is None:
+    while lock_fd is None:  # another agent may remove the directory before it is locked
         with suppress(FileExistsError):  # exist_ok raises if it is removed at that moment
             directory.mkdir(parents=True)
         lock_fd = lock(directory, SHARED, wait=True)
@@ -41,7 +42,7 @@ def hold(hierarchy: Hierarchy, root: str) -> int:
     return lock_fd
 
 
-def clear(hierarchy: Hierarchy) -> None:
+def remove_stale_roots(hierarchy: Hierarchy) -> None:
     """Remove the root cgroups that are unlocked and have no processes."""
     for name in filter(ROOT.fullmatch, hierarchy.children("/")):
         lock_fd = lock(hierarchy.directory(name), EXCLUSIVE)

@@ -1,5 +1,10 @@
 """The cgroups of one node's pods, under a root cgroup that belongs to that node alone.
 
+    ROOT/kubepods[/burstable|/besteffort]/podUID/CONTAINER
+
+`kubepods` limits all pods together to the node's *size* (--node-cpu and --node-memory) minus its
+reservations. Container cgroups are created here only for the process runtime.
+
 There is no state file: the name of each cgroup identifies its pod.
 """
 
@@ -117,7 +122,12 @@ class PodGroups:
         return missing, str(host_restrictions.NO_CONTROLLERS)
 
     def enforce_allocatable(self, *, has_quota: bool) -> None:
-        """Keep pods within the node's size, and out of the reserved resources."""
+        """Keep pods within the node's size, and out of the reserved resources.
+
+        Unless `has_quota` is set, CPU is only weighted and not capped.
+
+        Kubernetes: `enforceNodeAllocatableCgroups`.
+        """
         capacity_milli = self.size.cpu_milli or (os.cpu_count() or 1) * MILLI
         milli = max(1, capacity_milli - int(reserved("cpu", self._settings) * MILLI))
         quota_us = quota_of(milli, self._period_us) if self.size.cpu_milli and has_quota else 0
@@ -132,9 +142,13 @@ class PodGroups:
             log.warning("cannot enforce the node's allocatable resources yet")
 
     def _apply_pending(self) -> None:
-        self._pending = [each for each in self._pending if not self._limit_all(each)]
+        rejected = []
+        for values in self._pending:
+            if not self._try_limit_all_pods(values):
+                rejected.append(values)
+        self._pending = rejected
 
-    def _limit_all(self, values: Values) -> bool:
+    def _try_limit_all_pods(self, values: Values) -> bool:
         """Limit the cgroup of all pods; return False if that must be tried again."""
         if self._hierarchy is None or self.disabled_reason:
             return True
@@ -148,7 +162,7 @@ class PodGroups:
             return False
         return True
 
-    def _fitted(self, values: Values) -> Values:
+    def _without_excess_quota(self, values: Values) -> Values:
         """Drop a CPU quota that cgroup v1 would reject; the node's smaller one applies."""
         is_too_large = 0 < self._quota_max_us < (values.quota_us or 0)
         return replace(values, quota_us=0) if is_too_large else values
@@ -158,7 +172,9 @@ class PodGroups:
         group = self._group_of(run)
         if self._hierarchy is not None and group and run.limits and run.limits.cpu_milli:
             quota_us = quota_of(run.limits.cpu_milli, self._period_us)
-            values = self._fitted(Values(quota_us=quota_us, period_us=self._period_us))
+            values = self._without_excess_quota(
+                Values(quota_us=quota_us, period_us=self._period_us)
+            )
             try:
                 self._hierarchy.change(group, values)
             except OSError as error:
@@ -176,7 +192,7 @@ class PodGroups:
         return group
 
     def _values_of(self, pod: Pod) -> Values:
-        return self._fitted(pod_values(pod, self._pids, self._period_us))
+        return self._without_excess_quota(pod_values(pod, self._pids, self._period_us))
 
     def is_outdated(self, pod: Pod) -> bool:
         """Return whether `follow` has anything to write."""
@@ -201,8 +217,10 @@ class PodGroups:
         values = self._values_of(pod)
         usage = self.usage_of_pod(pod) if values.memory_bytes else None
         limit = values.memory_bytes or 0
-        if usage and limit <= usage.working_set_bytes and not 0 < usage.memory_limit_bytes <= limit:
-            values = replace(values, memory_bytes=None)  # cgroup v2 would kill the containers
+        if usage and limit <= usage.working_set_bytes:
+            is_decrease = not usage.memory_limit_bytes or limit < usage.memory_limit_bytes
+            if is_decrease:
+                values = replace(values, memory_bytes=None)  # cgroup v2 would kill the containers
         try:
             with self.timings.timed("update"):
                 self._hierarchy.change(f"{self._root}/{pod_path(pod)}", values)
@@ -259,11 +277,11 @@ class PodGroups:
     async def run(self, pods: Callable[[], Iterable[Pod]]) -> None:
         """Keep the cgroups of the QoS classes and of all pods up to date until cancelled."""
         while not self.disabled_reason and self._hierarchy is not None:
-            active = [each for each in pods() if not is_terminal(each)]
-            versions = {each.metadata.uid: each.metadata.generation for each in active}
-            if versions != self._synced:
+            active = [pod for pod in pods() if not is_terminal(pod)]
+            generations = {pod.metadata.uid: pod.metadata.generation for pod in active}
+            if generations != self._synced:
                 await in_thread(self._update_qos_shares, active)
-                self._synced = versions
+                self._synced = generations
             if self._pending:
                 await in_thread(self._apply_pending)
             await asyncio.sleep(until_tick_s(SYNC_INTERVAL_S))
@@ -289,13 +307,15 @@ class PodGroups:
             return [], ""
         group = f"{pod_group}/{container}"
         self._hierarchy.remove(group)
-        self._hierarchy.make(group, self._fitted(container_values(limits, self._period_us)))
+        self._hierarchy.make(
+            group, self._without_excess_quota(container_values(limits, self._period_us))
+        )
         return self._hierarchy.procs_files(group), self._hierarchy.oom_kill_file(group)
 
     def resize(self, pod_group: str, container: str, limits: Limits) -> None:
         """Update the limits of a running container."""
         if self._hierarchy is not None:
-            values = self._fitted(container_values(limits, self._period_us))
+            values = self._without_excess_quota(container_values(limits, self._period_us))
             self._hierarchy.change(f"{pod_group}/{container}", values)
 
     def usage(self, run: ContainerRun) -> Usage | None:
@@ -312,7 +332,8 @@ class PodGroups:
         if self._hierarchy is None or not run.pid:
             return ""
         group = self._hierarchy.of(run.pid)
-        is_dedicated = group.startswith(f"{self._root}/") or run.id.partition("://")[2] in group
+        _, _, container_id = run.id.partition("://")  # Docker and CRI name a cgroup after it
+        is_dedicated = group.startswith(f"{self._root}/") or container_id in group
         return group if is_dedicated else ""
 
     def usage_of_pod(self, pod: Pod) -> Usage | None:
@@ -339,9 +360,9 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
     if config.runtime == "fake":
         return PodGroups(size=size)
     try:
-        hierarchy = _scope() if config.is_rootless else find(MOUNTS.read_text())
-        lock_fd = leftovers.hold(hierarchy, root)
-        leftovers.clear(hierarchy)
+        hierarchy = _delegated_hierarchy() if config.is_rootless else find(MOUNTS.read_text())
+        lock_fd = leftovers.create_locked_root(hierarchy, root)
+        leftovers.remove_stale_roots(hierarchy)
     except (Unavailable, OSError) as error:
         is_read_only = isinstance(error, OSError) and error.errno == errno.EROFS
         disabled_reason = str(host_restrictions.CGROUPS_READ_ONLY if is_read_only else error)
@@ -349,7 +370,7 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
     return PodGroups(hierarchy, root, settings, disabled_reason, lock_fd, size)
 
 
-def _scope() -> Hierarchy:
+def _delegated_hierarchy() -> Hierarchy:
     """Return the cgroups that systemd has delegated to a rootless cluster. Raises Unavailable."""
     if scope := delegation.own_scope():
         return V2(Mount(delegation.MOUNT / scope.lstrip("/"), scope))

@@ -1,4 +1,6 @@
-"""The DRA drivers that are registered on this node.
+"""The DRA drivers that are registered on this node, and the gRPC calls to them.
+
+`node/plugins.py` discovers the drivers' sockets, and calls `Drivers.connect` and `Drivers.changed`.
 
 Source: kubelet, pkg/kubelet/cm/dra/plugin.
 """
@@ -69,6 +71,7 @@ class Driver:
 
     @staticmethod
     def _check(name: str, claim: pb.Claim, results: Any) -> None:
+        """Raise ConfigError unless a call's results report success for the ResourceClaim."""
         if claim.uid not in results:
             raise ConfigError(f"{name} skipped 1 ResourceClaims")
         if message := results[claim.uid].error:
@@ -86,11 +89,11 @@ class Drivers:
         self._drivers: Sequence[Driver] = ()
 
     def names(self) -> set[str]:
-        return {each.name for each in self._drivers}
+        return {driver.name for driver in self._drivers}
 
     def get(self, name: str) -> Driver:
         """Return a driver by its name; during an update, the newest. Raises ConfigError if none."""
-        driver = next((each for each in reversed(self._drivers) if each.name == name), None)
+        driver = next((other for other in reversed(self._drivers) if other.name == name), None)
         if driver is None:
             raise ConfigError(f"DRA driver {name} is not registered")
         return driver
@@ -106,8 +109,8 @@ class Drivers:
 
     async def changed(self, plugins: Sequence[Driver]) -> None:
         """Replace the set of registered drivers."""
-        before = {each.name: each for each in self._drivers}
-        after = {each.name: each for each in plugins}
+        before = {driver.name: driver for driver in self._drivers}
+        after = {driver.name: driver for driver in plugins}
         if before.keys() - after.keys():
             self.deregistered.set()
         self._drivers = plugins

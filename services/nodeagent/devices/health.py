@@ -33,18 +33,20 @@ async def follow(driver: Driver, report: Callable[[DeviceKey, Health], None]) ->
     while True:
         try:
             async for response in stub.NodeWatchResources(pb.NodeWatchResourcesRequest()):
-                for each in response.devices:
-                    key = (driver.name, each.device.pool_name, each.device.device_name)
+                for entry in response.devices:
+                    key = (driver.name, entry.device.pool_name, entry.device.device_name)
                     if key in expiries:
                         expiries[key].cancel()
-                    valid_s = max(each.health_check_timeout_seconds, 0) or VALID_S
+                    valid_s = max(entry.health_check_timeout_seconds, 0) or VALID_S
                     expiries[key] = loop.call_later(valid_s, report, key, UNKNOWN)
-                    report(key, (NAMES.get(each.health, UNKNOWN[0]), _truncate(each.message)))
+                    health = NAMES.get(entry.health, "Unknown")
+                    report(key, (health, _truncate(entry.message)))
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNIMPLEMENTED:
                 return
             log.debug("DRA health stream ended", driver=driver.name, why=error.details())
         finally:
+            # Without the stream, the health of every device is unknown.
             while expiries:
                 key, expiry = expiries.popitem()
                 expiry.cancel()

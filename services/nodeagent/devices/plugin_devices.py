@@ -34,8 +34,11 @@ class Node(Protocol):
     """The device manager's callbacks into the node agent."""
 
     on_pod: Callable[[str], None]
+    """Wakes the worker of the pod with this UID."""
     on_capacity: Callable[[], None]
+    """Requests an update of the Node's capacity."""
     is_leaving: Callable[[str], bool]
+    """Returns whether the pod with this UID is about to release its devices."""
 
 
 @dataclass(slots=True)
@@ -71,6 +74,7 @@ class PluginDevices:
         self._resources = {name: _Resource() for name in saved.resources}
         self._pods = dict(saved.pods)
         self._waiting: set[str] = set()
+        """The UIDs of the pods to wake when devices change or are released."""
         self._allocating = asyncio.Lock()
         self._saving = asyncio.Lock()
 
@@ -79,13 +83,13 @@ class PluginDevices:
     ) -> None:
         """Accept plugins and watch their devices until cancelled."""
         async with TaskGroup() as self._tasks:
-            await Registration(directory, self._registered).serve(listener, first)
+            await Registration(directory, self._on_registered).serve(listener, first)
 
     def counts(self) -> dict[str, tuple[int, int]]:
         """Return capacity and allocatable of each resource."""
         return {
-            name: (len(each.devices), len(each.healthy()) if each.plugin else 0)
-            for name, each in self._resources.items()
+            name: (len(resource.devices), len(resource.healthy()) if resource.plugin else 0)
+            for name, resource in self._resources.items()
         }
 
     def pods(self) -> set[str]:
@@ -93,16 +97,15 @@ class PluginDevices:
         return set(self._pods)
 
     def health(self, uid: str) -> Iterator[tuple[str, ResourceStatus]]:
-        """Yield the last reported health of a pod's devices by container; the default is
-        healthy.
+        """Yield the last reported health of a pod's devices, with their containers' names.
+
+        Devices count as healthy until their plugin has listed them.
         """
-        for each in self._pods.get(uid, ()):
-            state = self._resources[each.resource]
+        for assigned in self._pods.get(uid, ()):
+            state = self._resources[assigned.resource]
             is_listed = state.plugin is not None or bool(state.devices)
-            yield (
-                each.container,
-                allocation.health(each, state.healthy() if is_listed else each.ids),
-            )
+            healthy = state.healthy() if is_listed else assigned.ids
+            yield assigned.container, allocation.health(assigned, healthy)
 
     async def allocate(self, pod: Pod) -> None:
         """Give all containers of a pod their devices, or none. Raises Rejected, or StartError."""
@@ -112,9 +115,9 @@ class PluginDevices:
             return
         async with self._allocating:
             try:
-                plugins = {each.resource: self._plugin(each.resource) for each in needed}
+                plugins = {request.resource: self._plugin(request.resource) for request in needed}
                 if uid not in self._pods:
-                    self._pods[uid] = await self._allocated(needed, plugins)
+                    self._pods[uid] = await self._allocate_all(needed, plugins)
             except PluginError as error:
                 if not error.is_temporary:
                     raise Rejected(_rejection(str(error))) from error
@@ -124,17 +127,17 @@ class PluginDevices:
 
     async def edits(self, uid: str, container: str, edits: cdi.Edits) -> None:
         """Prepare a container's devices for its start, and add them. Raises ConfigError."""
-        for each in self._pods.get(uid, ()):
-            if each.container != container:
+        for assigned in self._pods.get(uid, ()):
+            if assigned.container != container:
                 continue
             try:
-                if each.needs_pre_start:
-                    await self._plugin(each.resource).pre_start(each.ids)
+                if assigned.needs_pre_start:
+                    await self._plugin(assigned.resource).pre_start(assigned.ids)
             except PluginError as error:
                 self._waiting.add(uid)
                 text = f"device plugin PreStartContainer rpc failed with err: {error}"
                 raise ConfigError(text) from error
-            _add(edits, pb.ContainerAllocateResponse.FromString(each.response))
+            _add_edits(edits, pb.ContainerAllocateResponse.FromString(assigned.response))
 
     async def release(self, uid: str) -> None:
         """Free the devices of a pod whose containers have all terminated and will not restart."""
@@ -150,45 +153,52 @@ class PluginDevices:
             raise PluginError(text, is_temporary=True)
         return state.plugin
 
-    async def _allocated(
+    async def _allocate_all(
         self, needed: Sequence[Request], plugins: dict[str, Plugin]
     ) -> tuple[Allocation, ...]:
-        free = self._free(needed, lambda _uid: False)
+        """Choose devices for a pod's requests, and allocate them. Raises PluginError."""
+        free = self._free_devices(needed, is_ignored=lambda _uid: False)
         if message := allocation.shortage(needed, free):
             # The scheduler does not count a pod that was force-deleted, but it may still run.
-            is_temporary_shortage = not allocation.shortage(
-                needed, self._free(needed, self._node.is_leaving)
-            )
-            raise PluginError(message, is_temporary=is_temporary_shortage)
-        reusable: dict[str, set[str]] = {name: set() for name in free}
-        edits = []
-        for each in needed:
-            plugin = plugins[each.resource]
-            included = reusable[each.resource]
-            available = free[each.resource]
-            best = (
-                await plugin.preferred(each.count, included, available)
-                if len(included) < each.count
-                else ()
-            )
-            ids = allocation.choose(each.count, included, best, available)
+            free_soon = self._free_devices(needed, is_ignored=self._node.is_leaving)
+            raise PluginError(message, is_temporary=not allocation.shortage(needed, free_soon))
+        # The devices of init containers can be used again by the containers after them.
+        reusable_by_resource: dict[str, set[str]] = {name: set() for name in free}
+        allocations = []
+        for request in needed:
+            plugin = plugins[request.resource]
+            reusable = reusable_by_resource[request.resource]
+            available = free[request.resource]
+            preferred: Sequence[str] = ()
+            if len(reusable) < request.count:
+                preferred = await plugin.preferred(request.count, reusable, available)
+            ids = allocation.choose(request.count, reusable, preferred, available)
             available.difference_update(ids)
-            (included.update if each.is_temporary else included.difference_update)(ids)
+            if request.is_temporary:
+                reusable.update(ids)
+            else:
+                reusable.difference_update(ids)
             response = await plugin.allocate(ids)
             pre_start = plugin.options.pre_start_required
-            edits.append(Allocation(each.container, each.resource, ids, response, pre_start))
-        return tuple(edits)
+            allocations.append(
+                Allocation(request.container, request.resource, ids, response, pre_start)
+            )
+        return tuple(allocations)
 
-    def _free(
+    def _free_devices(
         self, needed: Sequence[Request], is_ignored: Callable[[str], bool]
     ) -> dict[str, set[str]]:
-        free = {each.resource: self._resources[each.resource].healthy() for each in needed}
+        """Return, by resource, the healthy devices that belong to no pod or to an ignored one."""
+        free = {request.resource: self._resources[request.resource].healthy() for request in needed}
         for uid, allocations in self._pods.items():
-            for each in () if is_ignored(uid) else allocations:
-                free.get(each.resource, set()).difference_update(each.ids)
+            if is_ignored(uid):
+                continue
+            for assigned in allocations:
+                if assigned.resource in free:
+                    free[assigned.resource].difference_update(assigned.ids)
         return free
 
-    async def _registered(self, plugin: Plugin) -> None:
+    async def _on_registered(self, plugin: Plugin) -> None:
         """Watch the newly registered plugin of a resource, replacing the previous plugin."""
         state = self._resources.setdefault(plugin.resource, _Resource())
         await self._save()
@@ -198,30 +208,31 @@ class PluginDevices:
         state.task = self._tasks.create_task(self._watch(state, plugin), name=plugin.resource)
 
     async def _watch(self, state: _Resource, plugin: Plugin) -> None:
+        """Follow a plugin's device list; drop its devices some time after it disconnects."""
         try:
             async for devices in plugin.watch():
                 if state.plugin is None or devices != state.devices:
                     state.plugin = plugin
                     state.devices = devices
-                    self._changed(plugin.resource)
+                    self._on_resource_change(plugin.resource)
         finally:
             await plugin.close()
         state.plugin = None
-        self._changed(plugin.resource)
+        self._on_resource_change(plugin.resource)
         await asyncio.sleep(PLUGIN_GRACE_S)
         state.devices = {}
-        self._changed(plugin.resource)
+        self._on_resource_change(plugin.resource)
 
-    def _users(self, name: str) -> list[str]:
+    def _pods_using(self, name: str) -> list[str]:
         return [
             uid
             for uid, allocations in self._pods.items()
-            if any(a.resource == name for a in allocations)
+            if any(assigned.resource == name for assigned in allocations)
         ]
 
-    def _changed(self, name: str) -> None:
+    def _on_resource_change(self, name: str) -> None:
         self._node.on_capacity()
-        self._waiting.update(self._users(name))  # their status shows the devices' health
+        self._waiting.update(self._pods_using(name))  # their status shows the devices' health
         self._wake()
 
     def _wake(self) -> None:
@@ -240,13 +251,13 @@ def _rejection(message: str) -> str:
     return f"Allocate failed due to {message}, which is unexpected"
 
 
-def _add(edits: cdi.Edits, response: pb.ContainerAllocateResponse) -> None:
+def _add_edits(edits: cdi.Edits, response: pb.ContainerAllocateResponse) -> None:
     edits.default_env.update(response.envs)
     edits.annotations.update(response.annotations)
-    edits.devices.update({each.container_path: each.host_path for each in response.devices})
+    edits.devices.update({device.container_path: device.host_path for device in response.devices})
     edits.mounts += [
-        cdi.HostPath(each.host_path, each.container_path, each.read_only)
-        for each in response.mounts
+        cdi.HostPath(mount.host_path, mount.container_path, mount.read_only)
+        for mount in response.mounts
     ]
-    edits.names += [each.name for each in response.cdi_devices]
+    edits.names += [device.name for device in response.cdi_devices]
     edits.names += allocation.cdi_names(response.annotations)

@@ -60,7 +60,7 @@ class Plugin:
         """Yield the health of each device, by ID, until the plugin disconnects."""
         try:
             async for response in self._stub.ListAndWatch(pb.Empty()):
-                yield {each.ID: each.health == HEALTHY for each in response.devices}
+                yield {device.ID: device.health == HEALTHY for device in response.devices}
         except grpc.aio.AioRpcError as error:
             log.info("device plugin disconnected", resource=self.resource, why=error.details())
 
@@ -141,8 +141,11 @@ class Registration(pb_grpc.RegistrationServicer):
             async with TaskGroup() as tasks:
                 accept = partial(asyncio.get_running_loop().sock_accept, listener)
                 while True:
-                    peer = first or (await run_with_retries("accepting a device plugin", accept))[0]
-                    first = None
+                    if first is None:
+                        peer, _ = await run_with_retries("accepting a device plugin", accept)
+                    else:
+                        peer = first
+                        first = None
                     tasks.create_task(_forward(peer, path), name="device-plugin-registration")
         finally:
             await server.drain(0)

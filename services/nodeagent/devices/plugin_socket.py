@@ -48,9 +48,9 @@ class PluginSocket:
             short_path(directory) as short_directory,
             closing(socket.socket(socket.AF_UNIX)) as listener,
         ):
-            for each in directory.iterdir():
-                if each.is_socket():  # a device plugin re-registers when its socket is removed
-                    each.unlink(missing_ok=True)
+            for path in directory.iterdir():
+                if path.is_socket():  # a device plugin re-registers when its socket is removed
+                    path.unlink(missing_ok=True)
             try:
                 listener.bind(f"{short_directory}/{SOCKET}")
             except OSError as error:  # not every file system has sockets
@@ -59,8 +59,10 @@ class PluginSocket:
             listener.listen()
             listener.setblocking(False)
             try:
-                first = None if self.devices else (await loop.sock_accept(listener))[0]
-                self.devices = self.devices or self._load()
+                first = None
+                if self.devices is None:
+                    first, _ = await loop.sock_accept(listener)
+                    self.devices = self._load()
                 await self.devices.serve(short_directory, listener, first)
             finally:
                 (directory / SOCKET).unlink(missing_ok=True)

@@ -1,5 +1,9 @@
 """The devices of this node's pods: prepared, exposed to containers, and unprepared.
 
+A DRA driver prepares a ResourceClaim for its first pod on this node, and unprepares it after the
+last. A checkpoint on disk lists each ResourceClaim's pods, so that a restarted agent can still
+unprepare it. The devices of device plugins are delegated to `plugin_devices.py`.
+
 Source: kubelet, pkg/kubelet/cm/dra/manager.go.
 """
 
@@ -49,7 +53,7 @@ def read_checkpoint(directory: Path) -> dict[str, Prepared]:
     """Return all checkpoint entries, by claim UID."""
     paths = sorted(directory.glob("*.json")) if directory.is_dir() else ()
     entries = (msgspec.json.decode(path.read_bytes(), type=Prepared) for path in paths)
-    return {each.uid: each for each in entries}
+    return {entry.uid: entry for entry in entries}
 
 
 def write_checkpoint(directory: Path, entry: Prepared) -> None:
@@ -72,9 +76,9 @@ class PodDevices:
     def __init__(self, client: ObjectsClient, config: Config) -> None:
         self._client = client
         self._config = config
-        self._folder = config.data_dir.absolute() / "devices"
-        self._is_needed = config.runtime != "fake"  # fake containers use no devices
-        self._reads_cdi = config.runtime == "cri"
+        self._checkpoint_dir = config.data_dir.absolute() / "devices"
+        self._uses_devices = config.runtime != "fake"  # fake containers use no devices
+        self._runtime_resolves_cdi = config.runtime == "cri"
         self.drivers = Drivers()
         self.drivers.on_driver = self._driver_changed
         self.on_change: Callable[[str], None] = lambda _uid: None
@@ -86,17 +90,15 @@ class PodDevices:
         self._watches: dict[str, asyncio.Task[None]] = {}
         """The device health watch of each driver."""
         self._tasks: asyncio.TaskGroup | None = None
-        self._checkpoint = read_checkpoint(self._folder)
+        self._checkpoint = read_checkpoint(self._checkpoint_dir)
         self._devices: dict[str, Sequence[pb.Device]] = {}
         """By claim UID, the devices that drivers have returned since the agent started."""
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self) -> None:
-        """Watch device plugins and device health, and delete ResourceSlices of deregistered
-        drivers.
-        """
+        """Watch device plugins and device health, and delete stale ResourceSlices."""
         async with TaskGroup() as self._tasks:
-            if self._is_needed:
+            if self._uses_devices:
                 serving = run_with_retries("device-plugins", self.plugins.run)
                 self._tasks.create_task(serving, name="device-plugins")
             if self._config.release.serves("resource.k8s.io", "resourceslices"):
@@ -114,7 +116,9 @@ class PodDevices:
         all_statuses = [*self.plugins.devices.health(uid)] if self.plugins.devices else []
         if pod.spec.resource_claims:
             claims = {
-                each.name: each.devices for each in self._checkpoint.values() if uid in each.pods
+                entry.name: entry.devices
+                for entry in self._checkpoint.values()
+                if uid in entry.pods
             }
             all_statuses += statuses(pod, claims, self._health)
         return all_statuses
@@ -130,9 +134,9 @@ class PodDevices:
         Raises ConfigError, ApiError.
         """
         names = [key.partition("/")[2] for key in device_claims.claim_keys(pod)]
-        if not names or not self._is_needed:
+        if not names or not self._uses_devices:
             return {}
-        claims = [await self._claim(pod, name) for name in names]
+        claims = [await self._fetch_claim(pod, name) for name in names]
         for claim in claims:
             for driver in _drivers_of(claim):
                 self._require_driver(driver, pod)
@@ -140,7 +144,7 @@ class PodDevices:
         by_claim = {}
         for claim in claims:
             async with self._lock_for(claim.metadata.uid):
-                by_claim[claim.metadata.name] = await self._prepared(claim, pod)
+                by_claim[claim.metadata.name] = await self._prepare_claim(claim, pod)
         return by_claim
 
     async def edits(self, pod: Pod, container: Container) -> tuple[list[str], cdi.Edits]:
@@ -160,9 +164,10 @@ class PodDevices:
         edits = cdi.Edits(names=names)
         if self.plugins.devices:
             await self.plugins.devices.edits(pod.metadata.uid, container.name, edits)
-        if not edits.names or self._reads_cdi:
+        if not edits.names or self._runtime_resolves_cdi:
             return [*dict.fromkeys(edits.names)], edits
-        return [], cdi.edits(edits.names, await in_thread(lambda: [*_cdi_specs()]), edits)
+        specs = await in_thread(lambda: list(_cdi_specs()))
+        return [], cdi.edits(edits.names, specs, edits)
 
     async def release(self, uid: str) -> None:
         """Release the devices of a terminated pod.
@@ -171,10 +176,10 @@ class PodDevices:
         """
         if self.plugins.devices:
             await self.plugins.devices.release(uid)
-        for claim_uid in [each.uid for each in self._checkpoint.values() if uid in each.pods]:
+        for claim_uid in [entry.uid for entry in self._checkpoint.values() if uid in entry.pods]:
             async with self._lock_for(claim_uid):
                 entry = self._checkpoint[claim_uid]
-                remaining = tuple(each for each in entry.pods if each != uid)
+                remaining = tuple(user for user in entry.pods if user != uid)
                 if not remaining:
                     claim = pb.Claim(namespace=entry.namespace, uid=entry.uid, name=entry.name)
                     for driver in entry.drivers:
@@ -189,7 +194,7 @@ class PodDevices:
             lock = self._locks[claim_uid] = asyncio.Lock()
         return lock
 
-    async def _claim(self, pod: Pod, name: str) -> ResourceClaim:
+    async def _fetch_claim(self, pod: Pod, name: str) -> ResourceClaim:
         """Fetch a ResourceClaim and check that it is allocated and reserved for the pod."""
         claim = await self._client.get(ResourceClaim, name, pod.metadata.namespace)
         if claim.status.allocation is None:
@@ -200,7 +205,8 @@ class PodDevices:
             raise ConfigError(text)
         return claim
 
-    async def _prepared(self, claim: ResourceClaim, pod: Pod) -> Sequence[pb.Device]:
+    async def _prepare_claim(self, claim: ResourceClaim, pod: Pod) -> Sequence[pb.Device]:
+        """Add a pod to a ResourceClaim's users, prepare it if necessary, and return its devices."""
         meta = claim.metadata
         uid = pod.metadata.uid
         entry = self._checkpoint.get(meta.uid) or Prepared(
@@ -227,7 +233,7 @@ class PodDevices:
         return self._devices[meta.uid]
 
     async def _save(self, entry: Prepared) -> None:
-        await in_thread(write_checkpoint, self._folder, entry)
+        await in_thread(write_checkpoint, self._checkpoint_dir, entry)
         self._checkpoint[entry.uid] = entry
         if not entry.pods:
             del self._checkpoint[entry.uid]
@@ -270,7 +276,7 @@ class PodDevices:
             return
         self._health[key] = health
         for entry in self._checkpoint.values():
-            if any(each.key == key for each in entry.devices):
+            if any(device.key == key for device in entry.devices):
                 for uid in entry.pods:
                     self.on_change(uid)
 
@@ -279,24 +285,28 @@ class PodDevices:
             self.on_change(uid)
 
     def _pod_changed(self, uid: str) -> None:
+        """Call `on_change`, which is replaced after this object's construction."""
         self.on_change(uid)
 
 
 def _to_prepared_device(driver: str, device: pb.Device) -> PreparedDevice:
     key = (driver, device.pool_name, device.device_name)
-    return PreparedDevice(key, (*device.request_names,), "".join(device.cdi_device_ids[:1]))
+    cdi_name = device.cdi_device_ids[0] if device.cdi_device_ids else ""
+    return PreparedDevice(key, tuple(device.request_names), cdi_name)
 
 
 def _drivers_of(claim: ResourceClaim) -> Iterator[str]:
     allocation = claim.status.allocation
     results = allocation.devices.results if allocation is not None else ()
-    yield from dict.fromkeys(each.driver for each in results)
+    yield from dict.fromkeys(result.driver for result in results)
 
 
 def _cdi_specs() -> Iterator[Json]:
     """Yield the parsed CDI spec files. Raises ConfigError for an unreadable one."""
     for directory in CDI:
-        for path in sorted(directory.iterdir()) if directory.is_dir() else ():
+        if not directory.is_dir():
+            continue
+        for path in sorted(directory.iterdir()):
             if path.suffix in (".json", ".yaml", ".yml"):
                 try:
                     spec = yaml_text.read(path, strict=False)

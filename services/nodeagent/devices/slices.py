@@ -15,9 +15,7 @@ from ..config import Config
 from .drivers import Drivers
 
 WIPE_DELAY_S: Final = 30.0
-"""The delay before a deregistered driver's ResourceSlices are deleted, which allows for a
-restart.
-"""
+"""How long a deregistered driver has for a restart, before its ResourceSlices are deleted."""
 
 log = get_logger("devices")
 
@@ -53,7 +51,8 @@ class PublishedSlices:
     async def _delete_stale(self) -> None:
         selector = f"spec.nodeName={self._node}"
         slices = await self._client.list(ResourceSlice, field_selector=selector)
-        for name in sorted({each.spec.driver for each in slices.items} - self._drivers.names()):
+        publishers = {resource_slice.spec.driver for resource_slice in slices.items}
+        for name in sorted(publishers - self._drivers.names()):
             log.info("DRA driver did not re-register", driver=name)
             await self._client.delete_collection(
                 ResourceSlice, field_selector=f"{selector},spec.driver={name}"

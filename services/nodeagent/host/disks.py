@@ -16,10 +16,10 @@ def disk_of(path: Path) -> Disk:
         path = path.parent
     fs_stat = os.statvfs(path)
     return Disk(
-        fs_stat.f_blocks * fs_stat.f_frsize,
-        fs_stat.f_bavail * fs_stat.f_frsize,
-        fs_stat.f_files,
-        fs_stat.f_favail,
+        size_bytes=fs_stat.f_blocks * fs_stat.f_frsize,
+        free_bytes=fs_stat.f_bavail * fs_stat.f_frsize,
+        inodes=fs_stat.f_files,
+        inodes_free=fs_stat.f_favail,
     )
 
 
@@ -48,5 +48,5 @@ def empty_dirs_usage(root: Path, pod: Pod) -> Mapping[str, Usage]:
 
     Memory-backed volumes are measured with statvfs; the others are walked.
     """
-    empty = [each.name for each in pod.spec.volumes if each.empty_dir is not None]
-    return {name: of_directory(root / name) for name in empty if (root / name).is_dir()}
+    names = [volume.name for volume in pod.spec.volumes if volume.empty_dir is not None]
+    return {name: of_directory(root / name) for name in names if (root / name).is_dir()}

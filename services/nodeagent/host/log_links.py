@@ -40,7 +40,11 @@ def link_of(data_dir: Path, pod: ObjectMeta, container: str, attempt: int) -> Pa
 
 
 def add(link: Path, container_id: str) -> None:
-    """Create the directory and the `containers` symlink; keep only the previous run's."""
+    """Prepare the links of a new run (one execution) of a container; errors are only logged.
+
+    This creates the link's directory and the symlink in `containers`, and removes the links of all
+    runs but the previous one.
+    """
     try:
         _add(link, container_id)
     # pods can write to this directory; a failure must not block other pods from starting
@@ -49,15 +53,15 @@ def add(link: Path, container_id: str) -> None:
 
 
 def _add(link: Path, container_id: str) -> None:
-    root = link.parents[3]
+    root = link.parents[3]  # the link is ROOT/pods/POD/CONTAINER/ATTEMPT.log
     directory = link.parent
     namespace, pod, _ = directory.parent.name.split("_", 2)
-    for each in (directory, root / CONTAINERS):
-        _refuse_symlinks(each)
-        public_paths.create_directory(each)
+    for parent in (directory, root / CONTAINERS):
+        _refuse_symlinks(parent)
+        public_paths.create_directory(parent)
     for old in directory.glob(f"*{SUFFIX}"):
         if old.stem != str(int(link.stem) - 1):
-            _unlist(root, old)
+            _remove_container_symlinks(root, old)
             old.unlink()
     suffix = f"_{namespace}_{directory.name}-{container_id}{SUFFIX}"
     symlink = root / CONTAINERS / f"{pod[: NAME_BYTES_MAX - len(suffix)]}{suffix}"
@@ -91,7 +95,7 @@ def remove(data_dir: Path, uid: str) -> None:
     root = root_of(data_dir)
     for name in names_in(root / PODS):
         if name.endswith(f"_{uid}"):
-            _unlist(root, root / PODS / name)
+            _remove_container_symlinks(root, root / PODS / name)
             container_files.remove(root / PODS / name)
 
 
@@ -101,13 +105,15 @@ def remove_all(data_dir: Path) -> None:
         container_files.remove(root_of(data_dir) / name)
 
 
-def _unlist(root: Path, path: Path) -> None:
+def _remove_container_symlinks(root: Path, path: Path) -> None:
     """Remove the symlinks in `containers` that lead to a file, or into a directory."""
     target = f"../{path.relative_to(root)}/"
-    pod = path.relative_to(root / PODS).parts[0].split("_")[1]
+    pod_dir_name = path.relative_to(root / PODS).parts[0]
+    pod = pod_dir_name.split("_")[1]  # NAMESPACE_POD_UID
     for name in names_in(root / CONTAINERS):
         if pod.startswith(name.partition("_")[0]):  # a long name is truncated
-            # another pod's link that was just removed, or a file that a pod wrote
+            # The entry may be another pod's link that was just removed, or a file that a pod wrote.
             with suppress(OSError):
-                if f"{os.readlink(f'{root}/{CONTAINERS}/{name}')}/".startswith(target):
+                destination = os.readlink(f"{root}/{CONTAINERS}/{name}")
+                if f"{destination}/".startswith(target):
                     (root / CONTAINERS / name).unlink()

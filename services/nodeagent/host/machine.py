@@ -40,13 +40,17 @@ def measure(config: Config) -> Machine:
         boot_id=boot_id(),
         architecture=platform.machine(),
         is_in_user_namespace=read_if_present(UID_MAP).split() not in ([], HOST_UID_MAP),
-        huge_pages={
-            int(each.name.removeprefix("hugepages-").removesuffix("kB")): int(
-                read_if_present(f"{each}/nr_hugepages") or 0
-            )
-            for each in sorted(HUGE_PAGES.glob("hugepages-*"))
-        },
+        huge_pages=_huge_pages(),
     )
+
+
+def _huge_pages() -> dict[int, int]:
+    """Return the number of huge pages of each size, which is in KiB."""
+    counts = {}
+    for directory in sorted(HUGE_PAGES.glob("hugepages-*")):
+        size_kib = int(directory.name.removeprefix("hugepages-").removesuffix("kB"))
+        counts[size_kib] = int(read_if_present(f"{directory}/nr_hugepages") or 0)
+    return counts
 
 
 def allocatable_of(config: Config, settings: Settings) -> Mapping[str, str]:

@@ -28,21 +28,21 @@ def protect(config: "Config") -> None:
     if dir_stat.st_uid == os.geteuid() and not dir_stat.st_mode & stat.S_ISVTX:  # not /tmp itself
         _stop_inheritance(config.data_dir)
         config.data_dir.chmod(MODE)
-    for directory in own(config):
+    for directory in own_directories(config):
         register(directory)
 
 
 def _stop_inheritance(data_dir: Path) -> None:
-    """Keep the default ACL and the group of the user's home from containers and volumes."""
+    """Prevent pods' files from inheriting a default ACL or a group from the user's home."""
     stop_inheritance(data_dir)
     for name in PARENTS_OF_POD_FILES:  # an earlier release may have created them with both
         directory = data_dir / name
-        is_the_users = directory.is_symlink() or os.path.ismount(directory)
-        if directory.is_dir() and not is_the_users and directory.stat().st_uid == os.geteuid():
+        is_user_provided = directory.is_symlink() or os.path.ismount(directory)
+        if directory.is_dir() and not is_user_provided and directory.stat().st_uid == os.geteuid():
             stop_inheritance(directory)
 
 
-def own(config: "Config") -> list[Path]:
+def own_directories(config: "Config") -> list[Path]:
     """Return the cluster's directories if the cluster is on this machine, otherwise the node's."""
     data_dir = config.data_dir.resolve()
     cluster = data_dir.parent.parent

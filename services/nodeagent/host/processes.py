@@ -1,5 +1,9 @@
 """Stops and continues all processes of containers, on any runtime and without cgroups.
 
+`volumes/freezer.py` uses this to pause a pod while its volume is copied. `stop` repeatedly scans
+/proc for the containers' threads and signals those that still run, until two scans in a row show
+the same threads, all stopped. `confirm` later checks that none of them has run since.
+
 Parents are stopped before their children and continued after them, so that none sees a child stop.
 Each thread gets its own SIGSTOP: a stopped tracer cannot pass one on to the others (ptrace(2)).
 """
@@ -18,7 +22,7 @@ from pybernetes.linux.pids import read_proc_file, start_time
 SETTLE_S: Final = 20.0
 """How long to wait for system calls in progress, such as fsync."""
 POLL_S: Final = 0.002
-"""Only a process's parent is notified when it has stopped."""
+"""The interval between scans. There is no event: only its parent is told that a process stopped."""
 TGKILL: Final = {"x86_64": 234, "aarch64": 131, "riscv64": 131, "ppc64le": 250, "s390x": 241}
 """The system call's numbers; older C libraries have no function for it."""
 
@@ -34,10 +38,11 @@ class Thread(NamedTuple):
     parent: int
     tracer: int
     state: str
-    """X from the time that an exiting thread has released its memory."""
+    """The state letter; X from the time that an exiting thread has released its memory."""
     memory: tuple[str, str]
+    """VmSize and VmRSS, which are equal in processes that share their memory."""
     sleeps: int
-    """Its voluntary context switches. That of a stop may be counted after the state shows it."""
+    """The number of voluntary context switches. A stop may be counted after `state` shows it."""
 
 
 Threads = dict[int, Thread]
@@ -45,30 +50,33 @@ Threads = dict[int, Thread]
 
 
 def stop(
-    firsts: Collection[int], record: Callable[[Stopped], None], others: Collection[int] = ()
+    first_pids: Collection[int], record: Callable[[Stopped], None], others: Collection[int] = ()
 ) -> Threads:
     """Stop the containers that have these first processes; return their threads. Raises OSError.
 
     `others` are further processes to stop with their descendants. `record` gets all processes
     before they are stopped, except those that were stopped already.
     """
-    namespaces = {each for pid in firsts for each in _own_namespaces(pid)}
-    until_s = time.monotonic() + SETTLE_S
+    namespaces = {namespace for pid in first_pids for namespace in _own_namespaces(pid)}
+    deadline_s = time.monotonic() + SETTLE_S
     stopped: Stopped = {}
     threads: Threads = {}
     while True:
         before = threads
-        threads = _threads({*firsts, *others, *(x.pid for x in before.values())}, namespaces)
-        running = _running(threads)
+        roots = {*first_pids, *others, *(thread.pid for thread in before.values())}
+        threads = _scan_threads(roots, namespaces)
+        running = _running_threads(threads)
         if not running and threads == before:  # one look at /proc is not atomic
             return threads
-        if time.monotonic() > until_s:
+        if time.monotonic() > deadline_s:
             what = _describe(running) or "new processes"
             raise TimeoutError(f"{what} did not stop within {SETTLE_S:g} s")
-        pids = {each.pid for each in running.values()}
-        due = {tid: each.pid for tid, each in running.items() if each.parent not in pids}
-        if new := {pid: start_time(pid) or "" for pid in {*due.values()} - stopped.keys()}:
-            record(stopped := stopped | new)
+        # A thread is signalled only once its parent process has stopped.
+        pids = {thread.pid for thread in running.values()}
+        due = {tid: thread.pid for tid, thread in running.items() if thread.parent not in pids}
+        if new_pids := set(due.values()) - stopped.keys():
+            stopped = stopped | {pid: start_time(pid) or "" for pid in new_pids}
+            record(stopped)
         for tid, pid in due.items():
             _stop_thread(pid, tid)
         time.sleep(POLL_S)
@@ -76,12 +84,13 @@ def stop(
 
 def confirm(threads: Threads) -> None:
     """Raise OSError if one of the threads has run since `stop`, and has not exited."""
-    resumed = {
-        tid: now
-        for tid, before in threads.items()
-        if (now := _thread(before.pid, tid)) and now.state != "X"
-        if now.state != before.state or now.sleeps > before.sleeps + 1
-    }
+    resumed = {}
+    for tid, before in threads.items():
+        now = _read_thread(before.pid, tid)
+        if now is None or now.state == "X":
+            continue
+        if now.state != before.state or now.sleeps > before.sleeps + 1:
+            resumed[tid] = now
     if resumed:
         raise OSError(f"another program has resumed {_describe(resumed)}")
 
@@ -94,52 +103,60 @@ def resume(stopped: Mapping[int, str]) -> None:
                 os.kill(pid, signal.SIGCONT)
 
 
-def _running(threads: Threads) -> Threads:
+def _running_threads(threads: Threads) -> Threads:
     """Return the threads that may still write.
 
-    One in vfork(2) cannot be stopped, but waits for a child that has the same memory.
+    A thread in vfork(2) cannot be stopped, but only waits. It is recognized by its state D and by a
+    child process that has the same memory.
     """
-    vforks = [(each.parent, each.memory) for tid, each in threads.items() if tid == each.pid]
+    children = [(child.parent, child.memory) for tid, child in threads.items() if tid == child.pid]
     running = {}
-    for tid, each in threads.items():
-        if each.state == "D" and (each.pid, each.memory) in vforks:
-            vforks.remove((each.pid, each.memory))
-        elif each.state not in "TtX":
-            running[tid] = each
+    for tid, thread in threads.items():
+        if thread.state == "D" and (thread.pid, thread.memory) in children:
+            children.remove((thread.pid, thread.memory))  # one child explains only one thread
+        elif thread.state not in "TtX":  # stopped, stopped by a tracer, or dead
+            running[tid] = thread
     return running
 
 
-def _threads(known: Collection[int], namespaces: Collection[str]) -> Threads:
-    """Return the threads of the known processes, those in the namespaces, and their descendants."""
-    followers: dict[int, list[int]] = {}
+def _scan_threads(roots: Collection[int], namespaces: Collection[str]) -> Threads:
+    """Return the threads of `roots`, of the processes in the namespaces, and of descendants."""
+    followers: dict[int, list[int]] = {}  # by PID, its children and the processes that it traces
     members = []
-    for pid in _numbers("/proc"):
-        if process := _thread(pid, pid):
+    for pid in _numeric_entries("/proc"):
+        if process := _read_thread(pid, pid):
             for leader in (process.parent, process.tracer):  # gVisor gives orphans to PID 1
                 followers.setdefault(leader, []).append(pid)
-            if pid in known or any(each in namespaces for each in _namespaces(pid)):
+            if pid in roots or any(namespace in namespaces for namespace in _namespaces(pid)):
                 members.append(pid)
-    for pid in members:
+    for pid in members:  # the list grows during the loop
         members += followers.pop(pid, ())
-    tasks = ((pid, tid) for pid in {*members} for tid in _numbers(f"/proc/{pid}/task"))
-    return {tid: thread for pid, tid in tasks if (thread := _thread(pid, tid))}
+    tasks = ((pid, tid) for pid in {*members} for tid in _numeric_entries(f"/proc/{pid}/task"))
+    return {tid: thread for pid, tid in tasks if (thread := _read_thread(pid, tid))}
 
 
-def _thread(pid: int, tid: int) -> Thread | None:
+def _read_thread(pid: int, tid: int) -> Thread | None:
     if not (text := read_proc_file(pid, f"task/{tid}/status")):
         return None
-    status = dict(line.partition(":\t")[::2] for line in text.split("\n"))
+    lines = (line.partition(":\t") for line in text.split("\n"))
+    status = {name: value for name, _, value in lines}
     state = status["State"][0].replace("Z", "X") if "VmSize" in status else "X"
     memory = status.get("VmSize", ""), status.get("VmRSS", "")
     sleeps = int(status.get("voluntary_ctxt_switches", 0))  # not in gVisor
-    parent = int(status["PPid"])
-    tracer = int(status["TracerPid"])
-    return Thread(status["Name"], pid, parent, tracer, state, memory, sleeps)
+    return Thread(
+        name=status["Name"],
+        pid=pid,
+        parent=int(status["PPid"]),
+        tracer=int(status["TracerPid"]),
+        state=state,
+        memory=memory,
+        sleeps=sleeps,
+    )
 
 
 def _own_namespaces(first: int) -> set[str]:
     """Return the namespaces that a container shares with neither its runtime nor the host."""
-    process = _thread(first, first)
+    process = _read_thread(first, first)
     outside = (1, os.getpid(), process.parent if process else first)
     return _namespaces(first).difference(*map(_namespaces, outside))
 
@@ -151,7 +168,7 @@ def _namespaces(pid: int) -> set[str]:
         return set()
 
 
-def _numbers(directory: str) -> Iterable[int]:
+def _numeric_entries(directory: str) -> Iterable[int]:
     return map(int, filter(str.isdigit, names_in(directory)))
 
 
@@ -159,9 +176,9 @@ def _stop_thread(pid: int, tid: int) -> None:
     with suppress(ProcessLookupError):
         if number := TGKILL.get(os.uname().machine):
             checked(libc.syscall(number, pid, tid, signal.SIGSTOP), f"process {pid}")
-        else:  # the tracer does not run there
+        else:  # on other architectures, no container runs under our system call tracer
             os.kill(pid, signal.SIGSTOP)
 
 
 def _describe(threads: Threads) -> str:
-    return next((f"process {each.pid} ({each.name})" for each in threads.values()), "")
+    return next((f"process {thread.pid} ({thread.name})" for thread in threads.values()), "")

@@ -76,7 +76,7 @@ class KubeletApi:
         self._claims = claims
         self._health = health
         self._configuration = configuration
-        self._own = Metrics(own_metrics)
+        self._own_metrics = Metrics(own_metrics)
         self._probes = probes
         self._relay = relay
 
@@ -91,12 +91,12 @@ class KubeletApi:
             "metrics": self._metrics,
             "configz": self._configz,
             "logs": self._logs,
-            "containerLogs": _only(self._streams.logs, ("GET",), (3,)),
-            "exec": _only(self._streams.execute, STREAM_METHODS, POD_DEPTHS),
-            "attach": _only(self._streams.attach, STREAM_METHODS, POD_DEPTHS),
-            "portForward": _only(self._streams.forward, STREAM_METHODS, (2, 3)),
-            "run": _only(self._streams.run, ("POST",), POD_DEPTHS),
-            "checkpoint": _only(self._checkpoint, ("POST",), (3,)),
+            "containerLogs": _restrict(self._streams.logs, ("GET",), depths=(3,)),
+            "exec": _restrict(self._streams.execute, STREAM_METHODS, POD_DEPTHS),
+            "attach": _restrict(self._streams.attach, STREAM_METHODS, POD_DEPTHS),
+            "portForward": _restrict(self._streams.forward, STREAM_METHODS, depths=(2, 3)),
+            "run": _restrict(self._streams.run, ("POST",), POD_DEPTHS),
+            "checkpoint": _restrict(self._checkpoint, ("POST",), depths=(3,)),
             "debug": self._debug,
         }
 
@@ -104,21 +104,24 @@ class KubeletApi:
         self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
         response = self._health.respond("healthz", segments, Query(request.query))
-        return NOT_FOUND if response is None else text_response(response[1], response[0])
+        if response is None:
+            return NOT_FOUND
+        status, text = response
+        return text_response(text, status)
 
     def _list_route(self, read: Callable[[], Awaitable[list[Json]]]) -> Route:
         async def handle(request: Request, reply: Reply, segments: list[str]) -> Response | None:
             return json_response(pod_list(await read()))
 
-        return _only(handle, READ_METHODS, (0,))
+        return _restrict(handle, READ_METHODS, depths=(0,))
 
     async def _all_pods(self) -> list[Json]:
-        return [as_list_item(each) for each in self._pods.pods()]
+        return [as_list_item(pod) for pod in self._pods.pods()]
 
     async def _running_pods(self) -> list[Json]:
         pods = list(self._pods.pods())
         items = [as_running(pod, await self._runtime.inspect(pod.metadata.uid)) for pod in pods]
-        return [each for each in items if each is not None]
+        return [item for item in items if item is not None]
 
     async def _stats(self, request: Request, reply: Reply, segments: list[str]) -> Response | None:
         if segments != ["summary"]:
@@ -134,7 +137,7 @@ class KubeletApi:
     ) -> Response | None:
         match segments:
             case []:
-                text = self._own.text() + await self._claims.metrics()
+                text = self._own_metrics.text() + await self._claims.metrics()
             case ["cadvisor"]:
                 text = await self._stats_provider.cadvisor()
             case ["probes"]:
@@ -181,7 +184,7 @@ class KubeletApi:
         return NOT_FOUND
 
 
-def _only(route: Route, methods: Sequence[str], depths: Sequence[int]) -> Route:
+def _restrict(route: Route, methods: Sequence[str], depths: Sequence[int]) -> Route:
     """Restrict a route to these methods and these numbers of further path segments."""
 
     async def handle(request: Request, reply: Reply, segments: list[str]) -> Response | None:

@@ -29,23 +29,25 @@ class PvcMetrics:
         paths: dict[PvcKey, str] = {}
         for pod in list(self._pods()):
             pvc_names = {
-                each.name: volumes.claim_name(pod, each)
-                for each in pod.spec.volumes
-                if each.persistent_volume_claim is not None or each.ephemeral is not None
+                volume.name: volumes.claim_name(pod, volume)
+                for volume in pod.spec.volumes
+                if volume.persistent_volume_claim is not None or volume.ephemeral is not None
             }
             if pvc_names:
                 observed = await self._runtime.inspect(pod.metadata.uid)
-                for volume, path in _mounted(pod, observed):
+                for volume, path in _mount_paths(pod, observed):
                     if volume in pvc_names:
                         paths[pod.metadata.namespace, pvc_names[volume]] = path
         return text_of(volume_metrics(await in_thread(_capacities, paths)))
 
 
-def _mounted(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
+def _mount_paths(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
     """Yield the name and /proc path of each volume that a running container mounts."""
-    mounts = {each.name: each.volume_mounts for each in pod.spec.containers}
+    mounts = {container.name: container.volume_mounts for container in pod.spec.containers}
     for run in observed.running():
-        for mount in mounts.get(run.name, ()) if run.pid else ():
+        if not run.pid:
+            continue
+        for mount in mounts.get(run.name, ()):
             yield mount.name, f"/proc/{run.pid}/root{mount.mount_path}"
 
 

@@ -44,7 +44,10 @@ async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
         kind = mimetypes.guess_type(path)[0] or TEXT_TYPE
         reply.start(200, [("Content-Type", kind), ("Last-Modified", modified)], stat.st_size)
         remaining = stat.st_size  # the file may grow meanwhile
-        while remaining and (chunk := await in_thread(os.read, file, min(remaining, CHUNK_BYTES))):
+        while remaining:
+            chunk = await in_thread(os.read, file, min(remaining, CHUNK_BYTES))
+            if not chunk:
+                break
             remaining -= len(chunk)
             await reply.write(chunk)
         reply.end()
@@ -55,7 +58,7 @@ def _open(root: Path, path: str, opened: ExitStack) -> int:
     """Open a path below `root`. Raises OSError, or ValueError if it escapes `root`."""
     top = root.resolve()
     resolved = (top / path).resolve(strict=True)
-    resolved.relative_to(top)
+    resolved.relative_to(top)  # raises ValueError for a path outside
     file = os.open(resolved, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW)
     opened.callback(os.close, file)
     return file
@@ -63,7 +66,7 @@ def _open(root: Path, path: str, opened: ExitStack) -> int:
 
 def _listing(dir_fd: int) -> bytes:
     with os.scandir(dir_fd) as entries:
-        names = sorted(f"{each.name}/" if each.is_dir() else each.name for each in entries)
+        names = sorted(f"{entry.name}/" if entry.is_dir() else entry.name for entry in entries)
     from html import escape  # rarely needed, and its entity table takes 0.4 MiB
 
     lines = [f'<a href="{quote(name)}">{escape(name)}</a>\n' for name in names]

@@ -26,10 +26,10 @@ Method = Callable[[AsyncIterator[Any], None], AsyncIterator[Any]]
 
 def local_agent(agent: NodeAgent, tasks: asyncio.TaskGroup) -> "pb_grpc.NodeAgentAsyncStub":
     """Return a stub for an agent's streaming methods; the calls run in `tasks`."""
-    return cast("pb_grpc.NodeAgentAsyncStub", _Local(agent, tasks))
+    return cast("pb_grpc.NodeAgentAsyncStub", _LocalStub(agent, tasks))
 
 
-class _Local:
+class _LocalStub:
     def __init__(self, agent: NodeAgent, tasks: asyncio.TaskGroup) -> None:
         self.Exec = partial(LocalCall, agent.Exec, tasks)
         self.Attach = partial(LocalCall, agent.Attach, tasks)
@@ -43,7 +43,7 @@ class LocalCall:
         self._inputs: asyncio.Queue[Any] = asyncio.Queue(QUEUED_MAX)
         self._outputs: asyncio.Queue[Any] = asyncio.Queue(QUEUED_MAX)
         self._error: grpc.aio.AioRpcError | None = None
-        self._is_read = False
+        self._has_read_all = False
         self._task = tasks.create_task(self._run(method, timeout), name="local-call")
 
     async def write(self, message: Any) -> None:
@@ -60,10 +60,10 @@ class LocalCall:
 
     async def read(self) -> Any:
         """Return the next response, or EOF after the last. Raises AioRpcError on failure."""
-        output = _END if self._is_read else await self._outputs.get()
+        output = _END if self._has_read_all else await self._outputs.get()
         if output is not _END:
             return output
-        self._is_read = True
+        self._has_read_all = True
         if self._error is not None:
             raise self._error
         return grpc.aio.EOF
@@ -80,7 +80,7 @@ class LocalCall:
         return "" if self._error is None else self._error.details() or ""
 
     async def _run(self, method: Method, timeout_s: float) -> None:
-        responses = cast("AsyncGenerator[Any, None]", method(self._received(), None))
+        responses = cast("AsyncGenerator[Any, None]", method(self._requests(), None))
         try:
             async with asyncio.timeout(timeout_s), aclosing(responses):
                 async for response in responses:
@@ -96,6 +96,6 @@ class LocalCall:
                 self._inputs.get_nowait()
         await self._outputs.put(_END)
 
-    async def _received(self) -> AsyncIterator[Any]:
+    async def _requests(self) -> AsyncIterator[Any]:
         while (message := await self._inputs.get()) is not _END:
             yield message

@@ -108,8 +108,8 @@ def _certificate(file: Path) -> bytes:
 
 
 def _states(pod: Pod) -> Iterator[str]:
-    for each in (*pod.status.init_container_statuses, *pod.status.container_statuses):
-        if each.state.running is not None:
+    for status in (*pod.status.init_container_statuses, *pod.status.container_statuses):
+        if status.state.running is not None:
             yield "running"
-        elif each.state.terminated is not None:
+        elif status.state.terminated is not None:
             yield "exited"

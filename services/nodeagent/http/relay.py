@@ -17,9 +17,7 @@ from pybernetes.transport.http.request import Request
 from .responses import RequestError
 
 TIMEOUT_S: Final = 120.0
-"""The relay timeout, long enough for a state metrics scrape; a client disconnect ends it
-earlier.
-"""
+"""Long enough for a scrape of the state metrics. A client that disconnects ends the wait."""
 FORWARDED_HEADERS: Final = ("Content-Type", "Content-Encoding")
 
 
@@ -27,7 +25,7 @@ class Relay:
     """Fetches metrics for a caller on another machine."""
 
     def __init__(self, targets: Iterable[Target], ca: Path) -> None:
-        self._targets = {each.job: each for each in targets}
+        self._targets = {target.job: target for target in targets}
         self._ca = ca
 
     async def serve(self, job: str, request: Request, reply: Reply) -> None:
@@ -52,14 +50,8 @@ class Relay:
                     target.url, headers=headers, ssl=context, allow_redirects=False
                 ) as response,
             ):
-                reply.start(
-                    response.status,
-                    [
-                        (name, response.headers[name])
-                        for name in FORWARDED_HEADERS
-                        if name in response.headers
-                    ],
-                )
+                names = [name for name in FORWARDED_HEADERS if name in response.headers]
+                reply.start(response.status, [(name, response.headers[name]) for name in names])
                 async for chunk in response.content.iter_any():
                     await reply.write(chunk)
         except Disconnected:

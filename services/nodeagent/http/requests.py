@@ -47,6 +47,7 @@ PATHS: Final = frozenset(
 OTHER: Final = "other"
 
 Kind = tuple[str, str, str, str]
+"""A request's values of `LABELS`."""
 
 
 class Requests:

@@ -73,31 +73,33 @@ async def serve(
     requests = Requests()
     client_metrics = partial(client.requests.metrics, config.apiserver)
     own_metrics = OwnMetrics(
-        actions, pods.pods, evictions.counts, requests, client_metrics, credentials, clock
+        actions=actions,
+        pods=pods.pods,
+        evictions=evictions.counts,
+        requests=requests,
+        client_metrics=client_metrics,
+        credentials=credentials,
+        clock=clock,
     )
     api = KubeletApi(
-        pods,
-        runtime,
-        Streams(agent, pods, tasks),
-        StatsProvider(
-            config,
-            statistics,
-            pods.pods,
-            clock,
-            shares_network=runtime.shares_network,
+        pods=pods,
+        runtime=runtime,
+        streams=Streams(agent, pods, tasks),
+        stats=StatsProvider(
+            config, statistics, pods.pods, clock, shares_network=runtime.shares_network
         ),
-        PvcMetrics(runtime, pods.pods),
-        HealthChecks({"ping": lambda: "", "log": lambda: "", "syncloop": pods.fault}),
-        configuration(config, settings),
-        own_metrics.collect,
-        counts.probes,
-        Relay(metrics_targets.parse(config.metrics_targets), tls.ca),
+        claims=PvcMetrics(runtime, pods.pods),
+        health=HealthChecks({"ping": lambda: "", "log": lambda: "", "syncloop": pods.fault}),
+        configuration=configuration(config, settings),
+        own_metrics=own_metrics.collect,
+        probes=counts.probes,
+        relay=Relay(metrics_targets.parse(config.metrics_targets), tls.ca),
     )
-    callers = Callers(client, clock, _token_of_socket)
+    callers = Callers(client, clock, _websocket_token)
     server = KubeletServer(config.node_name, rpc, tls, callers, api.routes, requests, tasks, clock)
     await server.start()
     return server.drain
 
 
-def _token_of_socket(request: Request) -> str:
+def _websocket_token(request: Request) -> str:
     return sockets.bearer(request) if sockets.is_websocket_request(request) else ""

@@ -96,7 +96,7 @@ class KubeletServer:
             return text_response(error.message, error.http_code)
 
     async def _authorize(self, request: Request) -> None:
-        """Authenticate and authorize a request. Raises HttpError."""
+        """Authenticate and authorize a request. Raises RequestError."""
         try:
             user = await self._callers.identify(request)
         except Unauthorized as error:

@@ -59,7 +59,7 @@ class StatsProvider:
     async def cadvisor(self) -> bytes:
         """Return the cAdvisor metrics in Prometheus text format."""
         pods = list(self._pods())
-        measurement = await self._statistics.meter.measure({each.metadata.uid for each in pods})
+        measurement = await self._statistics.meter.measure({pod.metadata.uid for pod in pods})
         return await asyncio.to_thread(self._format_cadvisor, pods, measurement)
 
     def _format_cadvisor(self, pods: Sequence[Pod], measurement: Measurement) -> bytes:
@@ -100,11 +100,13 @@ class StatsProvider:
         self, pods: Iterable[Pod], measurement: Measurement
     ) -> dict[str, Sequence[Traffic]]:
         """Return interface counters by UID for pods with their own network; "" is the node."""
-        uids = {each.metadata.uid for each in pods if not each.spec.host_network}
-        pids = {run.uid: pid for run, pid in measurement.pids.items() if run.uid in uids}
-        pids = {"": os.getpid()} if self._shares_network else {**pids, "": os.getpid()}
+        uids = {pod.metadata.uid for pod in pods if not pod.spec.host_network}
+        pids = {}
+        if not self._shares_network:
+            pids = {run.uid: pid for run, pid in measurement.pids.items() if run.uid in uids}
+        pids[""] = os.getpid()
         contents = {uid: read_proc_file(pid, "net/dev") for uid, pid in pids.items()}
-        return {uid: traffic_of(each) for uid, each in contents.items() if each is not None}
+        return {uid: traffic_of(text) for uid, text in contents.items() if text is not None}
 
 
 def _block_devices() -> dict[str, str]:

@@ -35,7 +35,11 @@ log = get_logger("streams")
 
 
 class Streams:
-    """Handlers of the kubelet API's streaming endpoints."""
+    """Handlers of the kubelet API's streaming endpoints.
+
+    Their `segments` are the namespace, the pod's name, its UID (optional, and not for logs), and
+    the container (not for port-forward).
+    """
 
     def __init__(self, agent: NodeAgent, pods: PodLookup, tasks: asyncio.TaskGroup) -> None:
         self._agent = agent
@@ -51,7 +55,7 @@ class Streams:
             raise RequestError(404, f'pod "{name}" does not exist')
         if container not in container_names(pod):
             raise RequestError(404, f'container "{container}" not found in pod "{name}"')
-        options.container.CopyFrom(_ref(pod, container))
+        options.container.CopyFrom(_container_ref(pod, container))
         try:
             chunks = await self._agent.open_logs(options)
         except ApiError as error:
@@ -83,7 +87,7 @@ class Streams:
         start = pb.ForwardStart(
             namespace=pod.metadata.namespace, pod=pod.metadata.name, pod_uid=pod.metadata.uid
         )
-        async with _opening(request, reply) as opening:
+        async with _upgradable_connection(request, reply) as opening:
             await PortForward(start, ports, protocols).run(self._calls, opening)
 
     async def run(self, request: Request, reply: Reply, segments: list[str]) -> Response:
@@ -91,11 +95,14 @@ class Streams:
         pod = self._pod(*segments[:-1])
         command = Query(request.query).text("cmd").split(" ")
         call: Any = self._calls.Exec(timeout=RUN_TIMEOUT_S)
-        start = pb.ExecStart(container=_ref(pod, segments[-1]), command=command)
+        start = pb.ExecStart(container=_container_ref(pod, segments[-1]), command=command)
         outputs = {"stdout": bytearray(), "stderr": bytearray()}
         try:
             await call.write(pb.ExecInput(start=start))
-            while (output := await call.read()).WhichOneof("output") != "exit":
+            while True:
+                output = await call.read()
+                if output.WhichOneof("output") == "exit":
+                    break
                 for stream in outputs:
                     outputs[stream] += getattr(output, stream)
         except grpc.aio.AioRpcError as error:
@@ -122,7 +129,7 @@ class Streams:
         query = Query(request.query)
         tty = query.text("tty") == "1" if command else has_terminal(pod, segments[-1])
         start = pb.ExecStart(
-            container=_ref(pod, segments[-1]),
+            container=_container_ref(pod, segments[-1]),
             command=command,
             tty=tty,
             stdin=query.text("input") == "1",
@@ -132,7 +139,7 @@ class Streams:
         if not (start.stdin or start.stdout or start.stderr):
             raise RequestError(400, "you must specify at least 1 of stdin, stdout, stderr")
         protocols = _protocols(request)
-        async with _opening(request, reply) as opening:
+        async with _upgradable_connection(request, reply) as opening:
             await Session(start, protocols).run(self._calls, opening)
 
     def _pod(self, namespace: str, name: str, uid: str = "") -> Pod:
@@ -143,7 +150,9 @@ class Streams:
 
 
 @asynccontextmanager
-async def _opening(request: Request, reply: Reply) -> AsyncGenerator[HttpOpening, None]:
+async def _upgradable_connection(
+    request: Request, reply: Reply
+) -> AsyncGenerator[HttpOpening, None]:
     """Provide a connection to upgrade, and close it afterwards."""
     opening = HttpOpening(request, reply, is_secure=True)
     try:
@@ -153,7 +162,7 @@ async def _opening(request: Request, reply: Reply) -> AsyncGenerator[HttpOpening
     await opening.close()
 
 
-def _ref(pod: Pod, container: str) -> pb.ContainerRef:
+def _container_ref(pod: Pod, container: str) -> pb.ContainerRef:
     meta = pod.metadata
     return pb.ContainerRef(
         namespace=meta.namespace, pod=meta.name, container=container, pod_uid=meta.uid
@@ -165,7 +174,7 @@ def _protocols(request: Request) -> list[str]:
     if request.upgrade not in ("websocket", "spdy/3.1"):
         raise RequestError(400, "Upgrade request required")
     offered = request.header(PROTOCOL_HEADER).split(",")
-    return [each.strip() for each in offered if each.strip()]
+    return [protocol.strip() for protocol in offered if protocol.strip()]
 
 
 def _log_options(query: Query) -> pb.LogsRequest:
@@ -177,15 +186,12 @@ def _log_options(query: Query) -> pb.LogsRequest:
     except (BadRequest, ValueError):
         raise RequestError(400, '{"message": "Unable to decode query."}') from None
     stream = query.text("stream")
-    if (
-        any(
-            value is not None and value < LOG_OPTION_MINIMUMS[name]
-            for name, value in numbers.items()
-        )
-        or (query.text("sinceTime") and query.text("sinceSeconds"))
-        or stream not in LOG_STREAMS
-        or (stream in LOG_STREAMS[2:] and tail)
-    ):
+    is_out_of_range = any(
+        value is not None and value < LOG_OPTION_MINIMUMS[name] for name, value in numbers.items()
+    )
+    has_two_starts = query.text("sinceTime") and query.text("sinceSeconds")
+    tails_one_stream = stream in ("Stdout", "Stderr") and tail
+    if is_out_of_range or has_two_starts or stream not in LOG_STREAMS or tails_one_stream:
         raise RequestError(422, '{"message": "Invalid request."}')
     return pb.LogsRequest(
         follow=query.flag("follow"),

@@ -85,7 +85,7 @@ async def credentials_of(config: Config, clock: Clock) -> Credentials:
     provided = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     kubeconfig_path = config.data_dir.absolute() / "kubeconfig"
     if provided is not None or not (config.bootstrap_kubeconfig or kubeconfig_path.exists()):
-        return Credentials(config.apiserver, provided, provided)
+        return Credentials(config.apiserver, client=provided, serving=provided)
     from .joining import bootstrap_credentials
 
     return Credentials(*await bootstrap_credentials(config, clock, kubeconfig_path))

@@ -13,7 +13,7 @@ from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unavailable, from_status
 from pybernetes.machinery.resource import Json
 
-REQUESTS: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+CSR_PATH: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 CONFLICT: Final = 409
 
 
@@ -53,21 +53,21 @@ class BootstrapTokenClient:
                     timeout=aiohttp.ClientTimeout(total=None),
                 ) as session,
             ):
-                async with session.post(REQUESTS, json=tree) as created:
+                async with session.post(CSR_PATH, json=tree) as created:
                     if not created.ok and created.status != CONFLICT:
                         raise from_status(orjson.loads(await created.read()))
                 while True:
-                    async with session.get(REQUESTS, params=query) as changes:
+                    async with session.get(CSR_PATH, params=query) as changes:
                         if not changes.ok:
                             raise from_status(orjson.loads(await changes.read()))
                         async for line in changes.content:
-                            if certificate := answer(_object(line)):
+                            if certificate := answer(_parse_watch_event(line)):
                                 return certificate
         except aiohttp.ClientError as error:
             raise Unavailable(f"{self._access.server}: {error}") from error
 
 
-def _object(line: bytes) -> CertificateSigningRequest:
+def _parse_watch_event(line: bytes) -> CertificateSigningRequest:
     event = orjson.loads(line)
     if event["type"] == "ERROR":
         raise from_status(event["object"])

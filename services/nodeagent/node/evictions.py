@@ -1,5 +1,9 @@
 """The eviction manager: evicts pods one at a time under memory, disk or PID pressure.
 
+Each cycle updates the node's pressure conditions and collects unused images if that is due. It
+evicts the pods that exceed their own storage limits; if there are none, it evicts one pod for a
+threshold that is met. The decisions are in `core/resources/pressure.py` and `eviction.py`.
+
 Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go.
 """
 
@@ -108,19 +112,24 @@ class Evictions:
                 await asyncio.sleep(until_tick_s(CHECK_INTERVAL_S))
 
     async def _synchronize(self) -> Sequence[PodWorker]:
-        """Run one eviction cycle; return the workers of the pods being evicted."""
+        """Run one eviction cycle; return the workers of the pods being evicted.
+
+        Kubernetes: `synchronize`.
+        """
         availability = await self._update_pressure()
-        terminating = [each for each in self._evicted if not each.terminated.is_set()]
+        terminating = [worker for worker in self._evicted if not worker.terminated.is_set()]
         if terminating and self._clock.monotonic_s() < self._evicted_until_s:
             return terminating
         await self._images.collect_if_due()
-        workers = {each.pod.metadata.uid: each for each in self._workers() if _is_active(each)}
-        evictions = await self._over_limits(workers) or await self._under_pressure(
-            availability, workers
-        )
-        for each in evictions:
-            self._evict(workers[each.pod.metadata.uid], each)
-        self._evicted = [workers[each.pod.metadata.uid] for each in evictions]
+        workers = {
+            worker.pod.metadata.uid: worker for worker in self._workers() if _is_active(worker)
+        }
+        evictions = await self._check_storage_limits(workers)
+        if not evictions:
+            evictions = await self._relieve_pressure(availability, workers)
+        for decision in evictions:
+            self._evict(workers[decision.pod.metadata.uid], decision)
+        self._evicted = [workers[decision.pod.metadata.uid] for decision in evictions]
         self._evicted_until_s = self._clock.monotonic_s() + CLEANUP_TIMEOUT_S
         return self._evicted
 
@@ -138,28 +147,38 @@ class Evictions:
             self.on_change()
         return availability
 
-    async def _over_limits(self, workers: Mapping[str, PodWorker]) -> Sequence[Eviction]:
-        """Return evictions for exceeded storage limits; only pods with limits are measured."""
+    async def _check_storage_limits(self, workers: Mapping[str, PodWorker]) -> Sequence[Eviction]:
+        """Return evictions for exceeded storage limits; only pods with limits are measured.
+
+        Kubernetes: `localStorageEviction`.
+        """
         now_s = self._clock.monotonic_s()
         if now_s < self._storage_check_at_s:
             return ()
         self._storage_check_at_s = now_s + STORAGE_INTERVAL_S
-        pods = [each.pod for each in workers.values() if eviction.has_storage_limits(each.pod)]
+        pods = [
+            worker.pod for worker in workers.values() if eviction.has_storage_limits(worker.pod)
+        ]
         if not pods:
             return ()
-        stats = {each.pod_ref.uid: each for each in await self._statistics.pods(pods)}
+        stats = {usage.pod_ref.uid: usage for usage in await self._statistics.pods(pods)}
         has_image_fs = self._statistics.has_image_disk
         evictions = (
             eviction.for_limits(pod, usage, has_image_fs=has_image_fs)
             for pod in pods
             if (usage := stats.get(pod.metadata.uid)) is not None
         )
-        return [each for each in evictions if each is not None]
+        return [decision for decision in evictions if decision is not None]
 
-    async def _under_pressure(
+    async def _relieve_pressure(
         self, availability: Mapping[str, Availability], workers: Mapping[str, PodWorker]
     ) -> Sequence[Eviction]:
-        """Return the eviction that node pressure requires, if any."""
+        """Return the eviction that node pressure requires, if any.
+
+        Under disk pressure, dead containers and unused images are removed first, which may suffice.
+
+        Kubernetes: `reclaimNodeLevelResources`.
+        """
         due = self._pressure.due
         if not due or self._clock.monotonic_s() < self._reclaim_at_s:
             return ()
@@ -168,13 +187,13 @@ class Evictions:
         self._recorder.event(self.node_ref, "Warning", "EvictionThresholdMet", text)
         if resource in (eviction.STORAGE, eviction.INODES):
             await self._remove_dead_containers()
-            is_image_disk = any(each.signal.startswith("imagefs") for each in due)
+            is_image_disk = any(threshold.signal.startswith("imagefs") for threshold in due)
             await self._images.remove_unused(is_image_disk=is_image_disk)
             availability = pressure.observe(await self._statistics.node())
             if pressure.is_relieved(self._thresholds, availability):
                 return ()
-        pods = [each.pod for each in workers.values()]
-        stats = {each.pod_ref.uid: each for each in await self._statistics.pods(pods)}
+        pods = [worker.pod for worker in workers.values()]
+        stats = {usage.pod_ref.uid: usage for usage in await self._statistics.pods(pods)}
         grace_s = self._settings.eviction_max_pod_grace_period
         has_image_fs = self._statistics.has_image_disk
         victim = eviction.for_pressure(
@@ -194,6 +213,10 @@ class Evictions:
                 worker.poke()
 
     def _evict(self, worker: PodWorker, decision: Eviction) -> None:
+        """Have a pod's worker terminate it, and report that.
+
+        Kubernetes: `evictPod`.
+        """
         meta = decision.pod.metadata
         log.warning("pod evicted", pod=meta.name, namespace=meta.namespace, why=decision.message)
         self._recorder.event(
@@ -209,11 +232,14 @@ class Evictions:
         )
 
     async def _wait_for_termination(self, workers: Iterable[PodWorker]) -> None:
-        """Wait until the pods have terminated, or until the next check is due."""
+        """Wait until the pods have terminated, or until the next check is due.
+
+        Kubernetes: `waitForPodsCleanup`.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(CHECK_INTERVAL_S):
-                for each in workers:
-                    await each.terminated.wait()
+                for worker in workers:
+                    await worker.terminated.wait()
 
 
 def _is_active(worker: PodWorker) -> bool:

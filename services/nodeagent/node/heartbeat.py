@@ -69,16 +69,20 @@ class _LastReport:
     reachable: bool = True
     unschedulable: bool = False
     revision: int = 0
+    """The number of `poke` calls that the last successful heartbeat has covered."""
     desired: Json | None = None
+    """The status that was last sent."""
     stored: NodeStatus | None = None
+    """That status as the API server stored it; an older one drops some fields."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Check:
-    """A heartbeat that has checked the Node, and what it was based on."""
+    """The last heartbeat that read and updated the Node. Later ones skip that while it holds."""
 
     node: Node
     inputs: object
+    """The local state at that time, for comparison."""
     at_s: float
 
 
@@ -88,6 +92,28 @@ class _ImageCache:
 
     trees: Sequence[Json] = ()
     fetched_at_s: float = float("-inf")
+
+
+def _registration_of(config: Config, port: int) -> Registration:
+    """Return the fields that the node registers with, from its flags."""
+    annotations = {
+        local_volumes.ROOT: str(root_of(config.data_dir)),
+        "volumes.kubernetes.io/controller-managed-attach-detach": "true",
+    }
+    relayed = ",".join(target.job for target in metrics_targets.parse(config.metrics_targets))
+    if relayed:
+        annotations[node_agents.RELAYED_METRICS] = relayed
+    cloud = CloudNode(node_ip=config.node_ip, machine_ip=config.external_ip, port=port)
+    return Registration(
+        name=config.node_name,
+        architecture=platform.machine(),
+        pod_cidr=config.pod_cidr,
+        provider_id=config.provider_id,
+        labels=labels(config.node_labels),
+        taints=taints(config.register_with_taints),
+        annotations=annotations,
+        cloud=cloud if config.cloud_provider else None,
+    )
 
 
 class Heartbeat:
@@ -110,7 +136,8 @@ class Heartbeat:
         self._clock = clock
         self._recorder = recorder
         self._host_ports = host_ports
-        host_ports.on_change = evictions.on_change = self.poke
+        host_ports.on_change = self.poke
+        evictions.on_change = self.poke
         self._settings = settings
         self._evictions = evictions
         self._fault = ""
@@ -126,9 +153,10 @@ class Heartbeat:
         self.watched_node: Callable[[], Node | None] = lambda: None
         """Returns the Node from a watch, which may be stale."""
         self.has_csi_drivers: Callable[[], bool] = lambda: False
-        self._check: _Check | None = None
+        self._last_check: _Check | None = None
         self._poked = asyncio.Event()
         self._revision = 0
+        """The number of `poke` calls so far."""
         client.progress.add(self)
         self._last_report = _LastReport()
         self._images = _ImageCache()
@@ -136,22 +164,7 @@ class Heartbeat:
         self.node_ref = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
         """The involved object of events; before 1.37, its UID is the node's name."""
         self._port = int(config.listen.rpartition(":")[2])
-        cloud = CloudNode(node_ip=config.node_ip, machine_ip=config.external_ip, port=self._port)
-        relayed = ",".join(each.job for each in metrics_targets.parse(config.metrics_targets))
-        self._registration = Registration(
-            name=config.node_name,
-            architecture=platform.machine(),
-            pod_cidr=config.pod_cidr,
-            provider_id=config.provider_id,
-            labels=labels(config.node_labels),
-            taints=taints(config.register_with_taints),
-            annotations={
-                local_volumes.ROOT: str(root_of(config.data_dir)),
-                "volumes.kubernetes.io/controller-managed-attach-detach": "true",
-                **({node_agents.RELAYED_METRICS: relayed} if relayed else {}),
-            },
-            cloud=cloud if config.cloud_provider else None,
-        )
+        self._registration = _registration_of(config, self._port)
 
     async def run(self) -> None:
         """Send heartbeats until cancelled, retrying quickly after errors."""
@@ -164,7 +177,8 @@ class Heartbeat:
             except ApiError as error:
                 if self._last_report.reachable:
                     log.warning("heartbeat failed", reason=error.reason, message=error.message)
-                self._last_report.reachable = self._is_registered = False
+                self._last_report.reachable = False
+                self._is_registered = False
                 activation.notify(activation.NODE_NOT_READY)
                 await asyncio.sleep(min(RETRY_S, self._config.heartbeat_s))
             else:
@@ -180,6 +194,7 @@ class Heartbeat:
                         await self._poked.wait()
 
     name = "node"
+    """The heartbeat's name in the agent's progress report, for which `left` lists open work."""
 
     def left(self) -> Iterator[str]:
         """Yield a description if a status update is pending."""
@@ -198,25 +213,32 @@ class Heartbeat:
 
     async def beat(self) -> None:
         """Renew the Lease, and first update the Node if it may be out of date. Raises ApiError."""
-        check, self._check = self._check, None  # after a failure, the next heartbeat checks again
+        check = self._last_check
+        self._last_check = None  # after a failure, the next heartbeat checks again
         inputs = self._revision, self._runtime.fault, self._annotations()
         if check is not None and check.inputs == inputs and self._is_current(check):
-            self.on_node(node := check.node)
+            node = check.node
+            self.on_node(node)
         else:
             check = None
             node = await self._ensure_node()
             if not self._config.release.disables("1.37"):
                 meta = ObjectMeta(name=node.metadata.name, uid=node.metadata.uid)
-                self.node_ref = self._evictions.node_ref = Node(metadata=meta)
-            # The status needs files and the runtime. Without the Lease, all pods would be evicted.
+                self.node_ref = Node(metadata=meta)
+                self._evictions.node_ref = self.node_ref
+            # The status needs files and the runtime, so it can fail. The Lease is renewed anyway,
+            # because otherwise all pods would be evicted.
             with contain_errors("node status", passing=(ApiError, *BUGS)):
                 await self._update_status(node)
                 check = _Check(node, inputs, self._clock.monotonic_s())
         await self._renew(node, self._clock.now())
-        self._check = check
+        self._last_check = check
 
     def _is_current(self, check: _Check) -> bool:
-        """Whether a check is recent, the Node unchanged, and no volume can wait for its report."""
+        """Return whether a check is recent and the Node is unchanged.
+
+        With CSI volumes this is never so, because `volumesInUse` must be reported promptly.
+        """
         watched = self.watched_node()
         return (
             self._clock.monotonic_s() - check.at_s < CHECK_INTERVAL_S
@@ -229,10 +251,14 @@ class Heartbeat:
         return {**self._host_ports.annotations(), **self.annotations()}
 
     async def _update_status(self, node: Node) -> None:
+        """Measure the machine, and write the Node's status if it is out of date.
+
+        Kubernetes: `tryUpdateNodeStatus`.
+        """
         machine = await asyncio.to_thread(measure, self._config)
         now = self._clock.now()
-        desired = await self._status(machine, node)
-        faults = [each for each in (self._runtime.fault, self._fault) if each]
+        desired = await self._desired_status(machine, node)
+        faults = [fault for fault in (self._runtime.fault, self._fault) if fault]
         node_conditions = conditions(report.health_of(self._evictions.pressures, faults), node, now)
         last = self._last_report
         stored = last.stored if last.desired == desired else None
@@ -249,7 +275,7 @@ class Heartbeat:
             last.stored = written.status
             self._emit_events(node, machine, node_conditions)
 
-    async def _status(self, machine: Machine, node: Node) -> Json:
+    async def _desired_status(self, machine: Machine, node: Node) -> Json:
         config = self._config
         runtime = self._runtime
         resources = report.with_devices(
@@ -273,7 +299,7 @@ class Heartbeat:
             "runtimeHandlers": report.handlers_of(runtime.handlers),
             "features": {"supplementalGroupsPolicy": runtime.supports_strict_groups},
             "volumesInUse": volumes,
-            "volumesAttached": [{"name": each, "devicePath": ""} for each in volumes],
+            "volumesAttached": [{"name": name, "devicePath": ""} for name in volumes],
         }
 
     async def _node_images(self) -> Sequence[Json]:
@@ -302,9 +328,12 @@ class Heartbeat:
         self._recorder.event(self.node_ref, "Normal", reason, text)
 
     async def _ensure_node(self) -> Node:
-        """Fetch and repair the Node; create it if it is missing and --register-node is set."""
+        """Fetch and repair the Node; create it if it is missing and --register-node is set.
+
+        Kubernetes: `tryRegisterWithAPIServer`.
+        """
         name = self._config.node_name
-        neighbors = self._neighbors()
+        neighbors = self._neighbors_annotation()
         try:
             node = await self._client.get(Node, name)
         except NotFound:
@@ -329,8 +358,11 @@ class Heartbeat:
             )
         return node
 
-    def _neighbors(self) -> dict[str, str]:
-        """Return the annotation from which all proxies derive their path to this machine."""
+    def _neighbors_annotation(self) -> dict[str, str]:
+        """Return the annotation with the addresses that this machine reaches without VXLAN.
+
+        All proxies derive their path to this machine from it.
+        """
         if not self._config.external_ip:
             return {}
         address = IPv4Address(self._config.external_ip)

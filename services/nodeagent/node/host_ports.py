@@ -45,6 +45,6 @@ class HostPorts:
     def _on_address_change(self) -> None:
         """Call `on_change` if an address change has affected the annotation."""
         before = self._text
-        self.annotations()
+        self.annotations()  # updates `_text`
         if self._text != before:
             self.on_change()

@@ -70,7 +70,10 @@ class ImageGarbageCollector:
         await in_thread(log_links.remove, self._data_dir, uid)
 
     async def collect(self) -> None:
-        """Remove images that exceed the maximum age, or until disk usage is low enough."""
+        """Remove images that exceed the maximum age, or until disk usage is low enough.
+
+        Kubernetes: `GarbageCollect`.
+        """
         now = self._clock.now()
         disk = await self._disk()
         surplus = surplus_bytes(disk, self._policy)
@@ -88,8 +91,10 @@ class ImageGarbageCollector:
         """Return the images that may be removed, least recently used first."""
         images = await self._runtime.images()
         now = self._clock.now()
-        self._first_seen = {each.id: self._first_seen.get(each.id, now) for each in images}
-        return removable(images, (), self._first_seen, self._policy, now)
+        self._first_seen = {image.id: self._first_seen.get(image.id, now) for image in images}
+        return removable(
+            images, in_use=(), first_seen=self._first_seen, policy=self._policy, now=now
+        )
 
     async def _disk(self) -> Disk:
         disk = await in_thread(disk_of, self._runtime.image_folder or self._image_dir)

@@ -58,8 +58,9 @@ async def bootstrap_credentials(
     serving = KeyFiles(directory, SERVING)
     validity = client.validity()
     has_joined = await in_thread(kubeconfig_path.exists)
+    has_certificate = validity is not None and clock.now() < validity.not_after
     try:
-        if validity is None or validity[1] <= clock.now() or not has_joined:
+        if not (has_certificate and has_joined):
             await _join(config, clock, client, kubeconfig_path)
         access = kubeconfigs.load(directory, kubeconfig_path)
     except KubeconfigError as error:
@@ -85,7 +86,7 @@ async def _join(config: Config, clock: Clock, files: KeyFiles, kubeconfig_path: 
         )
     access = kubeconfigs.load_token(kubeconfig_path.parent / "pki", config.bootstrap_kubeconfig)
     log.info("joining", server=access.server, node=config.node_name)
-    await _until_signed(CLIENT, config, clock, files, BootstrapTokenClient(access))
+    await _request_until_signed(CLIENT, config, clock, files, BootstrapTokenClient(access))
     await in_thread(_write_kubeconfig, kubeconfig_path, access, files.current)
 
 
@@ -107,11 +108,13 @@ async def renew(
         for purpose, on_rotated in reloaders.items():
             files = KeyFiles(directory, purpose)
             on_error = partial(errors.update, [purpose.file_name])
-            work = _renew(purpose, config, clock, files, ByClient(client), on_rotated, on_error)
+            work = _keep_renewed(
+                purpose, config, clock, files, ByClient(client), on_rotated, on_error
+            )
             tasks.create_task(work, name=f"renew-{purpose.file_name}")
 
 
-async def _renew(
+async def _keep_renewed(
     purpose: Purpose,
     config: Config,
     clock: Clock,
@@ -120,18 +123,19 @@ async def _renew(
     on_rotated: Callable[[], None],
     on_error: Callable[[], None],
 ) -> None:
+    """Request a new certificate whenever the current one is due for rotation."""
     rng = random.Random()
     while True:
         validity = files.validity()
         if validity is not None and not files.is_provisional:
-            due = rotation_deadline(*validity, rng.random())
+            due = rotation_deadline(validity.not_before, validity.not_after, jitter=rng.random())
             while (remaining_s := (due - clock.now()).total_seconds()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(min(remaining_s, CLOCK_CHECK_S))
-        await _until_signed(purpose, config, clock, files, csr_client, on_error)
+        await _request_until_signed(purpose, config, clock, files, csr_client, on_error)
         on_rotated()
 
 
-async def _until_signed(
+async def _request_until_signed(
     purpose: Purpose,
     config: Config,
     clock: Clock,

@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pybernetes.formats.certificates import subject_of
 from pybernetes.formats.x509 import validity_of
@@ -22,6 +22,13 @@ if TYPE_CHECKING:
 SELF_SIGNED_LIFETIME: Final = timedelta(days=365)
 
 
+class Validity(NamedTuple):
+    """The period in which a certificate is valid."""
+
+    not_before: datetime
+    not_after: datetime
+
+
 class KeyFiles:
     """The files of one certificate. Its methods block."""
 
@@ -33,17 +40,19 @@ class KeyFiles:
         self._self_signed = directory / f"{purpose.file_name}-self-signed.pem"
         self._pending = directory / f"{purpose.file_name}.key.tmp"
 
-    def validity(self) -> tuple[datetime, datetime] | None:
-        """Return the certificate's (notBefore, notAfter); None if there is no certificate."""
+    def validity(self) -> Validity | None:
+        """Return when the certificate is valid; None if there is no certificate."""
         try:
-            return validity_of(ssl.PEM_cert_to_DER_cert(self.certificate()))
+            return Validity(*validity_of(ssl.PEM_cert_to_DER_cert(self.certificate())))
         except FileNotFoundError:
             return None
 
     def certificate(self) -> str:
         """Return the certificate (PEM) without its key. Raises FileNotFoundError."""
         text = self.current.read_text()
-        return text[text.index(ssl.PEM_HEADER) : text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)]
+        begin = text.index(ssl.PEM_HEADER)
+        end = text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)
+        return text[begin:end]
 
     @property
     def is_provisional(self) -> bool:
@@ -69,7 +78,7 @@ class KeyFiles:
             .sign(key, hashes.SHA256())
         )
         write(self._self_signed, certificate.public_bytes(serialization.Encoding.PEM) + _pem(key))
-        self._link(self._self_signed)
+        self._make_current(self._self_signed)
 
     def pending_key(self) -> "EllipticCurvePrivateKey":
         """Return the key of the pending CSR, generating one if there is none.
@@ -97,13 +106,13 @@ class KeyFiles:
         """Install a certificate that was issued for the pending key."""
         new = self._directory / f"{self._name}-{now:%Y-%m-%d-%H-%M-%S-%f}.pem"
         write(new, certificate.rstrip() + b"\n" + _pem(self.pending_key()))
-        self._link(new)
+        self._make_current(new)
         self.discard_pending_key()
         for old in (*self._directory.glob(f"{self._name}-[0-9]*.pem"), self._self_signed):
             if old != new:
                 old.unlink(missing_ok=True)
 
-    def _link(self, file: Path) -> None:
+    def _make_current(self, file: Path) -> None:
         link = self.current.with_suffix(".tmp")
         link.unlink(missing_ok=True)
         link.symlink_to(file.name)

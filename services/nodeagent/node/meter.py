@@ -1,8 +1,9 @@
 """Measures the resource usage of the node and its containers on demand.
 
 Usage comes from each container's cgroup. Without cgroups it is summed over the process tree, which
-misses commands started by `exec`. The usage of a node with a size is that of its pods, and of any
-other node that of the machine.
+misses commands started by `exec`. A node with a *size* (--node-cpu or --node-memory) reports the
+usage of its pods as its own; any other node reports the whole machine's. A *run* is one execution
+of a container.
 """
 
 import asyncio
@@ -90,29 +91,29 @@ class Meter:
         async with self._measuring:
             previous = self._readings.before(self._clock.monotonic_s())
             if previous is None:
-                previous = (await self._read()).reading
+                previous = (await self._take_snapshot()).reading
             wait_s = usage.WINDOW_MIN_S - (self._clock.monotonic_s() - previous.at_s)
             if wait_s > 0:
                 await asyncio.sleep(wait_s)
-            snapshot = await self._read()
+            snapshot = await self._take_snapshot()
         now = snapshot.reading
         memory_bytes = usage.node_memory_bytes(meminfo())
         if self._groups.size.memory_bytes:
             memory_bytes = await asyncio.to_thread(self._memory_of_pods, snapshot)
         node = MeasuredUsage(usage.nanocores(now, previous), memory_bytes, now.node_cpu_s)
         trees = {run: pids for run, pids in snapshot.process_trees.items() if run.uid in uids}
-        cgroup_usage = {
+        usage_by_run = {
             run: run_usage for run, run_usage in snapshot.cgroup_usage.items() if run.uid in uids
         }
-        cgroup_usage |= await asyncio.to_thread(_usage_of, trees, now.cpu_s)
+        usage_by_run |= await asyncio.to_thread(_usage_of, trees, now.cpu_s)
         runs = {
             run: MeasuredUsage(
                 usage.nanocores(now, previous, run), run_usage.working_set_bytes, now.cpu_s[run]
             )
-            for run, run_usage in cgroup_usage.items()
+            for run, run_usage in usage_by_run.items()
         }
-        pids = {run: snapshot.runs[run].pid for run in cgroup_usage}
-        return Measurement(now.at_s - previous.at_s, node, runs, pids, cgroup_usage)
+        pids = {run: snapshot.runs[run].pid for run in usage_by_run}
+        return Measurement(now.at_s - previous.at_s, node, runs, pids, usage_by_run)
 
     def cgroup_usage(self) -> Usage | None:
         """Return the usage of the cgroup of all pods; None if they are not in one."""
@@ -129,19 +130,21 @@ class Meter:
         pods = self.cgroup_usage()
         return pods.cpu_ns / NANOS if pods else usage.accumulated_cpu_s(self._latest, cpu_s)
 
-    async def _read(self) -> _Snapshot:
+    async def _take_snapshot(self) -> _Snapshot:
         """Read the counters of the node and all containers."""
         runs: dict[Run, ContainerRun] = {}
         for uid in await self._runtime.pods():
-            for each in (self._cached(uid) or await self._runtime.inspect(uid)).running():
-                if each.pid:
-                    runs[Run(uid, each.name, each.attempt)] = each
-        snapshot = await asyncio.to_thread(self._count, runs)
+            observed = self._cached(uid) or await self._runtime.inspect(uid)
+            for container in observed.running():
+                if container.pid:
+                    runs[Run(uid, container.name, container.attempt)] = container
+        snapshot = await asyncio.to_thread(self._read_counters, runs)
         self._readings.add(snapshot.reading)
         return snapshot
 
-    def _count(self, runs: Mapping[Run, ContainerRun]) -> _Snapshot:
-        all_usage = {run: self._groups.usage(each) for run, each in runs.items()}
+    def _read_counters(self, runs: Mapping[Run, ContainerRun]) -> _Snapshot:
+        """Read each run's counters from its cgroup, or else from its processes. Blocks."""
+        all_usage = {run: self._groups.usage(container) for run, container in runs.items()}
         cgroup_usage = {
             run: run_usage for run, run_usage in all_usage.items() if run_usage is not None
         }
@@ -152,7 +155,8 @@ class Meter:
             children = usage.children_by_parent(processes)
             for run in runs.keys() - cgroup_usage.keys():
                 if runs[run].pid in processes:
-                    pids = process_trees[run] = list(usage.process_tree(runs[run].pid, children))
+                    pids = list(usage.process_tree(runs[run].pid, children))
+                    process_trees[run] = pids
                     cpu_s[run] = sum(processes[pid].ticks for pid in pids) / TICKS_PER_S
         self._latest = Reading(self._clock.monotonic_s(), self._node_cpu_s(cpu_s), cpu_s)
         return _Snapshot(self._latest, runs, cgroup_usage, process_trees)
@@ -185,5 +189,5 @@ def _memory_bytes(pid: int) -> int:
     """Return a process's PSS, or its RSS if it is a setuid program that denies access."""
     if (rollup := read_proc_file(pid, "smaps_rollup")) is not None:
         return usage.proportional_bytes(rollup)
-    pages = (read_proc_file(pid, "statm") or "0 0").split()[1]
-    return int(pages) * os.sysconf("SC_PAGE_SIZE")
+    resident_pages = (read_proc_file(pid, "statm") or "0 0").split()[1]
+    return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")

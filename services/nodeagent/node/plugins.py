@@ -9,7 +9,7 @@ import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import grpc
 
@@ -28,10 +28,9 @@ from ..core.volumes import kubelet_dir
 from ..host import public_paths
 
 TIMEOUT_S: Final = 10.0
-RETRY_S, RETRY_MAX_S = 0.5, 60.0
-"""Registration retry backoff: a socket may exist before its plugin listens, or after it exits."""
-Socket = tuple[int, Path, int]
-"""Modification time, path and inode; the inode alone may be reused by a new socket."""
+# The backoff of a registration: a socket may exist before its plugin listens, or after it exits.
+RETRY_S = 0.5
+RETRY_MAX_S = 60.0
 
 log = get_logger("plugins")
 
@@ -44,6 +43,19 @@ class Plugin(Protocol):
     async def close(self) -> None:
         """Close the connection."""
         ...
+
+
+class Socket(NamedTuple):
+    """Identifies a registration socket. Its inode is not enough, since a new one may reuse it."""
+
+    modified_ns: int
+    path: Path
+    inode: int
+
+
+class _Registration(NamedTuple):
+    type: str
+    plugin: Plugin
 
 
 class PluginHandler(Protocol):
@@ -72,8 +84,9 @@ class Plugins:
     def __init__(self, config: Config, kinds: Mapping[str, PluginHandler]) -> None:
         """`kinds` is keyed by plugin type."""
         self._config = config
-        self._kinds = kinds
-        self._registered: dict[Socket, tuple[str, Plugin] | None] = {}
+        self._handlers = kinds
+        self._registered: dict[Socket, _Registration | None] = {}
+        """The plugin behind each socket; None if its type has no handler."""
         self._data_dir = config.data_dir.absolute()
         self._short_dir = self._short_data_dir = ""
         """Short aliases of the plugin directory and the data directory, for socket paths."""
@@ -103,37 +116,38 @@ class Plugins:
         finally:
             watcher.close()
             while self._registered:  # the next `run` registers them again
-                if (each := self._registered.popitem()[1]) is not None:
-                    await each[1].close()
+                _, registration = self._registered.popitem()
+                if registration is not None:
+                    await registration.plugin.close()
 
     async def _reconcile(self, paths: set[Path]) -> bool:
         """Register new plugins and deregister removed ones; return whether all succeeded."""
         sockets = set(_sockets(paths))
         for socket in self._registered.keys() - sockets:
             if (removed := self._registered.pop(socket)) is not None:
-                log.info("plugin unregistered", name=removed[1].name, type=removed[0])
-                await removed[1].close()
+                log.info("plugin unregistered", name=removed.plugin.name, type=removed.type)
+                await removed.plugin.close()
         has_failed = False
         for socket in sorted(sockets - self._registered.keys()):
             try:
-                self._registered[socket] = await self._register(socket[1])
+                self._registered[socket] = await self._register(socket.path)
             except grpc.aio.AioRpcError as error:
-                log.warning("plugin not registered", socket=str(socket[1]), why=error.details())
+                log.warning("plugin not registered", socket=str(socket.path), why=error.details())
                 has_failed = True
             except ConfigError as error:  # a driver may start later than its registrar
-                log.warning("plugin refused", socket=str(socket[1]), why=str(error))
+                log.warning("plugin refused", socket=str(socket.path), why=str(error))
                 has_failed = True
-        for type_, kind in self._kinds.items():
+        for type_, handler in self._handlers.items():
+            registrations = filter(None, self._registered.values())
+            plugins = [entry.plugin for entry in registrations if entry.type == type_]
             try:
-                await kind.changed(
-                    [each[1] for each in self._registered.values() if each and each[0] == type_]
-                )
+                await handler.changed(plugins)
             except errors.ApiError as error:  # the node may have to register first
                 log.info("cannot publish registered plugins", type=type_, why=error.message)
                 has_failed = True
         return not has_failed
 
-    async def _register(self, path: Path) -> tuple[str, Plugin] | None:
+    async def _register(self, path: Path) -> _Registration | None:
         """Call GetInfo on a plugin, and notify it of its registration status.
 
         Raises ConfigError if a plugin of a known type is refused.
@@ -144,12 +158,12 @@ class Plugins:
             info = await stub.GetInfo(pb.InfoRequest(), timeout=TIMEOUT_S)
             registration = None
             message = ""
-            if (kind := self._kinds.get(info.type)) is None:
+            if (handler := self._handlers.get(info.type)) is None:
                 message = f"no handler registered for plugin type: {info.type} at socket {path}"
             else:
                 endpoint = self._locate(info.endpoint) or short_socket
                 try:
-                    registration = (info.type, await kind.connect(info, endpoint))
+                    registration = _Registration(info.type, await handler.connect(info, endpoint))
                 except ConfigError as error:
                     message = str(error)
             status = pb.RegistrationStatus(plugin_registered=not message, error=message)
@@ -157,15 +171,19 @@ class Plugins:
                 await stub.NotifyRegistrationStatus(status, timeout=TIMEOUT_S)
             except grpc.aio.AioRpcError:
                 if registration is not None:
-                    await registration[1].close()
+                    await registration.plugin.close()
                 raise
-        if kind is not None and message:
+        if handler is not None and message:
             raise ConfigError(message)
         log.info("plugin registration", name=info.name, type=info.type, refused=message)
         return registration
 
     def _locate(self, endpoint: str) -> str:
-        """Return the socket for a reported endpoint; a plugin outside a pod means the host's."""
+        """Return the host's path of the endpoint that a plugin reports.
+
+        For a plugin in a pod, /var/lib/kubelet is in the node's data directory. A plugin outside a
+        pod means the host's path itself.
+        """
         path = kubelet_dir.on_host(Path(endpoint), self._data_dir)
         if path == Path(endpoint) or not os.path.exists(path):
             return endpoint
@@ -178,4 +196,4 @@ def _sockets(paths: Iterable[Path]) -> Iterator[Socket]:
         with suppress(FileNotFoundError):
             file_stat = path.stat()
             if stat.S_ISSOCK(file_stat.st_mode):
-                yield file_stat.st_mtime_ns, path, file_stat.st_ino
+                yield Socket(file_stat.st_mtime_ns, path, file_stat.st_ino)

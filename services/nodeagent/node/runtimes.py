@@ -1,4 +1,7 @@
-"""Selects a node's runtime. Docker's client takes 100 ms to import, so it loads only if used."""
+"""Creates a node's container runtime, and carries out `--cleanup` and `--stop-pods`.
+
+Most runtimes are imported only when they are used: Docker's client takes 100 ms to import.
+"""
 
 from functools import partial
 from pathlib import Path
@@ -13,10 +16,10 @@ from ..config import Config
 from ..core.node.settings import Settings
 from ..host import log_links
 from ..runtime.choice import recorded_runtime
-from ..runtime.detect import CHOICE, START_TIMEOUT_S, auto_choice, detect_runtime
+from ..runtime.detect import LEGACY_CHOICE_FILE, START_TIMEOUT_S, auto_choice, detect_runtime
 from ..runtime.protocol import ContainerRuntime, EndPods, remove_pods
 from ..volumes import files as volumes
-from .settings import read
+from .settings import read_settings
 from .stopping import stop_pods
 
 if IS_LINUX:  # not on demand, so that a supervisor preloads it
@@ -25,14 +28,15 @@ if IS_LINUX:  # not on demand, so that a supervisor preloads it
 log = get_logger("runtime")
 
 
-async def choose(
+async def create_runtime(
     config: Config, clock: Clock, settings: Settings | None = None, groups: PodGroups | None = None
 ) -> ContainerRuntime:
     """Create the configured runtime, resolving `auto`."""
     name = config.runtime
     if name == "auto":
-        name, reason, *_ = await auto_choice(config.data_dir, _image_store(config))
-        log.info("runtime chosen", runtime=name, why=reason)
+        choice = await auto_choice(config.data_dir, _image_store(config))
+        name = choice.runtime
+        log.info("runtime chosen", runtime=name, why=choice.reason)
     match name:
         case "docker":
             from ..runtime.docker.runtime import DockerRuntime
@@ -76,8 +80,8 @@ async def _end_pods(config: Config, clock: Clock, end_pods: EndPods) -> None:
         from ..runtime.cri import runtime as cri
 
         await cri.cleanup(config, clock, end_pods)
-    await in_thread(open_groups(config, read(config.config)).remove_all)
-    (config.data_dir / CHOICE).unlink(missing_ok=True)
+    await in_thread(open_groups(config, read_settings(config.config)).remove_all)
+    (config.data_dir / LEGACY_CHOICE_FILE).unlink(missing_ok=True)
 
 
 async def _needs_docker_cleanup(config: Config) -> bool:
@@ -86,7 +90,9 @@ async def _needs_docker_cleanup(config: Config) -> bool:
     recorded = recorded_runtime(_image_store(config)) if config.runtime == "auto" else None
     if (recorded.runtime if recorded else config.runtime) not in ("auto", "docker"):
         return False
-    # A foreign engine may run another cluster with the same data directory, and so our labels.
+    # An engine that `auto` would not pick, such as a remote one, is left alone. It may run another
+    # cluster whose data directory has the same path, and whose containers therefore have our
+    # labels.
     return (await detect_runtime(START_TIMEOUT_S)).runtime == "docker"
 
 

@@ -21,17 +21,16 @@ LOCAL: Final = Settings(
     eviction_pressure_transition_period=Seconds(5),
     image_gc_high=100,
 )
-"""The default eviction settings. Differs: the kubelet keeps 15 % of a disk free, which developer
-machines often lack.
+"""The settings of a node without --config.
 
-The kubelet also rejects pods for five minutes after pressure ends, which is an outage when all
-nodes share a disk.
+Differs: the kubelet keeps 15 % of a disk free, which developer machines often lack. It also rejects
+pods for five minutes after pressure ends, which is an outage when all nodes share a disk.
 """
 
 log = get_logger("settings")
 
 
-def read(file: Path | None) -> Settings:
+def read_settings(file: Path | None) -> Settings:
     """Read the config file, with Kubernetes' defaults for unset fields. Raises ConfigError."""
     if file is None:
         return LOCAL
@@ -44,7 +43,7 @@ def read(file: Path | None) -> Settings:
     return settings
 
 
-def overlaid(config: Config, settings: Settings) -> Config:
+def with_file_settings(config: Config, settings: Settings) -> Config:
     """Return the config with the file's values for flags that are at their defaults.
 
     Raises ValueError for values that are invalid as flags.

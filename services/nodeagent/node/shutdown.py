@@ -55,7 +55,10 @@ class Shutdown:
         return sum(period.seconds + KILL_MARGIN_S for period in self._periods)
 
     async def run(self) -> None:
-        """Terminate the pods if the host is shutting down; otherwise leave them running."""
+        """Terminate the pods if the host is shutting down; otherwise leave them running.
+
+        Kubernetes: `processShutdownEvent`.
+        """
         if not self._periods or not await is_host_shutting_down(self._config.shutdown_on_sigterm):
             return
         log.info("the host is shutting down", seconds=self.longest_s)
@@ -64,11 +67,11 @@ class Shutdown:
         self._pods.refusal = REJECTION
         self._heartbeat.not_ready(FAULT)
         workers = {
-            each.pod.metadata.uid: each
-            for each in self._pods.workers()
-            if not is_terminal(each.pod)
+            worker.pod.metadata.uid: worker
+            for worker in self._pods.workers()
+            if not is_terminal(worker.pod)
         }
-        for group in groups(self._periods, [each.pod for each in workers.values()]):
+        for group in groups(self._periods, [worker.pod for worker in workers.values()]):
             members = [workers[pod.metadata.uid] for pod in group.pods]
             for worker in members:
                 worker.fail(pod_failure(group.seconds))

@@ -1,4 +1,4 @@
-"""Enforces the node's size and reserved resources on its pods together."""
+"""Limits all pods together to the node's size (--node-cpu, --node-memory), less reservations."""
 
 from pybernetes.contracts.node_agents import SIZE_NOT_ENFORCED
 from pybernetes.logs import get_logger
@@ -16,13 +16,15 @@ log = get_logger("size")
 
 async def enforce_size(groups: PodGroups, runtime: ContainerRuntime) -> dict[str, str | None]:
     """Limit the cgroup of all pods; return the Node's annotation about what is not enforced."""
-    # Cgroup v1 rejects a CPU quota above that of a parent, and only we can omit a container's.
+    # Cgroup v1 rejects a container's CPU quota if it exceeds that of all pods. Only the process
+    # runtime can omit such a quota, so with other runtimes the node gets none.
     is_process = runtime.name == "process"
     has_quota = is_process or not groups.is_v1
     await in_thread(groups.enforce_allocatable, has_quota=has_quota)
-    for uid in await runtime.pods() if is_process and groups.is_v1 else ():
-        for run in (await runtime.inspect(uid)).running():
-            await in_thread(groups.fit_quota, run)
+    if is_process and groups.is_v1:
+        for uid in await runtime.pods():
+            for run in (await runtime.inspect(uid)).running():
+                await in_thread(groups.fit_quota, run)
     sized = resources_of(groups.size)
     ignored, reason = groups.unenforced(sized)
     if not runtime.uses_pod_cgroups:

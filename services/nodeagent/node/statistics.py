@@ -56,9 +56,7 @@ class Statistics:
 
     @property
     def has_image_disk(self) -> bool:
-        """Whether images and writable layers are on a different file system than the node's
-        data.
-        """
+        """Whether images and writable layers are on another file system than the node's data."""
         runtime_dir = self._runtime.folder
         return (
             runtime_dir is not None
@@ -67,15 +65,16 @@ class Statistics:
 
     async def node(self) -> NodeStats:
         """Return the node's statistics; cheap enough to poll."""
+        # If the pods have no common cgroup, their total is summed here, but only where it matters.
         used = None
         # Without reserved memory, the machine runs out of memory before the pods reach their limit.
         has_reserve = self._groups.memory_bytes < self._groups.capacity_bytes
         if self._groups.size.memory_bytes and await in_thread(self.meter.cgroup_usage) is None:
-            measurement = await self.meter.measure({each.metadata.uid for each in self._pods()})
+            measurement = await self.meter.measure({pod.metadata.uid for pod in self._pods()})
             used = total(measurement.usage.values())
         elif has_reserve and not self._runtime.uses_pod_cgroups:
-            observed = filter(None, (self._cached(each.metadata.uid) for each in self._pods()))
-            runs = [run for each in observed for run in each.running()]
+            observed = filter(None, (self._cached(pod.metadata.uid) for pod in self._pods()))
+            runs = [run for state in observed for run in state.running()]
             used = await in_thread(total, filter(None, map(self._groups.usage, runs)))
         return node_stats(await in_thread(self._read_node, used), self._clock.now())
 
@@ -86,14 +85,14 @@ class Statistics:
     async def summary(self, *, with_storage: bool = True) -> Summary:
         """Return the current usage of the node and all pods; storage is the expensive part."""
         pods = list(self._pods())
-        measurement = await self.meter.measure({each.metadata.uid for each in pods})
-        images = sum(each.size_bytes for each in await self._runtime.images())
+        measurement = await self.meter.measure({pod.metadata.uid for pod in pods})
+        image_bytes = sum(image.size_bytes for image in await self._runtime.images())
         node = node_stats(
             await in_thread(self._read_node, total(measurement.usage.values())),
             self._clock.now(),
             nanocores=measurement.node.cpu_nanocores,
             cpu_ns=round(measurement.node.cpu_s * NANOS),
-            image_bytes=images,
+            image_bytes=image_bytes,
             network=_network(os.getpid(), self._clock.now()),
             stalls=stalls_of({kind: _read_optional(PROC / "pressure" / kind) for kind in KINDS}),
         )
@@ -102,7 +101,7 @@ class Statistics:
 
     async def pods(self, pods: Sequence[Pod]) -> tuple[PodStats, ...]:
         """Return the current usage of those pods that have running containers."""
-        measurement = await self.meter.measure({each.metadata.uid for each in pods})
+        measurement = await self.meter.measure({pod.metadata.uid for pod in pods})
         return await self._pod_stats_of(pods, measurement)
 
     async def _pod_stats_of(
@@ -113,19 +112,20 @@ class Statistics:
             running.setdefault(run.uid, {})[run.container] = run
         active = [(pod, running[pod.metadata.uid]) for pod in pods if pod.metadata.uid in running]
         storage: dict[str, Mapping[str, Storage]] = {}
-        for pod, _ in active if with_storage else ():
-            storage[pod.metadata.uid] = await self._runtime.storage(pod.metadata.uid)
+        if with_storage:
+            for pod, _ in active:
+                storage[pod.metadata.uid] = await self._runtime.storage(pod.metadata.uid)
         disk = disk_of(self._config.data_dir)
 
         def stats() -> tuple[PodStats, ...]:
             return tuple(
-                self._pod(pod, runs, measurement, storage.get(pod.metadata.uid), disk)
+                self._build_pod_stats(pod, runs, measurement, storage.get(pod.metadata.uid), disk)
                 for pod, runs in active
             )
 
         return await in_thread(stats)
 
-    def _pod(
+    def _build_pod_stats(
         self,
         pod: Pod,
         runs: Mapping[str, Run],
@@ -138,7 +138,9 @@ class Statistics:
         now = self._clock.now()
         statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
         started_at = {
-            each.name: each.state.running.started_at for each in statuses if each.state.running
+            status.name: status.state.running.started_at
+            for status in statuses
+            if status.state.running
         }
         containers = tuple(
             Container(
@@ -150,11 +152,15 @@ class Statistics:
             )
             for name, run in sorted(runs.items())
         )
-        pid = next(iter(measurement.pids[run] for run in runs.values()))
+        pid = measurement.pids[next(iter(runs.values()))]  # any container shows the pod's network
         root = files.root_of(self._config.data_dir, uid)
         volume_usage = empty_dirs_usage(root, pod) if storage is not None else {}
-        volumes = {name: DiskUsage(each.bytes, each.inodes) for name, each in volume_usage.items()}
-        in_memory = (each for each in pod.spec.volumes if each.empty_dir and each.empty_dir.medium)
+        volumes = {
+            name: DiskUsage(usage.bytes, usage.inodes) for name, usage in volume_usage.items()
+        }
+        in_memory = (
+            volume for volume in pod.spec.volumes if volume.empty_dir and volume.empty_dir.medium
+        )
         has_network = not (pod.spec.host_network or self._runtime.shares_network)
         measurements = PodMeasurements(
             containers=containers,
@@ -163,7 +169,7 @@ class Statistics:
             stalls=self._groups.stalls(pod) if self._runtime.uses_pod_cgroups else {},
             volumes=volumes,
             shared=(storage or {}).get(SHARED, Storage()).layer,
-            in_memory=frozenset(each.name for each in in_memory),
+            in_memory=frozenset(volume.name for volume in in_memory),
         )
         return pod_stats(pod, measurements, disk, now)
 

@@ -20,10 +20,11 @@ async def stop_pods(data_dir: Path, runtime: ContainerRuntime) -> None:
     """Stop all containers at once and then their sandboxes. Their records and logs are kept."""
     running = {uid: (await runtime.inspect(uid)).running() for uid in await runtime.pods()}
     grace_s = dict.fromkeys(running, GRACE_S)
-    for uid, runs in running.items():  # before any signal: one exit may cause another
+    # All containers are marked before any gets a signal, since one exit may cause another.
+    for uid, runs in running.items():
         try:
             termination.mark_interrupted(files.root_of(data_dir, uid), runs)
-        except OSError as error:  # an exit with 0 would count as finished work
+        except OSError as error:  # without the mark, an exit with 0 would count as finished work
             log.warning("cannot record the shutdown; killing the pod", uid=uid, why=str(error))
             grace_s[uid] = 0
     async with TaskGroup() as tasks:

@@ -10,7 +10,11 @@ from ..core.node.registration import Registration, labels, taints
 
 
 def template(config: Config, like: Node, name: str) -> Json:
-    """Return a new node of the size of `like`, without what users have added to that one."""
+    """Return a new Node with the allocatable resources of the existing node `like`.
+
+    Labels and taints come from the flags. Those that users added to `like` are left out, and so are
+    its extended resources.
+    """
     tree = Registration(
         name=name,
         architecture=platform.machine(),

@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import GRPCAction
 from pybernetes.component.rpc.channel import dial
 
 from ..boundaries import raise_if_exhausted
-from ..runtime.connections import SocketFor, reachable
+from ..runtime.connections import SocketFor, reachable_address
 
 SERVING = health_pb2.HealthCheckResponse.SERVING
 _STATUS_NAMES = {
@@ -22,7 +22,7 @@ async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
     """Return an error message if the service is unhealthy, otherwise ""."""
     target = f"{ip}:{action.port}"
     try:
-        async with reachable(socket_for, ip, action.port) as address:
+        async with reachable_address(socket_for, ip, action.port) as address:
             return await _check(action, address, target)
     except OSError as error:
         raise_if_exhausted(error)

@@ -34,8 +34,7 @@ class RuntimeChoice(NamedTuple):
 
 
 def recorded_runtime(image_store: Path) -> RuntimeChoice | None:
-    """Return the recorded choice of `auto` for the cluster of this `ClusterSpec.image_store`, if
-    any.
+    """Return the choice that is recorded in a cluster's image store, or None.
 
     An explicit `--runtime` overrides the record, and leaves it unchanged.
     """

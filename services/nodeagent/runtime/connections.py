@@ -12,12 +12,12 @@ from pybernetes.transport.pipes import SocketPipe, relay
 from .localhost import connected
 
 SocketFor = Callable[[str], Awaitable[socket.socket | None]]
-"""`ContainerRuntime.socket_for`."""
+"""Returns a socket that can reach a host; None if an ordinary one can."""
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 async def open_connection(socket_for: SocketFor, host: str, port: int, **options: Any) -> Streams:
-    """As `asyncio.open_connection`. Raises OSError."""
+    """Call `asyncio.open_connection` with a socket that can reach the host. Raises OSError."""
     sock = await socket_for(host)
     if sock is None:
         return await asyncio.open_connection(host, port, **options)
@@ -27,10 +27,12 @@ async def open_connection(socket_for: SocketFor, host: str, port: int, **options
 
 
 @asynccontextmanager
-async def reachable(socket_for: SocketFor, host: str, port: int) -> AsyncGenerator[str, None]:
-    """Yield a `host:port` that forwards one connection to a pod, for clients that open their own
-    socket.
+async def reachable_address(
+    socket_for: SocketFor, host: str, port: int
+) -> AsyncGenerator[str, None]:
+    """Yield a `host:port` that leads to a pod, for a client that opens its own socket.
 
+    If an ordinary socket cannot reach the pod, this is a local port that relays one connection.
     Raises OSError.
     """
     sock = await socket_for(host)

@@ -1,4 +1,4 @@
-"""Reaches a container's process by the PID that an engine reports.
+"""Reaches a container's process by the PID that Docker or a CRI runtime reports.
 
 That PID may be of another machine or PID namespace, or reused since. So each use opens /proc/PID,
 which then stays bound to that one process, and checks that its cgroup has the container's ID.
@@ -25,7 +25,7 @@ PIDFD_SIGNAL_PROCESS_GROUP: Final = 4
 
 def with_verified_pid(run: ContainerRun, container_id: str) -> ContainerRun:
     """Return the run, without its PID unless that is a process of the container."""
-    with suppress(ProcessLookupError), _opened(run.pid, container_id):
+    with suppress(ProcessLookupError), _open_process(run.pid, container_id):
         return run
     return replace(run, pid=0, is_exiting=bool(run.pid))
 
@@ -33,23 +33,25 @@ def with_verified_pid(run: ContainerRun, container_id: str) -> ContainerRun:
 @contextmanager
 def network_namespace(pid: int, container_id: str) -> Iterator[Path]:
     """Yield a path of the container's network namespace. Raises ProcessLookupError."""
-    with _opened(pid, container_id) as process:
+    with _open_process(pid, container_id) as process:
         yield Path(f"/proc/self/fd/{process}/ns/net")
 
 
 def send_signal(pid: int, container_id: str, number: int, *, to_group: bool = False) -> None:
     """Signal a container's process, or the group that it leads. Raises ProcessLookupError."""
-    with _opened(pid, container_id) as process:
+    with _open_process(pid, container_id) as process:
         flags = PIDFD_SIGNAL_PROCESS_GROUP if to_group else 0
         if libc.syscall(PIDFD_SEND_SIGNAL, process, number, None, flags) == 0:
             return
-        if (code := ctypes.get_errno()) != errno.EINVAL or not to_group:
+        code = ctypes.get_errno()
+        if code != errno.EINVAL or not to_group:
             raise OSError(code, os.strerror(code))
         os.killpg(pid, number)  # Linux before 6.9 lacks the flag
 
 
 @contextmanager
-def _opened(pid: int, container_id: str) -> Iterator[int]:
+def _open_process(pid: int, container_id: str) -> Iterator[int]:
+    """Yield a descriptor of /proc/PID. Raises ProcessLookupError unless it is the container's."""
     with ExitStack() as stack:
         try:
             process = os.open(f"/proc/{pid}", os.O_RDONLY | os.O_DIRECTORY)

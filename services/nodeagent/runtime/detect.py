@@ -13,7 +13,7 @@ from .choice import NO_ENGINE, RuntimeChoice, record_runtime, recorded_runtime
 DETECT_TIMEOUT_S: Final = 1.0
 START_TIMEOUT_S: Final = 15.0
 """The engine timeout at node startup: systemd may start Docker only at the first call."""
-CHOICE: Final = "auto-runtime"
+LEGACY_CHOICE_FILE: Final = "auto-runtime"
 """A legacy file in the node's data directory, with a boot ID and the runtime of its pods."""
 ENGINE_PATHS: Final = ("/run/docker.sock", "/var/run/docker.sock", "~/.docker")
 ENGINE_VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
@@ -25,17 +25,17 @@ async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
 
     Another runtime would see neither the loaded images nor the node's containers.
     """
-    inherited = _inherited(data_dir)
+    legacy = _legacy_choice(data_dir)
     if (choice := recorded_runtime(image_store)) is None:
         timeout_s = START_TIMEOUT_S if is_root() else DETECT_TIMEOUT_S
-        choice = inherited or await detect_runtime(timeout_s)
+        choice = legacy or await detect_runtime(timeout_s)
         try:
             choice = await in_thread(record_runtime, image_store, choice)
         except OSError as error:  # a node must start on a full disk, to evict pods
             from pybernetes.logs import get_logger  # it takes 90 ms to import
 
             get_logger("runtime").warning("cannot save the chosen runtime", why=str(error))
-    return inherited or choice
+    return legacy or choice
 
 
 async def detect_runtime(timeout_s: float = DETECT_TIMEOUT_S) -> RuntimeChoice:
@@ -48,14 +48,14 @@ async def detect_runtime(timeout_s: float = DETECT_TIMEOUT_S) -> RuntimeChoice:
 
 
 def _may_have_engine() -> bool:
-    is_named = any(os.environ.get(each) for each in ENGINE_VARIABLES)
-    return is_named or any(os.path.exists(os.path.expanduser(each)) for each in ENGINE_PATHS)
+    is_named = any(os.environ.get(name) for name in ENGINE_VARIABLES)
+    return is_named or any(os.path.exists(os.path.expanduser(path)) for path in ENGINE_PATHS)
 
 
-def _inherited(data_dir: Path) -> RuntimeChoice | None:
+def _legacy_choice(data_dir: Path) -> RuntimeChoice | None:
     """Return an older release's choice, except rootless Docker, which never worked."""
     with suppress(FileNotFoundError):
-        runtime = (data_dir / CHOICE).read_text().partition(" ")[2]
+        runtime = (data_dir / LEGACY_CHOICE_FILE).read_text().partition(" ")[2]
         if runtime == "process" or (runtime == "docker" and is_root()):
             return RuntimeChoice(runtime, "the cluster used it before the upgrade")
     return None

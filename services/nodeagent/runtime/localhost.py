@@ -29,7 +29,8 @@ async def dial(
             sock = await asyncio.to_thread(create or socket_inside, namespace, family)
             return await connected(sock, host, port)
         except OSError as error:
-            failure = failure if host == "::1" else error
+            if family == socket.AF_INET:  # if both fail, the IPv4 error is reported
+                failure = error
     raise failure
 
 
@@ -41,7 +42,8 @@ async def dial_first(hosts: Sequence[str], port: int) -> socket.socket:
         try:
             return await connected(socket.socket(family, socket.SOCK_STREAM), host, port)
         except OSError as error:
-            failure = error if host == hosts[0] else failure
+            if host == hosts[0]:
+                failure = error
     raise failure
 
 

@@ -69,7 +69,9 @@ def test_cgroups_of_a_dead_agent_are_removed_unless_they_have_processes() -> Non
     try:
         groups = find(MOUNTS.read_text())
         agents = {name: f"/pybernetes-{name}-0123456789" for name in ("lives", "died", "runs")}
-        lock_fds = {name: leftovers.hold(groups, root) for name, root in agents.items()}
+        lock_fds = {
+            name: leftovers.create_locked_root(groups, root) for name, root in agents.items()
+        }
     except (Unavailable, OSError) as error:
         pytest.skip(f"cgroups are not available: {error}")
     join = "; ".join(f"echo $$ > {procs_file}" for procs_file in groups.procs_files(agents["runs"]))
@@ -80,11 +82,11 @@ def test_cgroups_of_a_dead_agent_are_removed_unless_they_have_processes() -> Non
         assert process.stdout.readline() == b"joined\n"
         os.close(lock_fds.pop("died"))
         os.close(lock_fds.pop("runs"))
-        leftovers.clear(groups)
+        leftovers.remove_stale_roots(groups)
         assert {name for name, root in agents.items() if groups.children(root)} == {"lives", "runs"}
         process.communicate(b"\n")
     os.close(lock_fds.pop("lives"))
-    leftovers.clear(groups)
+    leftovers.remove_stale_roots(groups)
     assert not [root for root in agents.values() if groups.directory(root).exists()]
 
 
@@ -92,7 +94,7 @@ def test_concurrent_cleanup_spares_cgroups_that_are_being_created() -> None:
     root = f"/pybernetes-together-{uuid.uuid4().hex[:10]}"
     try:
         groups = find(MOUNTS.read_text())
-        os.close(leftovers.hold(groups, root))
+        os.close(leftovers.create_locked_root(groups, root))
     except (Unavailable, OSError) as error:
         pytest.skip(f"cgroups are not available: {error}")
 
@@ -101,10 +103,10 @@ def test_concurrent_cleanup_spares_cgroups_that_are_being_created() -> None:
 
         def make(self, group: str, values: Values) -> None:
             groups.make(group, Values())
-            leftovers.clear(groups)
+            leftovers.remove_stale_roots(groups)
             groups.change(group, values)
 
-    lock_fd = leftovers.hold(Interrupted(), root)
+    lock_fd = leftovers.create_locked_root(Interrupted(), root)
     assert groups.children(root) == {PODS}
     groups.remove(root)
     os.close(lock_fd)

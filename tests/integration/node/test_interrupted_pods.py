@@ -19,7 +19,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.services import nodeagent
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.plan import StartContainer, StopContainer
-from pybernetes.services.nodeagent.node.runtimes import choose, cleanup
+from pybernetes.services.nodeagent.node.runtimes import cleanup, create_runtime
 from pybernetes.services.nodeagent.pods.actions import PodActions
 from pybernetes.testing.ports import free_network
 from tests.support import one_node
@@ -63,7 +63,7 @@ def node(request: Any, tmp_path: Path) -> Config:
 
 @asynccontextmanager
 async def agent(node: Config) -> AsyncIterator[PodActions]:
-    runtime = await choose(node, SystemClock())
+    runtime = await create_runtime(node, SystemClock())
     await runtime.start(lambda _uid: None)
     try:
         yield one_node.actions(node, runtime)

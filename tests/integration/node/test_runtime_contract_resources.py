@@ -86,7 +86,7 @@ async def bench(request: Any, tmp_path: Path) -> AsyncIterator[Bench]:
     clock = SystemClock()
     if groups.disabled_reason:
         pytest.skip(groups.disabled_reason)
-    runtime = await runtimes.choose(node, clock, groups=groups)
+    runtime = await runtimes.create_runtime(node, clock, groups=groups)
     test_bench = Bench(runtime, groups)
     await runtime.start(lambda _uid: test_bench.changed.set())
     events_task = asyncio.create_task(runtime.run_events())

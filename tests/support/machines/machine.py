@@ -307,9 +307,9 @@ def _cgroups(root: str) -> Iterator[dict[str, str]]:
     """
     mountinfo = Path("/proc/self/mountinfo").read_text()
     hierarchy = find(mountinfo)
-    lock_fd = leftovers.hold(hierarchy, root)
+    lock_fd = leftovers.create_locked_root(hierarchy, root)
     try:
-        leftovers.clear(hierarchy)
+        leftovers.remove_stale_roots(hierarchy)
         points = [line.split()[4] for line in mountinfo.splitlines() if " - cgroup" in line]
         yield {point: point + root for point in points if os.path.isdir(point + root)}
     finally:

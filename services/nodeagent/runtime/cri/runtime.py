@@ -27,7 +27,7 @@ from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
 from ...core.resources.storage import Storage
 from ...host import log_links
 from ..container_process import send_signal
-from ..oom import attainable
+from ..oom import attainable_score
 from ..process import network as bridges
 from ..protocol import (
     ContainerConfig,
@@ -149,7 +149,7 @@ class CriRuntime(ContainerRuntime):
         cri_config = container_config(
             self._config,
             pod,
-            replace(config, oom_score=attainable(config.oom_score)),
+            replace(config, oom_score=attainable_score(config.oom_score)),
             list(self._files.mounts(uid, config)),
             image,
             str(seccomp_path(self._config, config.security.seccomp) or ""),

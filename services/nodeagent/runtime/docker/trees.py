@@ -16,7 +16,7 @@ from ...core.node.settings import Settings
 from ...core.pods.observed import START_ERROR, START_ERROR_CODE, ContainerRun, Limits, Phase
 from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security, user_of_image
 from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
-from ..oom import attainable
+from ..oom import attainable_score
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig
 from . import pause
 
@@ -87,7 +87,7 @@ def sandbox_tree(
             "Runtime": config.handler,
             "CgroupParent": config.cgroup,
             "CpuShares": SHARES_MIN,
-            "OomScoreAdj": attainable(PAUSE_OOM_SCORE),
+            "OomScoreAdj": attainable_score(PAUSE_OOM_SCORE),
             "SecurityOpt": security_options,
             "LogConfig": {"Type": "none"},
         },
@@ -125,7 +125,7 @@ def container_tree(
             "Runtime": pod.handler,
             "GroupAdd": [str(group) for group in config.groups],
             "CgroupParent": pod.cgroup,
-            "OomScoreAdj": attainable(config.oom_score),
+            "OomScoreAdj": attainable_score(config.oom_score),
             **limits_of(config.limits),
             **privileges(config.security, seccomp),
             "Devices": [

@@ -97,7 +97,7 @@ def on_host(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
 def _masked(node: Config) -> list[Path]:
     credentials = [home / name for home in _own_homes() for name in CREDENTIALS]
     credential_dirs = [each.resolve() for each in credentials if os.path.isdir(each)]
-    return [*private_dirs.own(node), *private_dirs.registered(), *credential_dirs]
+    return [*private_dirs.own_directories(node), *private_dirs.registered(), *credential_dirs]
 
 
 def _own_homes() -> frozenset[Path]:

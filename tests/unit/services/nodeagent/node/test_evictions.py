@@ -12,7 +12,7 @@ from pybernetes.services.nodeagent.core.pods.observed import Observed
 from pybernetes.services.nodeagent.core.pods.plan import PodFailure
 from pybernetes.services.nodeagent.node.evictions import Evictions
 from pybernetes.services.nodeagent.node.image_gc import ImageGarbageCollector
-from pybernetes.services.nodeagent.node.runtimes import choose
+from pybernetes.services.nodeagent.node.runtimes import create_runtime
 from pybernetes.services.nodeagent.node.statistics import Statistics
 from pybernetes.services.nodeagent.pods.worker import PodWorker
 from tests.support import one_node
@@ -25,7 +25,7 @@ async def test_disk_pressure_removes_the_containers_of_an_evicted_pod_but_not_it
     clock = SystemClock()
     config = one_node.config(tmp_path, "127.99", "fake")
     config.data_dir.mkdir(exist_ok=True)
-    runtime = await choose(config, clock)
+    runtime = await create_runtime(config, clock)
     settings = Settings(eviction_hard={"nodefs.available": "1Ei"})
     actions = one_node.actions(replace(config, runtime="process"), runtime)
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:

@@ -22,7 +22,7 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.core.pods.plan import StartContainer
-from pybernetes.services.nodeagent.node.runtimes import choose
+from pybernetes.services.nodeagent.node.runtimes import create_runtime
 from pybernetes.services.nodeagent.pods.references import ReferenceReader
 from pybernetes.services.nodeagent.runtime.protocol import SandboxConfig
 from pybernetes.services.nodeagent.runtime.sandbox_files import SandboxFiles
@@ -55,7 +55,7 @@ def config_maps(**values):
 
 async def volumes_of(tmp_path):
     config = one_node.config(tmp_path, "127.99", "fake")
-    runtime = await choose(config, SystemClock())
+    runtime = await create_runtime(config, SystemClock())
     return one_node.actions(replace(config, runtime="process"), runtime).volumes
 
 
@@ -110,7 +110,7 @@ class Outage(ObjectsClient):
 async def test_a_container_restarts_while_the_api_server_is_down(tmp_path):
     clock = SystemClock()
     config = one_node.config(tmp_path, "127.99", "fake")
-    runtime = await choose(config, clock)
+    runtime = await create_runtime(config, clock)
     await runtime.start(lambda _uid: None)
     pod = pod_with("a", more=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}])
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:

@@ -10,7 +10,7 @@ import pytest
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import SystemClock
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase
-from pybernetes.services.nodeagent.node.runtimes import choose
+from pybernetes.services.nodeagent.node.runtimes import create_runtime
 from pybernetes.services.nodeagent.pods.prober import NoProber
 from pybernetes.services.nodeagent.pods.probes import PodProbes
 from pybernetes.services.nodeagent.runtime.container_process import with_verified_pid
@@ -23,7 +23,7 @@ from tests.support.builders import pod_tree
 )
 async def test_a_container_whose_reported_process_is_gone_is_not_ready(tmp_path, pid, is_ready):
     config = one_node.config(tmp_path, "127.99", "fake")
-    actions = one_node.actions(config, await choose(config, SystemClock()))
+    actions = one_node.actions(config, await create_runtime(config, SystemClock()))
     pod = msgspec.convert(pod_tree(), Pod)
     name = pod.spec.containers[0].name
     reported = ContainerRun(name, 0, "id", "", "", Phase.RUNNING, datetime.now(UTC), pid=pid)
@@ -39,7 +39,7 @@ async def test_a_container_whose_reported_process_is_gone_is_not_ready(tmp_path,
 async def probes_of_an_old_run(tmp_path, main, **more):
     """Return the health of a container that started an hour ago, once its probes have run."""
     config = one_node.config(tmp_path, "127.99", "fake")
-    runtime = await choose(config, SystemClock())
+    runtime = await create_runtime(config, SystemClock())
     pod = msgspec.convert(pod_tree(containers=[main]), Pod)
     now = datetime.now(UTC)
     run = ContainerRun("main", 0, "id", "", "", Phase.RUNNING, now - timedelta(hours=1))

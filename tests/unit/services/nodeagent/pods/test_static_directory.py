@@ -15,7 +15,7 @@ from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
 from pybernetes.linux.libc import libc
 from pybernetes.services.nodeagent.core.node.settings import Settings
-from pybernetes.services.nodeagent.node.runtimes import choose
+from pybernetes.services.nodeagent.node.runtimes import create_runtime
 from pybernetes.services.nodeagent.pods.manager import PodManager
 from pybernetes.services.nodeagent.pods.static import follow_static
 from tests.support import one_node
@@ -44,7 +44,7 @@ async def test_the_health_check_fails_if_it_is_never_read(tmp_path, monkeypatch)
     monkeypatch.setattr(f"{PodManager.__module__}.SYNC_LOOP_TIMEOUT_S", 0)
     clock = SystemClock()
     config = one_node.config(tmp_path, "127.99", "fake")
-    actions = one_node.actions(config, await choose(config, clock))
+    actions = one_node.actions(config, await create_runtime(config, clock))
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
         client = ObjectsClient(channel, field_manager="test")
         async with asyncio.TaskGroup() as tasks:

@@ -10,7 +10,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc.channel import dial
 from pybernetes.services.nodeagent.core.pods.static import static_pod
-from pybernetes.services.nodeagent.node.runtimes import choose
+from pybernetes.services.nodeagent.node.runtimes import create_runtime
 from pybernetes.services.nodeagent.pods.manager import PodManager
 from tests.support import one_node
 from tests.support.objects import FakeObjects
@@ -49,7 +49,7 @@ async def agent(config, runtime):
 
 async def test_one_of_two_manifests_of_a_pod_runs_also_after_an_agent_restart(tmp_path):
     config = one_node.config(tmp_path, "127.99", "fake")
-    runtime = await choose(config, SystemClock())
+    runtime = await create_runtime(config, SystemClock())
     first = manifest("web.yaml")
     copy = manifest("copy.yaml")
     for pods in ([first, copy], [copy, first]):
@@ -61,7 +61,7 @@ async def test_one_of_two_manifests_of_a_pod_runs_also_after_an_agent_restart(tm
 
 async def test_a_manifest_with_a_fixed_uid_can_be_edited(tmp_path):
     config = one_node.config(tmp_path, "127.99", "fake")
-    async with agent(config, await choose(config, SystemClock())) as manager:
+    async with agent(config, await create_runtime(config, SystemClock())) as manager:
 
         def images():
             return [each.spec.containers[0].image for each in manager.running()]

@@ -16,7 +16,7 @@ from pybernetes.services.nodeagent.cgroups.hierarchy import V2, Mount
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups
 from pybernetes.services.nodeagent.core.pods.observed import Observed, Sandbox
 from pybernetes.services.nodeagent.core.resources.groups import pod_path
-from pybernetes.services.nodeagent.node.runtimes import choose
+from pybernetes.services.nodeagent.node.runtimes import create_runtime
 from pybernetes.services.nodeagent.pods import worker as worker_module
 from pybernetes.services.nodeagent.pods.worker import PodWorker
 from tests.support import one_node
@@ -30,7 +30,7 @@ from tests.support.waiting import eventually
 async def test_a_pod_can_be_force_deleted_while_its_deletion_cancels_a_sync(tmp_path, turns):
     clock = SystemClock()
     config = one_node.config(tmp_path, "127.99", "fake")
-    runtime = await choose(config, clock)
+    runtime = await create_runtime(config, clock)
     await runtime.start(lambda _uid: None)
     tree = pod_tree(uid="u")
     tree["metadata"]["resourceVersion"] = "1"
@@ -52,7 +52,7 @@ async def test_a_pod_can_be_force_deleted_while_its_deletion_cancels_a_sync(tmp_
 async def test_an_exceeded_deadline_outlasts_the_sandbox_that_it_was_counted_from(tmp_path):
     clock = SystemClock()
     config = one_node.config(tmp_path, "127.99", "fake")
-    runtime = await choose(config, clock)
+    runtime = await create_runtime(config, clock)
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
         node = PodBench(api, config)
         client = ObjectsClient(channel, field_manager="test")
@@ -72,7 +72,7 @@ async def test_an_exceeded_deadline_outlasts_the_sandbox_that_it_was_counted_fro
 async def test_a_deferred_resize_restarts_its_container_once(tmp_path):
     clock = SystemClock()
     config = one_node.config(tmp_path, "127.99", "fake")
-    runtime = await choose(config, clock)
+    runtime = await create_runtime(config, clock)
     old, new = ({"requests": {"memory": each}} for each in ("32Mi", "48Mi"))
     policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
@@ -104,7 +104,7 @@ async def test_a_deferred_resize_restarts_its_container_once(tmp_path):
 async def test_a_pod_level_memory_limit_below_usage_is_an_error_until_usage_falls(tmp_path):
     clock = SystemClock()
     config = one_node.config(tmp_path, "127.99", "fake")
-    runtime = await choose(config, clock)
+    runtime = await create_runtime(config, clock)
     groups = PodGroups(V2(Mount(tmp_path / "cgroup", "/")))
     actions = replace(one_node.actions(config, runtime), groups=groups)
     async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
@@ -160,7 +160,7 @@ async def test_the_pod_ip_is_hidden_during_a_mount_and_shown_during_a_pull(
     monkeypatch.setattr(worker_module, "INTERIM_REPORT_S", 0)
     clock = SystemClock()
     config = one_node.config(tmp_path, "127.99", "fake")
-    runtime = await choose(config, clock)
+    runtime = await create_runtime(config, clock)
     actions = one_node.actions(config, runtime)
     may_mount = stall(monkeypatch, actions.volumes, "set_up")
     stall(monkeypatch, runtime, pulling_method)

@@ -13,7 +13,11 @@ from pybernetes.services.nodeagent.runtime.choice import (
     record_runtime,
     recorded_runtime,
 )
-from pybernetes.services.nodeagent.runtime.detect import CHOICE, auto_choice, detect_runtime
+from pybernetes.services.nodeagent.runtime.detect import (
+    LEGACY_CHOICE_FILE,
+    auto_choice,
+    detect_runtime,
+)
 from pybernetes.services.nodeagent.runtime.docker.engine import connect
 
 DOCKER = RuntimeChoice("docker", "Docker runs", engine_answered=True)
@@ -97,13 +101,13 @@ async def test_concurrently_starting_nodes_choose_the_same_runtime(tmp_path):
 
 @pytest.mark.needs("root")
 async def test_runtime_chosen_by_an_older_release_is_adopted_cluster_wide(tmp_path):
-    (tmp_path / CHOICE).write_text("earlier-boot docker")
+    (tmp_path / LEGACY_CHOICE_FILE).write_text("earlier-boot docker")
     assert (await auto_choice(tmp_path, tmp_path / "images")).runtime == "docker"
     assert (await auto_choice(tmp_path / "new-node", tmp_path / "images")).runtime == "docker"
 
 
 async def test_files_emptied_by_a_power_failure_are_ignored(tmp_path):
-    (tmp_path / CHOICE).touch()
+    (tmp_path / LEGACY_CHOICE_FILE).touch()
     (tmp_path / RECORD).touch()
     assert await auto_choice(tmp_path, tmp_path) == recorded_runtime(tmp_path)
 

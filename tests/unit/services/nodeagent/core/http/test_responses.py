@@ -34,7 +34,7 @@ from pybernetes.services.nodeagent.core.resources.summary import (
 )
 from pybernetes.services.nodeagent.core.resources.traffic import Traffic, network_of, traffic_of
 from pybernetes.services.nodeagent.http.configuration import configuration
-from pybernetes.services.nodeagent.node.settings import overlaid
+from pybernetes.services.nodeagent.node.settings import with_file_settings
 from tests.support.builders import pod_tree
 
 AT = datetime(2026, 1, 2, tzinfo=UTC)
@@ -197,7 +197,7 @@ def test_configz_is_a_valid_kubelet_configuration() -> None:
     assert (result["address"], result["port"], result["maxPods"]) == ("10.0.0.1", 10250, 7)
     assert result["imageMinimumGCAge"] == "1m30s"
     again = settings_of(result)[0]
-    assert overlaid(config, again) == config
+    assert with_file_settings(config, again) == config
     assert configuration(config, again) == result
     assert configuration(Config(), Settings())["evictionHard"]["memory.available"] == "100Mi"
 

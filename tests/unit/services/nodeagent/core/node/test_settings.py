@@ -9,7 +9,7 @@ from pybernetes.component.config import ConfigError
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import Settings, settings_of
 from pybernetes.services.nodeagent.core.resources.thresholds import Amount, Threshold
-from pybernetes.services.nodeagent.node.settings import overlaid, read
+from pybernetes.services.nodeagent.node.settings import read_settings, with_file_settings
 
 HEAD = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
 
@@ -97,8 +97,8 @@ def test_config_file_is_read_and_errors_name_the_file(tmp_path: Path) -> None:
     file.write_text(
         "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nmaxPods: 7\n"
     )
-    assert read(file).max_pods == 7
-    assert {each.signal for each in read(None).thresholds()} == {
+    assert read_settings(file).max_pods == 7
+    assert {each.signal for each in read_settings(None).thresholds()} == {
         "memory.available",
         "allocatableMemory.available",
         "nodefs.available",
@@ -107,9 +107,9 @@ def test_config_file_is_read_and_errors_name_the_file(tmp_path: Path) -> None:
     }
     file.write_text("kind: [")
     with pytest.raises(ConfigError, match=f"--config {file}: "):
-        read(file)
+        read_settings(file)
     with pytest.raises(ConfigError, match="No such file"):
-        read(tmp_path / "missing")
+        read_settings(tmp_path / "missing")
 
 
 def test_flags_override_the_file_which_overrides_the_defaults() -> None:
@@ -124,7 +124,7 @@ def test_flags_override_the_file_which_overrides_the_defaults() -> None:
     }
     settings, ignored = settings_of(tree)
     assert ignored == ()
-    merged = overlaid(Config(cluster_domain="mine.org", pod_cidr="10.0.0.0/24"), settings)
+    merged = with_file_settings(Config(cluster_domain="mine.org", pod_cidr="10.0.0.0/24"), settings)
     assert merged == Config(
         cluster_domain="mine.org",
         pod_cidr="10.0.0.0/24",
@@ -134,4 +134,4 @@ def test_flags_override_the_file_which_overrides_the_defaults() -> None:
         provider_id="x://1",
         register_node=False,
     )
-    assert overlaid(Config(), Settings()) == Config()
+    assert with_file_settings(Config(), Settings()) == Config()
