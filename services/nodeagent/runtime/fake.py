@@ -1,4 +1,4 @@
-"""An in-memory fake runtime with the same contract, for tests and for thousands of nodes.
+"""A container runtime that runs nothing and keeps its containers in memory, for tests.
 
 Container state lives in a World, which outlives its runtimes as a host outlives its agents.
 """
@@ -29,6 +29,7 @@ from ..core.pods.observed import (
 from ..core.resources.storage import Storage
 from . import localhost
 from .protocol import (
+    KEPT_RUNS,
     ContainerConfig,
     ContainerRuntime,
     EmitEvent,
@@ -37,11 +38,12 @@ from .protocol import (
     SandboxConfig,
     StartError,
     discard_event,
+    exit_reason,
 )
 from .pulling import reference_of
 from .refusals import granted_capabilities, refuse_root
 
-KEPT_RUNS = 2
+# The exit codes after SIGKILL and SIGTERM.
 KILLED = 137
 TERMINATED = 143
 
@@ -134,6 +136,7 @@ class FakeRuntime(ContainerRuntime):
         pod = self._world.pods.get(uid)
         if pod is None or pod.sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
+        # These three calls raise the StartErrors that a real runtime would.
         reference_of(config.image)
         refuse_root(pod.config, config, image_user=None)
         granted_capabilities(config)
@@ -158,34 +161,35 @@ class FakeRuntime(ContainerRuntime):
         runs.append(run)
         del runs[:-KEPT_RUNS]
         if program.fails:
-            self._end(uid, run, START_ERROR_CODE)
+            self._end_run(uid, run, START_ERROR_CODE)
             run.state = replace(run.state, reason=START_ERROR, message=program.fails)
             raise StartError("RunContainerError", program.fails)
         if program.lasts_s == 0:
-            self._end(uid, run, program.exit_code)
+            self._end_run(uid, run, program.exit_code)
         elif program.lasts_s is not None:
             loop = asyncio.get_running_loop()
-            run.timer = loop.call_later(program.lasts_s, self._end, uid, run, program.exit_code)
+            run.timer = loop.call_later(program.lasts_s, self._end_run, uid, run, program.exit_code)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
-        run = self._running(uid, name)
+        run = self._find_running(uid, name)
         if run is None:
             return
         exits_in_time = run.program.exits_on_sigterm and run.program.stops_s < grace_s
-        if wait_s := run.program.stops_s if exits_in_time else grace_s:
+        wait_s = run.program.stops_s if exits_in_time else grace_s
+        if wait_s:
             with suppress(TimeoutError):
                 async with asyncio.timeout(wait_s):
                     await run.ended.wait()
-        self._end(uid, run, TERMINATED if exits_in_time else KILLED)
+        self._end_run(uid, run, TERMINATED if exits_in_time else KILLED)
 
     def exit(self, uid: str, name: str, code: int) -> None:
         """Make a running container exit."""
-        if run := self._running(uid, name):
-            self._end(uid, run, code)
+        if run := self._find_running(uid, name):
+            self._end_run(uid, run, code)
 
     def set_program(self, uid: str, name: str, program: Program) -> None:
         """Change the output of a running container, and how it stops."""
-        if run := self._running(uid, name):
+        if run := self._find_running(uid, name):
             run.program = program
 
     def notify(self, uid: str) -> None:
@@ -215,8 +219,9 @@ class FakeRuntime(ContainerRuntime):
 
     async def remove_sandbox(self, uid: str) -> None:
         pod = self._world.pods.get(uid)
-        for name in list(pod.runs) if pod else ():
-            await self.stop_container(uid, name, 0)
+        if pod is not None:
+            for name in list(pod.runs):
+                await self.stop_container(uid, name, 0)
         self._world.pods.pop(uid, None)
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
@@ -239,11 +244,15 @@ class FakeRuntime(ContainerRuntime):
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
         pod = self._world.pods.get(uid)
-        for run in pod.runs.get(name, ()) if pod else ():
+        if pod is None:
+            return
+        for run in pod.runs.get(name, ()):
             if run.state.attempt == attempt:
                 stamp = run.state.started_at.strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
                 lines = run.program.output.splitlines(keepends=True)
-                for line in lines if tail is None else lines[max(0, len(lines) - tail) :]:
+                if tail is not None:
+                    lines = lines[max(0, len(lines) - tail) :]
+                for line in lines:
                     yield LogLine(stamp, "stdout", line)
                 if follow:
                     await run.ended.wait()
@@ -266,17 +275,17 @@ class FakeRuntime(ContainerRuntime):
             raise ConnectionRefusedError("the pod sandbox no longer exists")
         return await localhost.dial_first(("127.0.0.1",), port)
 
-    def _running(self, uid: str, name: str) -> _Run | None:
+    def _find_running(self, uid: str, name: str) -> _Run | None:
         pod = self._world.pods.get(uid)
         runs = pod.runs.get(name) if pod else None
         return runs[-1] if runs and runs[-1].state.phase is Phase.RUNNING else None
 
     def _require_running(self, uid: str, name: str) -> _Run:
-        if (run := self._running(uid, name)) is None:
+        if (run := self._find_running(uid, name)) is None:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
         return run
 
-    def _end(self, uid: str, run: _Run, code: int) -> None:
+    def _end_run(self, uid: str, run: _Run, code: int) -> None:
         if run.ended.is_set():
             return
         if run.timer is not None:
@@ -286,7 +295,7 @@ class FakeRuntime(ContainerRuntime):
             phase=Phase.EXITED,
             finished_at=self._clock.now(),
             exit_code=code,
-            reason="Error" if code else "Completed",
+            reason=exit_reason(code),
         )
         run.ended.set()
         self._world.on_change(uid)
@@ -297,7 +306,7 @@ class FakeExec:
 
     def __init__(self, command: Sequence[str], *, stdin: bool) -> None:
         self._input: asyncio.Queue[bytes | None] = asyncio.Queue(64)
-        self._first = " ".join(command).encode() + b"\n"
+        self._first_line = " ".join(command).encode() + b"\n"
         self._has_input = stdin
 
     async def write(self, data: bytes) -> None:
@@ -310,7 +319,7 @@ class FakeExec:
         """Do nothing: there is no terminal."""
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        yield "stdout", self._first
+        yield "stdout", self._first_line
         while self._has_input and (data := await self._input.get()) is not None:
             yield "stdout", data
 

@@ -1,5 +1,8 @@
 """ContainerRuntime: the interface and the contract of every runtime.
 
+A *sandbox* is what a pod's containers share, above all its network. A *run* is one execution of a
+container, numbered by its *attempt*. Methods identify a pod by `uid` and a container by `name`.
+
 The same contract tests run against every implementation:
 
 - Containers outlive the agent; a new agent finds them through `pods` and `inspect`.
@@ -9,7 +12,15 @@ The same contract tests run against every implementation:
 """
 
 import socket
-from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from dataclasses import field
 from pathlib import Path
 from typing import Protocol
@@ -20,9 +31,12 @@ from pybernetes.engine.logs import LogLine as LogLine
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.tasks import TaskGroup
 
-from ..core.pods.observed import Handler, Image, Limits, Observed
+from ..core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
 from ..core.pods.security import Security
 from ..core.resources.storage import Storage
+
+KEPT_RUNS = 2
+"""A runtime keeps a container's newest run and the one before, for `kubectl logs --previous`."""
 
 OnChange = Callable[[str], None]
 """Called with the UID of a pod whose state has changed."""
@@ -124,7 +138,7 @@ class ContainerConfig:
     strict_groups: bool = False
     """Ignore the group memberships in the image."""
     runs_once: bool = False
-    """It must not run again, so the record of its start has to outlast a power loss."""
+    """The container must not run again, so the record of its start has to outlast a power loss."""
     tty: bool = False
     stdin: bool = False
     """Keep stdin open for attached clients."""
@@ -258,9 +272,10 @@ class ContainerRuntime(Protocol):
         ...
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
-        """Return the disk usage of each container of a pod, and SHARED. This walks all their files.
+        """Return the disk usage of a pod by container name. This walks all their files.
 
-        The logs of all runs count, but only the newest writable layer.
+        The logs of all runs count, but only the newest writable layer. The key `SHARED` has the
+        files in /etc that the containers share.
         """
         ...
 
@@ -303,7 +318,10 @@ class ContainerRuntime(Protocol):
         ...
 
     def exec_pids(self, uids: Collection[str]) -> Collection[int]:
-        """Return the ancestors of these pods' commands, if no namespace identifies those."""
+        """Return the parent processes of these pods' exec commands, for freezing them.
+
+        A runtime needs this only if such commands cannot be found through their namespaces.
+        """
         return ()
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> ExecSession:
@@ -324,6 +342,23 @@ class ContainerRuntime(Protocol):
     async def close(self) -> None:
         """Stop watching; containers keep running."""
         ...
+
+
+def group_runs(runs: Iterable[ContainerRun]) -> dict[str, tuple[ContainerRun, ...]]:
+    """Return runs by container name, oldest first, as `Observed` has them."""
+    by_name: dict[str, list[ContainerRun]] = {}
+    for run in runs:
+        by_name.setdefault(run.name, []).append(run)
+    return {
+        name: tuple(sorted(group, key=lambda run: run.attempt)) for name, group in by_name.items()
+    }
+
+
+def exit_reason(exit_code: int, *, is_oom_killed: bool = False) -> str:
+    """Return the reason in the status of an exited container."""
+    if is_oom_killed:
+        return "OOMKilled"
+    return "Error" if exit_code else "Completed"
 
 
 EndPods = Callable[[ContainerRuntime], Awaitable[None]]

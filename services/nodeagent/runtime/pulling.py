@@ -52,7 +52,10 @@ class Pulls:
         """Each reference that was pulled by digest, and the keys of its pod's credentials."""
 
     async def ensure(self, store: ImageStore, config: ContainerConfig, emit: EmitEvent) -> Image:
-        """Return a container's image, applying its imagePullPolicy. Raises StartError."""
+        """Return a container's image, applying its imagePullPolicy. Raises StartError.
+
+        Kubernetes: `EnsureImageExists`.
+        """
         name = f'"{config.image}"'
         policy = config.pull_policy
         image = await store.find_image(config.image)
@@ -75,8 +78,8 @@ class Pulls:
             emit("Failed", f"Failed to pull image {name}: {error}")
             raise
         if reference.digest:
-            self._verified.append((reference, _keys(reference, config)))
-        duration = _seconds(asyncio.get_running_loop().time() - started_s)
+            self._verified.append((reference, _credential_keys(reference, config)))
+        duration = _format_duration(asyncio.get_running_loop().time() - started_s)
         took = f"in {duration} ({duration} including waiting)"
         size = f"Image size: {pulled.size_bytes} bytes."
         emit("Pulled", f"Successfully pulled image {name} {took}. {size}")
@@ -85,12 +88,13 @@ class Pulls:
     def _is_current(self, store: ImageStore, config: ContainerConfig, image: Image) -> bool:
         """Return whether `imagePullPolicy: Always` has nothing to ask the registry.
 
-        Differs: a digest is requested again only to check credentials that have not pulled it.
+        That holds for an image that was loaded and not pulled. Differs: it also holds for an image
+        named by digest, unless the pod lacks the credentials that it was pulled with.
         """
         reference = reference_of(config.image)
         if not reference.digest:
             return is_loaded(reference, image.names)
-        keys = _keys(reference, config)
+        keys = _credential_keys(reference, config)
         return store.checks_access or any(
             pulled == reference and tried <= keys for pulled, tried in self._verified
         )
@@ -133,14 +137,15 @@ def reference_of(name: str) -> Reference:
         ) from error
 
 
-def _keys(reference: Reference, config: ContainerConfig) -> frozenset[str]:
+def _credential_keys(reference: Reference, config: ContainerConfig) -> frozenset[str]:
     return frozenset(map(key_of, matching(reference, config.logins)))
 
 
-def _seconds(span_s: float) -> str:
+def _format_duration(span_s: float) -> str:
     """Format a duration as Go does, to the millisecond: 250ms, 1.5s, 2m3.25s."""
     millis = round(span_s * MILLI)
     if millis < MILLI:
         return f"{millis}ms"
     minutes, rest = divmod(millis, 60 * MILLI)
-    return f"{f'{minutes}m' if minutes else ''}{rest / MILLI:g}s"
+    seconds = f"{rest / MILLI:g}s"
+    return f"{minutes}m{seconds}" if minutes else seconds

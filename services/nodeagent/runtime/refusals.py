@@ -11,7 +11,10 @@ APPARMOR = Path("/sys/module/apparmor/parameters/enabled")
 
 
 def refuse_root(pod: SandboxConfig, config: ContainerConfig, image_user: str | None) -> None:
-    """Raise StartError if a runAsNonRoot container would run as root. None: an unknown image."""
+    """Raise StartError if a runAsNonRoot container would run as root.
+
+    `image_user` is the image's USER, or None if the runtime has no images.
+    """
     if not config.security.must_not_be_root:
         return
     if message := non_root_violation(config.user, image_user):

@@ -29,7 +29,7 @@ class SandboxFiles:
 
     def pods(self) -> set[str]:
         """Return the UIDs of the pods that have a directory."""
-        return {each.name for each in self._root.glob("*")}
+        return {path.name for path in self._root.glob("*")}
 
     def folder(self, uid: str) -> Path:
         """Return a pod's directory."""
@@ -55,7 +55,7 @@ class SandboxFiles:
 
     def mounts(self, uid: str, config: ContainerConfig) -> Iterator[BoundMount]:
         """Yield a container's mounts, plus the shared files that it does not override."""
-        targets = {normpath(each.target) for each in config.mounts}
+        targets = {normpath(mount.target) for mount in config.mounts}
         for name in ETC:
             path = self.folder(uid) / name
             if path.exists() and f"/etc/{name}" not in targets:

@@ -29,7 +29,7 @@ class Changes:
         self._labels = labels_of(config)
         self._client = client
         self._on_change = on_change
-        self._fault = fault
+        self._set_fault = fault
 
     async def follow(self) -> None:
         """Report changes until cancelled, surviving runtime restarts."""
@@ -56,11 +56,13 @@ class Changes:
             sandboxes = await self._client.sandboxes()
             containers = await self._client.containers()
         except RpcError as error:
-            self._fault(f"container runtime is down: {error.details()}")
+            self._set_fault(f"container runtime is down: {error.details()}")
             return set()
-        self._fault("")
-        states = {(each.id, each.labels[POD], int(each.state)) for each in sandboxes}
-        states |= {(each.id, each.labels[POD], int(each.state)) for each in containers}
+        self._set_fault("")
+        states = {(sandbox.id, sandbox.labels[POD], int(sandbox.state)) for sandbox in sandboxes}
+        states |= {
+            (container.id, container.labels[POD], int(container.state)) for container in containers
+        }
         for uid in {uid for _, uid, _ in before ^ states}:
             self._on_change(uid)
         return states

@@ -70,16 +70,16 @@ class CriClient:
         selector = pb.ContainerFilter(label_selector=labels_of(self._config, uid))
         request = pb.ListContainersRequest(filter=selector)
         containers = (await self.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)).containers
-        return [each for each in containers if name in ("", each.metadata.name)]
+        return [container for container in containers if name in ("", container.metadata.name)]
 
-    async def running(self, uid: str, name: str) -> str:
+    async def running_id(self, uid: str, name: str) -> str:
         """Return the ID of a running container. Raises StartError."""
-        for each in await self.containers(uid, name):
-            if each.state == pb.CONTAINER_RUNNING:
-                return str(each.id)
+        for container in await self.containers(uid, name):
+            if container.state == pb.CONTAINER_RUNNING:
+                return str(container.id)
         raise StartError("ContainerNotRunning", f"container {name} is not running")
 
-    async def run(self, id: str) -> ContainerRun:
+    async def inspect_run(self, id: str) -> ContainerRun:
         """Return a container's observed state."""
         is_cached = id in self._pids
         request = pb.ContainerStatusRequest(container_id=id, verbose=not is_cached)

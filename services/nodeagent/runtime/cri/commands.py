@@ -22,19 +22,25 @@ def now_ticks() -> int:
     return int(time.clock_gettime(time.CLOCK_BOOTTIME) * TICKS_PER_S)
 
 
-def kill_command(id: str, container: int, command: Sequence[str], since_ticks: int) -> None:
+def kill_command(
+    container_id: str, first_pid: int, command: Sequence[str], since_ticks: int
+) -> None:
     """Kill an exec process in a container, together with its process group.
 
-    `container` is the PID of the first process of container `id`. Blocks for milliseconds.
+    The process is recognized by its arguments and its start time. `first_pid` is the container's
+    first process. Blocks for milliseconds.
     """
-    mounts = _mount_namespace(container)
+    mounts = _mount_namespace(first_pid)
     inside = {pid for pid in _pids() if mounts and _mount_namespace(pid) == mounts}
-    for pid in sorted(inside - {container}):
+    for pid in sorted(inside - {first_pid}):
         with suppress(OSError):  # the process has exited
             argv = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:-1]
-            matches = argv[-len(command) :][1:] == [os.fsencode(each) for each in command[1:]]
-            if _parent(pid) not in inside and matches and int(start_time(pid) or 0) >= since_ticks:
-                send_signal(pid, id, signal.SIGKILL, to_group=True)
+            # Only the arguments are compared: a script has its interpreter and its full path.
+            arguments = argv[-len(command) :][1:]
+            matches = arguments == [os.fsencode(word) for word in command[1:]]
+            is_exec = _parent(pid) not in inside
+            if is_exec and matches and int(start_time(pid) or 0) >= since_ticks:
+                send_signal(pid, container_id, signal.SIGKILL, to_group=True)
                 return
 
 
@@ -51,4 +57,6 @@ def _mount_namespace(pid: int) -> str:
 
 
 def _parent(pid: int) -> int:
-    return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
+    after_name = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2]
+    _state, parent, *_ = after_name.split()
+    return int(parent)

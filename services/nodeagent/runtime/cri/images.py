@@ -28,15 +28,13 @@ class CriImages:
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._stub = pb_grpc.ImageServiceStub(channel)
         self.sandbox_image = ""
-        """The sandbox image, which older containerd versions report in their status but do
-        not pin.
-        """
+        """The pause image, which older containerd versions report but do not pin."""
 
     async def folder(self) -> Path | None:
         """Return the runtime's image directory; None if it is not on this host."""
         response = await self._stub.ImageFsInfo(pb.ImageFsInfoRequest(), timeout=CALL_TIMEOUT_S)
-        paths = (Path(each.fs_id.mountpoint) for each in response.image_filesystems)
-        return next((each for each in paths if each.is_absolute() and each.is_dir()), None)
+        paths = (Path(usage.fs_id.mountpoint) for usage in response.image_filesystems)
+        return next((path for path in paths if path.is_absolute() and path.is_dir()), None)
 
     async def list(self) -> list[Image]:
         response = await self._stub.ListImages(pb.ListImagesRequest(), timeout=CALL_TIMEOUT_S)

@@ -36,7 +36,7 @@ class Logs:
     def storage(self, uid: str) -> dict[str, Storage]:
         """Return the log disk usage of each container of a pod."""
         folders = (self.root / uid).glob("*")
-        return {each.name: Storage(logs=files_usage(each.glob("*/log*"))) for each in folders}
+        return {folder.name: Storage(logs=files_usage(folder.glob("*/log*"))) for folder in folders}
 
     async def read(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None
@@ -58,8 +58,8 @@ class Logs:
 
     async def _is_running(self, uid: str, name: str, attempt: int) -> bool:
         return any(
-            each.metadata.attempt == attempt and each.state == pb.CONTAINER_RUNNING
-            for each in await self._client.containers(uid, name)
+            container.metadata.attempt == attempt and container.state == pb.CONTAINER_RUNNING
+            for container in await self._client.containers(uid, name)
         )
 
     async def rotate(self) -> None:
@@ -68,9 +68,9 @@ class Logs:
             await asyncio.sleep(ROTATE_INTERVAL_S)
             try:
                 containers = await self._client.containers()
-                for each in containers:
-                    if each.state == pb.CONTAINER_RUNNING:
-                        await self._rotate_if_needed(each)
+                for container in containers:
+                    if container.state == pb.CONTAINER_RUNNING:
+                        await self._rotate_if_needed(container)
             except RpcError:  # the runtime is down, or the container has just exited
                 continue
 

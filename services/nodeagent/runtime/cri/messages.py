@@ -14,14 +14,14 @@ from ...config import Config
 from ...core.pods.observed import ContainerRun, Image, Limits, Phase
 from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security, user_of_image
 from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
-from ..protocol import BoundMount, ContainerConfig, SandboxConfig
+from ..protocol import BoundMount, ContainerConfig, SandboxConfig, exit_reason
 
+# The keys of our labels. CRI's own field for the stop signal is too new for most runtimes.
 CLUSTER = "pybernetes.cluster"
 NODE = "pybernetes.node"
 POD = "pybernetes.pod-uid"
 STOP_SIGNAL = "pybernetes.stop-signal"
 IMAGE = "pybernetes.image"
-"""Label keys. CRI's own stop signal field is too new for most runtimes."""
 LOG = "log"
 PROPAGATION: Final = {
     "": pb.PROPAGATION_PRIVATE,
@@ -89,12 +89,12 @@ def container_config(
             pb.KeyValue(key=key, value=value.encode(errors="surrogateescape"))
             for key, value in config.env.items()
         ],
-        mounts=[_mount(each) for each in mounts],
+        mounts=[_mount(mount) for mount in mounts],
         devices=[
             pb.Device(container_path=container_path, host_path=host_path, permissions="rwm")
             for container_path, host_path in config.devices.items()
         ],
-        CDI_devices=[pb.CDIDevice(name=each) for each in config.cdi_devices],
+        CDI_devices=[pb.CDIDevice(name=name) for name in config.cdi_devices],
         labels=labels,
         annotations=config.annotations,
         log_path=f"{config.name}/{config.attempt}/{LOG}",
@@ -125,10 +125,11 @@ def limits_of(resources: pb.LinuxContainerResources) -> Limits:
     """Convert CRI resources to limits."""
     period_us = resources.cpu_period or PERIOD_US
     shares = resources.cpu_shares
+    request_milli = -(-shares * MILLI // SHARES_PER_CPU)  # rounded up
     return Limits(
         cpu_milli=max(0, resources.cpu_quota) * MILLI // period_us,
         memory_bytes=resources.memory_limit_in_bytes,
-        cpu_request_milli=-(-shares * MILLI // SHARES_PER_CPU) if shares > SHARES_MIN else 0,
+        cpu_request_milli=request_milli if shares > SHARES_MIN else 0,
     )
 
 
@@ -146,7 +147,7 @@ def run_of(status: pb.ContainerStatus, runtime: str, pid: int, limits: Limits) -
         started_at=from_nanos(status.started_at or status.created_at),
         finished_at=None if is_running else from_nanos(status.finished_at or status.created_at),
         exit_code=code,
-        reason="" if is_running else status.reason or ("Error" if code else "Completed"),
+        reason="" if is_running else status.reason or exit_reason(code),
         message=status.message,
         limits=limits,
         pid=pid if is_running else 0,
@@ -156,12 +157,13 @@ def run_of(status: pb.ContainerStatus, runtime: str, pid: int, limits: Limits) -
 
 def image_of(image: pb.Image) -> Image:
     """Convert a CRI image to an Image."""
+    is_loaded = bool(image.repo_tags and not image.repo_digests)  # so it cannot be pulled again
     return Image(
         id=image.id,
         names=(*image.repo_tags, *image.repo_digests),
         size_bytes=image.size,
         user=str(image.uid.value) if image.HasField("uid") else image.username,
-        pinned=image.pinned or bool(image.repo_tags and not image.repo_digests),  # loaded
+        pinned=image.pinned or is_loaded,
     )
 
 
@@ -171,11 +173,18 @@ def from_nanos(nanos: int) -> datetime:
 
 
 def _namespaces(pod: SandboxConfig, target: str = "") -> pb.NamespaceOption:
-    shared = pb.POD if pod.share_processes else pb.CONTAINER
+    if target:
+        pid_mode = pb.TARGET
+    elif pod.host_pid:
+        pid_mode = pb.NODE
+    elif pod.share_processes:
+        pid_mode = pb.POD
+    else:
+        pid_mode = pb.CONTAINER
     return pb.NamespaceOption(
         network=pb.NODE if pod.host_network else pb.POD,
         ipc=pb.NODE if pod.host_ipc else pb.POD,
-        pid=pb.TARGET if target else pb.NODE if pod.host_pid else shared,
+        pid=pid_mode,
         target_id=target,
     )
 

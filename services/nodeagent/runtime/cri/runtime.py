@@ -1,6 +1,8 @@
 """The CRI runtime: a client of containerd, CRI-O or another runtime of this machine.
 
 Labels record ownership, so a restarted agent finds its containers and agents can share a runtime.
+The methods are documented in `ContainerRuntime`. A *run* is one execution of a pod's container,
+which is a container of its own in CRI.
 """
 
 import asyncio
@@ -23,13 +25,14 @@ from pybernetes.uninterrupted import finish, in_thread
 
 from ...config import Config
 from ...core.node.settings import Settings
-from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
+from ...core.pods.observed import Handler, Image, Limits, Observed
 from ...core.resources.storage import Storage
 from ...host import log_links
 from ..container_process import send_signal
 from ..oom import attainable_score
 from ..process import network as bridges
 from ..protocol import (
+    KEPT_RUNS,
     ContainerConfig,
     ContainerRuntime,
     EmitEvent,
@@ -39,6 +42,7 @@ from ..protocol import (
     SandboxConfig,
     StartError,
     discard_event,
+    group_runs,
     remove_pods,
 )
 from ..pulling import Pulls
@@ -52,8 +56,6 @@ from .logs import Logs
 from .messages import POD, STOP_SIGNAL, container_config, resources_of
 from .sandboxes import CriSandboxes
 from .sessions import AttachSession, ExecSession, connect
-
-KEPT_RUNS = 2
 
 
 class CriRuntime(ContainerRuntime):
@@ -82,7 +84,8 @@ class CriRuntime(ContainerRuntime):
         self.supports_strict_groups = status.features.supplemental_groups_policy
         handlers = status.runtime_handlers or [pb.RuntimeHandler()]
         self.handlers = tuple(
-            Handler(each.name, each.features.recursive_read_only_mounts) for each in handlers
+            Handler(handler.name, handler.features.recursive_read_only_mounts)
+            for handler in handlers
         )
         settings = orjson.loads(status.info.get("config", "{}"))
         self._images.sandbox_image = settings.get("sandboxImage", "")
@@ -105,23 +108,20 @@ class CriRuntime(ContainerRuntime):
         await self._client.channel.close()
 
     async def pods(self) -> set[str]:
-        return {each.labels[POD] for each in await self._client.sandboxes()} | self._files.pods()
+        uids = {sandbox.labels[POD] for sandbox in await self._client.sandboxes()}
+        return uids | self._files.pods()
 
     async def inspect(self, uid: str) -> Observed:
-        runs: dict[str, list[ContainerRun]] = {}
-        for each in await self._client.containers(uid):
-            if each.state != pb.CONTAINER_CREATED:
-                try:
-                    run = await self._client.run(each.id)
-                    runs.setdefault(run.name, []).append(run)
-                except RpcError as error:
-                    if error.code() is not grpc.StatusCode.NOT_FOUND:
-                        raise  # a missing run would be started again
-        ordered = {
-            name: tuple(sorted(container_runs, key=lambda run: run.attempt))
-            for name, container_runs in runs.items()
-        }
-        return Observed(await self._sandboxes.observe(uid), ordered)
+        runs = []
+        for container in await self._client.containers(uid):
+            if container.state == pb.CONTAINER_CREATED:
+                continue
+            try:
+                runs.append(await self._client.inspect_run(container.id))
+            except RpcError as error:
+                if error.code() is not grpc.StatusCode.NOT_FOUND:
+                    raise  # leaving the run out would get the container started again
+        return Observed(await self._sandboxes.observe(uid), group_runs(runs))
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
         """Create a sandbox, first stopping the containers of a dead one."""
@@ -150,10 +150,10 @@ class CriRuntime(ContainerRuntime):
             self._config,
             pod,
             replace(config, oom_score=attainable_score(config.oom_score)),
-            list(self._files.mounts(uid, config)),
-            image,
-            str(seccomp_path(self._config, config.security.seccomp) or ""),
-            await self._client.running(uid, config.target) if config.target else "",
+            mounts=list(self._files.mounts(uid, config)),
+            image=image,
+            seccomp=str(seccomp_path(self._config, config.security.seccomp) or ""),
+            target=await self._client.running_id(uid, config.target) if config.target else "",
         )
         await in_thread(self._logs.create_dir, uid, cri_config.log_path)
         request = pb.CreateContainerRequest(
@@ -161,9 +161,11 @@ class CriRuntime(ContainerRuntime):
             config=cri_config,
             sandbox_config=self._sandboxes.describe(pod, sandbox.metadata.attempt),
         )
-        await finish(self._create(request, config.log_link))
+        await finish(self._create_and_start(request, config.log_link))
 
-    async def _create(self, request: pb.CreateContainerRequest, log_link: Path | None) -> None:
+    async def _create_and_start(
+        self, request: pb.CreateContainerRequest, log_link: Path | None
+    ) -> None:
         stub = self._client.stub
         call = stub.CreateContainer(request, timeout=CALL_TIMEOUT_S)
         id = (await checked_call("CreateContainerError", call)).container_id
@@ -187,13 +189,13 @@ class CriRuntime(ContainerRuntime):
     async def _remove_old_runs(self, uid: str, config: ContainerConfig) -> None:
         """Remove all runs but the previous one, and any leftover of the new attempt."""
         containers = sorted(
-            await self._client.containers(uid, config.name), key=lambda each: each.metadata.attempt
+            await self._client.containers(uid, config.name), key=lambda run: run.metadata.attempt
         )
-        old = [each.id for each in containers[: -KEPT_RUNS + 1]]
-        for each in containers:
-            if each.id in old or each.metadata.attempt == config.attempt:
-                await self._remove(each.id)
-                await in_thread(self._logs.forget, uid, config.name, each.metadata.attempt)
+        old = [run.id for run in containers[: -KEPT_RUNS + 1]]
+        for run in containers:
+            if run.id in old or run.metadata.attempt == config.attempt:
+                await self._remove(run.id)
+                await in_thread(self._logs.forget, uid, config.name, run.metadata.attempt)
 
     async def _remove(self, id: str) -> None:
         request = pb.RemoveContainerRequest(container_id=id)
@@ -203,22 +205,25 @@ class CriRuntime(ContainerRuntime):
         await self._pulls.ensure(self._images, config, emit)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
-        for each in await self._client.containers(uid, name):
-            if each.state != pb.CONTAINER_RUNNING:
+        for container in await self._client.containers(uid, name):
+            if container.state != pb.CONTAINER_RUNNING:
                 continue
             wait_s = ceil(grace_s)
-            if wait_s and (stop_signal := each.labels.get(STOP_SIGNAL)):
+            stop_signal = container.labels.get(STOP_SIGNAL)
+            if wait_s and stop_signal:
+                # The runtime does not know the pod's stop signal. So the agent sends it and waits
+                # for the grace period, and the runtime only has to kill what is left.
                 with suppress(ProcessLookupError, TimeoutError):
-                    pid = (await self._client.run(each.id)).pid
-                    send_signal(pid, each.id, signal.Signals[stop_signal])
+                    pid = (await self._client.inspect_run(container.id)).pid
+                    send_signal(pid, container.id, signal.Signals[stop_signal])
                     wait_s = 0
                     async with asyncio.timeout(grace_s):
                         await gone(pid)
-            request = pb.StopContainerRequest(container_id=each.id, timeout=wait_s)
+            request = pb.StopContainerRequest(container_id=container.id, timeout=wait_s)
             await self._client.stub.StopContainer(request, timeout=wait_s + CALL_TIMEOUT_S)
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        id = await self._client.running(uid, name)
+        id = await self._client.running_id(uid, name)
         request = pb.UpdateContainerResourcesRequest(container_id=id, linux=resources_of(limits))
         call = self._client.stub.UpdateContainerResources(request, timeout=CALL_TIMEOUT_S)
         await checked_call("ResizeError", call)
@@ -238,7 +243,7 @@ class CriRuntime(ContainerRuntime):
         # list all containers: other nodes may share the runtime
         request = pb.ListContainersRequest()
         response = await self._client.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)
-        if not any(id in (each.image_id, each.image_ref) for each in response.containers):
+        if not any(id in (run.image_id, run.image_ref) for run in response.containers):
             await self._images.remove(id)
 
     async def image_layers(
@@ -256,7 +261,7 @@ class CriRuntime(ContainerRuntime):
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> ExecSession:
-        id = await self._client.running(uid, name)
+        id = await self._client.running_id(uid, name)
         since = now_ticks()
         request = pb.ExecRequest(
             container_id=id, cmd=command, tty=tty, stdin=stdin, stdout=True, stderr=not tty
@@ -267,14 +272,14 @@ class CriRuntime(ContainerRuntime):
 
         async def end() -> None:
             with suppress(RpcError):  # the container is gone, and the command with it
-                pid = (await self._client.run(id)).pid
+                pid = (await self._client.inspect_run(id)).pid
                 await in_thread(kill_command, id, pid, command, since)
 
         session.end = end
         return session
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> AttachSession:
-        id = await self._client.running(uid, name)
+        id = await self._client.running_id(uid, name)
         tty = await self._client.has_terminal(id)
         request = pb.AttachRequest(
             container_id=id, tty=tty, stdin=stdin, stdout=True, stderr=not tty

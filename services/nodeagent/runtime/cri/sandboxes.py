@@ -14,7 +14,7 @@ from pybernetes.uninterrupted import finish, in_thread
 
 from ...config import Config
 from ...core.pods.observed import Sandbox
-from ...core.pods.sysctls import PING_GROUPS, normalize
+from ...core.pods.sysctls import normalize
 from .. import localhost
 from ..container_process import network_namespace
 from ..process import network as bridges
@@ -24,10 +24,12 @@ from . import network
 from .client import CALL_TIMEOUT_S, CriClient, RpcError, checked_call, info_of
 from .messages import from_nanos, sandbox_config
 
-NETWORK_POLLS, NETWORK_POLL_S = 100, 0.1
-"""Polling while the runtime loads its CNI configuration."""
-REMOVE_ATTEMPTS, REMOVE_RETRY_S = 50, 0.1
-"""Removal retries: a crashed agent's container start may still be in progress."""
+# Polling while the runtime loads its CNI configuration.
+NETWORK_POLLS = 100
+NETWORK_POLL_S = 0.1
+# A removal is retried, because a crashed agent's container start may still be in progress.
+REMOVE_ATTEMPTS = 50
+REMOVE_RETRY_S = 0.1
 SYSTEMD_PARENT = "kubepods.slice"
 """The systemd cgroup driver requires a slice as the parent."""
 
@@ -65,13 +67,15 @@ class CriSandboxes:
             if _has_network(status):
                 return
             await asyncio.sleep(NETWORK_POLL_S)
-        messages = [each.message for each in status.status.conditions if not each.status]
+        messages = [
+            condition.message for condition in status.status.conditions if not condition.status
+        ]
         raise OSError(f"{self._client.runtime} has no network for pods: {', '.join(messages)}")
 
     async def ready(self, uid: str) -> pb.PodSandbox | None:
         """Return the pod's ready sandbox, if any."""
         sandboxes = await self._client.sandboxes(uid)
-        return next((each for each in sandboxes if each.state == pb.SANDBOX_READY), None)
+        return next((sandbox for sandbox in sandboxes if sandbox.state == pb.SANDBOX_READY), None)
 
     async def observe(self, uid: str) -> Sandbox | None:
         """Return the ready sandbox, unless its network setup never finished."""
@@ -100,8 +104,6 @@ class CriSandboxes:
             pod = replace(pod, cgroup=SYSTEMD_PARENT)
         if not pod.host_network:  # containerd 1 and CRI-O do not set these
             defaults = bridges.default_sysctls()
-            if not pod.host_users:
-                del defaults[PING_GROUPS]  # its groups are not mapped in the pod
             own = {normalize(name): value for name, value in pod.sysctls.items()}
             pod = replace(pod, sysctls=defaults | own)
         try:
@@ -111,10 +113,12 @@ class CriSandboxes:
 
     async def _create(self, pod: SandboxConfig) -> None:
         dead = await self._client.sandboxes(pod.uid)
-        attempts = [each.metadata.attempt for each in dead]
-        if dead:  # each reboot leaves one
-            used = {each.pod_sandbox_id for each in await self._client.containers(pod.uid)}
-            for id in {each.id for each in dead} - used:
+        attempts = [sandbox.metadata.attempt for sandbox in dead]
+        if dead:  # each reboot leaves a sandbox; remove those without containers
+            used = {
+                container.pod_sandbox_id for container in await self._client.containers(pod.uid)
+            }
+            for id in {sandbox.id for sandbox in dead} - used:
                 await self._remove(pb.RemovePodSandboxRequest(pod_sandbox_id=id))
         self._files.save(pod)
         address = bridges.within(pod.ip, self._config.cluster_cidr)
@@ -127,20 +131,18 @@ class CriSandboxes:
         if pod.host_network:
             return
         if self.uses_bridge:
-            gateway = self._config.node_ip
-            bridge = self._config.bridge
-            interface = bridges.interface_of(pod.uid)
             with network_namespace(await self._pid(id), id) as namespace:
                 await in_thread(
                     bridges.join_namespace,
                     namespace,
                     address,
-                    gateway,
-                    bridge,
-                    interface,
-                    self._config.external_ip,
+                    gateway=self._config.node_ip,
+                    bridge=self._config.bridge,
+                    interface=bridges.interface_of(pod.uid),
+                    machine=self._config.external_ip,
                 )
             return
+        # Another CNI plugin has chosen the pod's address, which replaces the agent's choice.
         ip = (await self._status(id)).status.network.ip
         hosts = pod.hosts.replace(f"{pod.ip}\t", f"{ip}\t")
         self._files.save(replace(pod, ip=ip, hosts=hosts))
@@ -162,16 +164,16 @@ class CriSandboxes:
     async def stop(self, uid: str) -> None:
         """Stop a pod's sandboxes and their containers, without removing them."""
         await in_thread(bridges.leave_namespace, bridges.interface_of(uid))
-        for each in await self._client.sandboxes(uid):
-            request = pb.StopPodSandboxRequest(pod_sandbox_id=each.id)
+        for sandbox in await self._client.sandboxes(uid):
+            request = pb.StopPodSandboxRequest(pod_sandbox_id=sandbox.id)
             await self._client.stub.StopPodSandbox(request, timeout=CALL_TIMEOUT_S)
         await in_thread(network.forget, uid)
 
     async def remove(self, uid: str) -> None:
         """Stop and remove a pod's sandboxes."""
         await self.stop(uid)
-        for each in await self._client.sandboxes(uid):
-            await self._remove(pb.RemovePodSandboxRequest(pod_sandbox_id=each.id))
+        for sandbox in await self._client.sandboxes(uid):
+            await self._remove(pb.RemovePodSandboxRequest(pod_sandbox_id=sandbox.id))
 
     async def _remove(self, request: pb.RemovePodSandboxRequest) -> None:
         """Remove a sandbox, retrying while one of its containers is still starting."""
@@ -192,4 +194,7 @@ def _is_local(ip: str) -> bool:
 
 
 def _has_network(status: pb.StatusResponse) -> bool:
-    return any(each.type == "NetworkReady" and each.status for each in status.status.conditions)
+    return any(
+        condition.type == "NetworkReady" and condition.status
+        for condition in status.status.conditions
+    )

@@ -22,7 +22,6 @@ CONNECT_TIMEOUT_S = 30.0
 CLOSE_TIMEOUT_S = 30.0
 """How long a closed session waits for the runtime to take the remaining input."""
 READ_BYTES = 1 << 16
-HEAD_BYTES_MAX = 1 << 14
 FAILED = 126
 """Exit code of a command that could not be started, as in a shell."""
 
@@ -37,10 +36,12 @@ class Session:
         self._writer = writer
         self._spdy = Connection(is_server=False)
         kinds = ["error", "stdout"]
-        kinds += ["stdin"] if stdin else []
-        kinds += ["resize"] if tty else ["stderr"]
+        if stdin:
+            kinds.append("stdin")
+        kinds.append("resize" if tty else "stderr")
         self._streams = {kind: self._spdy.open({"streamtype": kind}) for kind in kinds}
         self._status = b""
+        """The final Status object, as JSON, which arrives on the stream `error`."""
         self.has_exited = False
         """The process has exited and all its output has been read."""
 
@@ -66,8 +67,8 @@ class Session:
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
         """Yield (`stdout` or `stderr`, data) until the process exits."""
         names = {stream: kind for kind, stream in self._streams.items()}
-        open_ = {"stdout", "stderr", "error"} & set(self._streams)
-        while open_:
+        open_kinds = {"stdout", "stderr", "error"} & set(self._streams)
+        while open_kinds:
             data = await self._read()
             if not data:
                 break
@@ -79,9 +80,9 @@ class Session:
                     elif event.data:
                         yield kind, event.data
                     if event.ends:
-                        open_.discard(kind)
+                        open_kinds.discard(kind)
                 elif isinstance(event, StreamReset):
-                    open_.discard(kind)
+                    open_kinds.discard(kind)
             # No drain: a command that is blocked on its output never makes room in its stdin.
             if not self._writer.is_closing():
                 self._writer.write(self._spdy.take())
@@ -159,11 +160,12 @@ async def connect(kind: type[Kind], url: str, *, tty: bool, stdin: bool) -> Kind
             reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
             writer.write(head.encode())
             response = await reader.readuntil(b"\r\n\r\n")
-            if response.split(b" ", 2)[1] != b"101":
+            status_code = response.split(b" ", 2)[1]
+            if status_code != b"101":
                 raise StartError("ExecError", response.splitlines()[0].decode(errors="replace"))
             session = kind(reader, writer, tty=tty, stdin=stdin)
             await session.begin()
-            writer = None
+            writer = None  # the session owns it from here on
             return session
     except (OSError, EOFError, SpdyError, TimeoutError) as error:
         raise StartError(
@@ -180,7 +182,7 @@ def exit_code(status: bytes) -> int:
     if tree.get("status") == "Success":
         return 0
     causes = tree.get("details", {}).get("causes", ())
-    codes = [each["message"] for each in causes if each.get("reason") == "ExitCode"]
+    codes = [cause["message"] for cause in causes if cause.get("reason") == "ExitCode"]
     return int(codes[0]) if codes else FAILED
 
 

@@ -26,11 +26,11 @@ class DockerContainers:
         """List the containers that also have these labels."""
         return await find(self._docker, self._labels | dict(labels), with_sizes=with_sizes)
 
-    async def running(self, uid: str, name: str) -> str:
+    async def running_id(self, uid: str, name: str) -> str:
         """Return the ID of a running container. Raises StartError."""
-        for each in await self.list({POD: uid, NAME: name}):
-            if each["State"] == "running":
-                return str(each["Id"])
+        for entry in await self.list({POD: uid, NAME: name}):
+            if entry["State"] == "running":
+                return str(entry["Id"])
         raise StartError("ContainerNotRunning", f"container {name} is not running")
 
     async def show(self, id: str) -> dict[str, Any]:

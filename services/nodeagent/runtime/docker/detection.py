@@ -48,22 +48,24 @@ async def require_engine(docker: Docker, timeout_s: float) -> tuple[dict[str, An
     except TimeoutError:
         cause = f"the Docker engine at {address} did not respond within {timeout_s:g} s"
     except DockerError as error:
-        restriction = getattr(error.__context__, "strerror", None) or error.message
-        cause = f"cannot use the Docker engine at {address}: {restriction}"
+        detail = getattr(error.__context__, "strerror", None) or error.message
+        cause = f"cannot use the Docker engine at {address}: {detail}"
     except (aiohttp.ClientError, OSError, TypeError, ValueError) as error:
         cause = f"{address} does not respond like a Docker engine: {error}"
     else:
         if problem := _restriction(address, version, info):
             raise UnusableEngine(problem, answered=True)
         return version, info
-    raise UnusableEngine(Restriction(cause, (NO_ENGINE if _is_root() else NEEDS_ROOT).fix))
+    fix = NO_ENGINE.fix if _is_root() else NEEDS_ROOT.fix
+    raise UnusableEngine(Restriction(cause, fix))
 
 
 def _restriction(
     address: str, version: Mapping[str, Any], info: Mapping[str, Any]
 ) -> Restriction | None:
+    """Return why a responding engine is unusable; None if it is usable."""
     engine = f"the engine at {address}"
-    if any("Podman" in each["Name"] for each in version.get("Components") or ()):
+    if any("Podman" in component["Name"] for component in version.get("Components") or ()):
         return Restriction(f"{engine} is Podman, not Docker", USE_LOCAL_ENGINE)
     if "name=rootless" in (info.get("SecurityOptions") or ()):
         return Restriction(f"{engine} is rootless Docker", USE_LOCAL_ENGINE)
@@ -82,6 +84,7 @@ def _is_root() -> bool:
 
 def _sees_dockerd() -> bool:
     """Return whether a dockerd runs in this PID namespace, and not in a nested one."""
-    pids = (int(each.name) for each in Path("/proc").glob("[0-9]*"))
+    pids = (int(path.name) for path in Path("/proc").glob("[0-9]*"))
     daemons = (pid for pid in pids if (read_proc_file(pid, "comm") or "").startswith("dockerd"))
+    # NSpid lists a process's PID in this namespace and in each nested one.
     return any(f"\nNSpid:\t{pid}\n" in (read_proc_file(pid, "status") or "") for pid in daemons)

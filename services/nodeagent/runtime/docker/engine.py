@@ -26,8 +26,9 @@ NOT_FOUND = 404
 CONFLICT = 409
 API_VERSION = (1, 45)
 """The API of Docker 26.1, the newest tested version. Later ones drop fields."""
-NETWORK_POLLS, NETWORK_POLL_S = 50, 0.1
-"""Polling while another node creates the network."""
+# Polling while another node creates the network.
+NETWORK_POLLS = 50
+NETWORK_POLL_S = 0.1
 UNPROTECTED = {"com.docker.network.bridge.gateway_mode_ipv4": "nat-unprotected"}
 UNPROTECTED_SINCE = 28
 """The first Docker version that by default drops connections from other machines to pods."""
@@ -44,11 +45,14 @@ class UnusableEngine(ConnectionError):
 
 def api_version(engine: Mapping[str, Any]) -> str:
     """Return the API version closest to the tested one that an engine's `/version` offers."""
-    oldest, newest = (
-        tuple(map(int, engine.get(key, "1.0").split(".")))
-        for key in ("MinAPIVersion", "ApiVersion")
-    )
-    return "v{}.{}".format(*max(oldest, min(newest, API_VERSION)))
+    oldest = _parse_version(engine.get("MinAPIVersion", "1.0"))
+    newest = _parse_version(engine.get("ApiVersion", "1.0"))
+    closest = max(oldest, min(newest, API_VERSION))
+    return "v{}.{}".format(*closest)
+
+
+def _parse_version(text: str) -> tuple[int, ...]:
+    return tuple(map(int, text.split(".")))
 
 
 def connect() -> Docker:
@@ -72,7 +76,10 @@ def connect() -> Docker:
 
 
 def _unlimited_connector(docker: Docker) -> aiohttp.BaseConnector:
-    """Each followed log holds a connection; at the default of 100, all other calls would wait."""
+    """Return a connector to the same engine, without a limit on connections.
+
+    Each followed log holds a connection; at the default of 100, all other calls would wait.
+    """
     connector: aiohttp.BaseConnector = docker.connector
     if type(connector) is aiohttp.UnixConnector:
         return aiohttp.UnixConnector(connector.path, limit=0)
@@ -103,12 +110,14 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
     """
     mode = UNPROTECTED if major_version >= UNPROTECTED_SINCE else {}
 
-    def fits(network: Mapping[str, Any] | None) -> bool:
+    def can_keep(network: Mapping[str, Any] | None) -> bool:
         if network is None or _subnets(network) != [config.cluster_cidr]:
             return False
-        return mode.items() <= (network["Options"] or {}).items() or _has_nodes(config.bridge)
+        has_mode = mode.items() <= (network["Options"] or {}).items()
+        return has_mode or _has_nodes(config.bridge)
 
-    if fits(network := await _network(docker, config.bridge)):
+    network = await _find_network(docker, config.bridge)
+    if can_keep(network):
         return
     tree = {
         "Name": config.bridge,
@@ -128,7 +137,7 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
     except DockerError as error:
         # Another node may be creating it: its subnet is reserved before it is listed.
         for _ in range(NETWORK_POLLS):
-            if fits(await _network(docker, config.bridge)):
+            if can_keep(await _find_network(docker, config.bridge)):
                 return
             await asyncio.sleep(NETWORK_POLL_S)
         text = f"docker network {config.bridge} ({config.cluster_cidr}): {error.message}"
@@ -137,14 +146,14 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
 
 async def remove_network(docker: Docker, config: Config) -> None:
     """Remove the cluster's network, unless pods of other nodes run in it."""
-    if any(each["State"] == "running" for each in await find(docker, {CLUSTER: config.bridge})):
+    if any(entry["State"] == "running" for entry in await find(docker, {CLUSTER: config.bridge})):
         return
     with suppress(DockerError):  # already removed
         await (await docker.networks.get(config.bridge)).delete()
 
 
-async def _network(docker: Docker, name: str) -> Mapping[str, Any] | None:
-    return next((each for each in await docker.networks.list() if each["Name"] == name), None)
+async def _find_network(docker: Docker, name: str) -> Mapping[str, Any] | None:
+    return next((entry for entry in await docker.networks.list() if entry["Name"] == name), None)
 
 
 def _subnets(network: Mapping[str, Any]) -> list[str]:

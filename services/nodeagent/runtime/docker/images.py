@@ -47,7 +47,7 @@ class DockerImages:
         """Cached users of the images that Docker describes incompletely, by image ID."""
 
     async def list(self) -> list[Image]:
-        return [_image(each) for each in await self._docker.images.list()]
+        return [_image(details) for details in await self._docker.images.list()]
 
     async def remove(self, id: str) -> None:
         """Remove an image unless a container uses it."""
@@ -58,11 +58,15 @@ class DockerImages:
                 raise
 
     async def find_image(self, name: str) -> Image | None:
-        """Look up an image by name. A loaded image has no repository digest, in any store."""
+        """Look up an image by name; None if it is absent.
+
+        Callers recognize a loaded image by its lack of a repository digest. Docker may give it one,
+        which is removed here.
+        """
         image = await self._inspect(name)
         if image is None or not await in_thread(self._is_loaded, name, image.id):
             return image
-        return replace(image, names=tuple(each for each in image.names if "@" not in each))
+        return replace(image, names=tuple(alias for alias in image.names if "@" not in alias))
 
     def _is_loaded(self, name: str, image_id: str) -> bool:
         try:
@@ -130,7 +134,7 @@ class DockerImages:
             return await self.unpack(id, copies)
         data = driver["Data"]
         lower = data.get("LowerDir", "").split(":")
-        return [Path(each) for each in (data["UpperDir"], *lower) if each]
+        return [Path(path) for path in (data["UpperDir"], *lower) if path]
 
     async def unpack(self, id: str, directory: Path) -> Sequence[Path]:
         """Export an image and unpack it, once; return its layers. Raises StartError."""
@@ -152,7 +156,7 @@ class DockerImages:
                 archive.unlink(missing_ok=True)
             stored = store.find(name)
             assert stored is not None  # `load` has just tagged it
-        return [store.layer(each) for each in stored.layers]
+        return [store.layer(layer) for layer in stored.layers]
 
     async def _export(self, id: str, path: Path) -> None:
         query = self._docker._query(f"images/{id}/get", timeout=PULL_TIMEOUT)
@@ -188,7 +192,7 @@ class DockerImages:
 
     async def _pull(self, name: str, registry: str, login: Login | None) -> str:
         """Pull an image; return the error message, or "" on success."""
-        headers = {"X-Registry-Auth": _header(registry, login)} if login else {}
+        headers = {"X-Registry-Auth": _auth_header(registry, login)} if login else {}
         query = self._docker._query(
             "images/create",
             "POST",
@@ -198,9 +202,8 @@ class DockerImages:
         )
         try:
             async with query as response, response:
-                async for (
-                    line
-                ) in response.content:  # the HTTP status is sent before the pull starts
+                # The HTTP status is sent before the pull starts, so errors are in the body.
+                async for line in response.content:
                     if error := pull_error(orjson.loads(line)):
                         return error
         except DockerError as error:
@@ -213,7 +216,7 @@ def pull_error(progress: dict[str, Any]) -> str:
     return str((progress.get("errorDetail") or {}).get("message") or progress.get("error") or "")
 
 
-def _header(registry: str, login: Login) -> str:
+def _auth_header(registry: str, login: Login) -> str:
     tree = {"username": login.user, "password": login.password, "serveraddress": registry}
     if login.token:
         tree["identitytoken"] = login.token

@@ -32,5 +32,5 @@ def is_recorded(image_store: Path, name: Reference, image_id: str) -> bool:
 
 
 def _path(image_store: Path, name: Reference) -> Path:
-    """A name is hashed, because it may be too long for a file."""
+    """Return the file for an image name, which is hashed because it may be too long."""
     return image_store / DIRECTORY / hashlib.sha256(str(name).encode()).hexdigest()

@@ -24,7 +24,7 @@ class LogParser:
     def feed(self, data: bytes) -> Iterator[LogLine]:
         """Add data and yield the complete messages."""
         self._buffer += data
-        while (line := self._next()) is not None:
+        while (line := self._next_message()) is not None:
             yield line
 
     def end(self) -> Iterator[LogLine]:
@@ -33,7 +33,7 @@ class LogParser:
             yield _line("stdout", bytes(self._buffer))
             self._buffer.clear()
 
-    def _next(self) -> LogLine | None:
+    def _next_message(self) -> LogLine | None:
         if self._tty:
             size = self._tty_message_bytes()
             return _line("stdout", self._take(size)) if size else None
@@ -49,8 +49,11 @@ class LogParser:
         """Return the length of the first message; 0 if it is incomplete."""
         begin = self._buffer.find(b" ") + 1  # after the timestamp
         end = begin + PIECE_BYTES
-        size = self._buffer.find(b"\n", begin, end) + 1
-        return size or (end if begin and len(self._buffer) >= end else 0)
+        newline = self._buffer.find(b"\n", begin, end)
+        if newline >= 0:
+            return newline + 1
+        has_full_piece = begin and len(self._buffer) >= end
+        return end if has_full_piece else 0
 
     def _take(self, size: int) -> bytes:
         chunk = bytes(self._buffer[:size])

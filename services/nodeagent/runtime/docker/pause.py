@@ -17,11 +17,15 @@ from pybernetes.formats.platforms import go_architecture
 IMAGE = "pybernetes/pause:2"
 PROGRAM = "/pause"
 _BASE = 0x400000
-_HEAD_BYTES = 64 + 56
+_ELF_HEADER_BYTES = 64
+_PROGRAM_HEADER_BYTES = 56
+_HEAD_BYTES = _ELF_HEADER_BYTES + _PROGRAM_HEADER_BYTES
+_EM_X86_64 = 62
+_EM_AARCH64 = 183
 
 _CODE = {
     "x86_64": (
-        62,
+        _EM_X86_64,
         bytes.fromhex(
             "6a006a006a006a01"  # push 0, 0, 0, 1: SIG_IGN, no flags
             "bf110000004889e631d241ba08000000b80d0000000f05"  # rt_sigaction(SIGCHLD, act, 0, 8)
@@ -29,46 +33,66 @@ _CODE = {
         ),
     ),
     "aarch64": (
-        183,
+        _EM_AARCH64,
         struct.pack(
             "<16I",
-            *(0xD2800020, 0xA9BE7FE0, 0xA9017FFF),  # store 1, 0, 0, 0: SIG_IGN, no flags
+            # Store the sigaction {1, 0, 0, 0} on the stack: SIG_IGN, no flags.
+            0xD2800020,
+            0xA9BE7FE0,
+            0xA9017FFF,
+            # rt_sigaction(SIGCHLD, act, 0, 8)
             0xD2800220,
             0x910003E1,
             0xD2800002,
-            *(0xD2800103, 0xD28010C8, 0xD4000001),  # rt_sigaction(SIGCHLD, act, 0, 8)
+            0xD2800103,
+            0xD28010C8,
+            0xD4000001,
+            # ppoll(0, 0, 0, 0), then branch back
             0xD2800000,
             0xD2800001,
             0xD2800002,
             0xD2800003,
-            *(0xD2800928, 0xD4000001, 0x17FFFFFA),  # ppoll(0, 0, 0, 0); branch back
+            0xD2800928,
+            0xD4000001,
+            0x17FFFFFA,
         ),
     ),
 }
+"""By architecture, its ELF machine number and the program's machine code."""
 
 
 def executable(machine: str) -> bytes:
     """Return the program as a static ELF file. Raises LookupError for an unknown machine."""
     number, code = _CODE[machine]
     size = _HEAD_BYTES + len(code)
-    head = b"\x7fELF" + bytes([2, 1, 1]) + bytes(9)
+    head = b"\x7fELF" + bytes([2, 1, 1]) + bytes(9)  # 64-bit, little-endian, version 1
     head += struct.pack(
         "<HHIQQQIHHHHHH",
-        2,
-        number,
-        1,
-        _BASE + _HEAD_BYTES,
-        64,
-        0,
-        0,
-        64,
-        56,
-        1,
-        0,
-        0,
-        0,
+        2,  # e_type: ET_EXEC
+        number,  # e_machine
+        1,  # e_version
+        _BASE + _HEAD_BYTES,  # e_entry
+        _ELF_HEADER_BYTES,  # e_phoff
+        0,  # e_shoff
+        0,  # e_flags
+        _ELF_HEADER_BYTES,  # e_ehsize
+        _PROGRAM_HEADER_BYTES,  # e_phentsize
+        1,  # e_phnum
+        0,  # e_shentsize
+        0,  # e_shnum
+        0,  # e_shstrndx
     )
-    segment = struct.pack("<IIQQQQQQ", 1, 5, 0, _BASE, _BASE, size, size, 0x1000)
+    segment = struct.pack(
+        "<IIQQQQQQ",
+        1,  # p_type: PT_LOAD
+        5,  # p_flags: readable and executable
+        0,  # p_offset
+        _BASE,  # p_vaddr
+        _BASE,  # p_paddr
+        size,  # p_filesz
+        size,  # p_memsz
+        0x1000,  # p_align
+    )
     return head + segment + code
 
 

@@ -3,6 +3,9 @@
 A pod is a pause container that owns the network, IPC and hostname, which the pod's containers join.
 Labels record ownership, so a restarted agent finds its containers. All node agents of a cluster
 share one Docker network, and each allocates addresses from its own /24.
+
+The methods are documented in `ContainerRuntime`. A *run* is one execution of a pod's container,
+which is a Docker container of its own. An `entry` is an item of Docker's list of containers.
 """
 
 import asyncio
@@ -21,7 +24,7 @@ from pybernetes.uninterrupted import finish, in_thread
 
 from ...config import Config
 from ...core.node.settings import Settings
-from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed, Sandbox
+from ...core.pods.observed import Handler, Image, Limits, Observed, Sandbox
 from ...core.resources.storage import DiskUsage, Storage
 from ...host import log_links
 from ...host.disks import files_usage
@@ -29,6 +32,7 @@ from ..container_process import with_verified_pid
 from ..detect import START_TIMEOUT_S, detect_runtime
 from ..process import network
 from ..protocol import (
+    KEPT_RUNS,
     ContainerConfig,
     ContainerRuntime,
     EmitEvent,
@@ -38,6 +42,7 @@ from ..protocol import (
     SandboxConfig,
     StartError,
     discard_event,
+    group_runs,
     remove_pods,
 )
 from ..pulling import Pulls, warn_of_architecture
@@ -78,7 +83,6 @@ STOP_MARGIN_S = 10.0
 """How long to wait for the engine to report a container's exit after SIGKILL."""
 RECURSIVE_READ_ONLY_SINCE = 25
 """The first engine version that supports recursive read-only mounts."""
-KEPT_RUNS = 2
 
 log = get_logger("docker-runtime")
 
@@ -111,15 +115,14 @@ class DockerRuntime(ContainerRuntime):
         version, engine = await require_engine(self._docker, START_TIMEOUT_S)
         self._docker.api_version = api_version(version)
         self.version = str(engine["ServerVersion"])
-        security_features = {each.partition(",")[0] for each in engine["SecurityOptions"] or ()}
+        security_features = {option.partition(",")[0] for option in engine["SecurityOptions"] or ()}
         has_userns = "name=userns" in security_features
         names = ("", *sorted(engine["Runtimes"]))
         major = int(self.version.partition(".")[0])
         has_recursive_read_only = major >= RECURSIVE_READ_ONLY_SINCE
         self.handlers = tuple(Handler(name, has_recursive_read_only, has_userns) for name in names)
-        self.uses_pod_cgroups = self._sandboxes.accepts_cgroup_parent = (
-            engine["CgroupDriver"] == "cgroupfs"
-        )
+        self.uses_pod_cgroups = engine["CgroupDriver"] == "cgroupfs"
+        self._sandboxes.accepts_cgroup_parent = self.uses_pod_cgroups
         self._sandboxes.has_userns = has_userns
         self._sandboxes.has_selinux = "name=selinux" in security_features
         directory = Path(engine["DockerRootDir"])
@@ -163,38 +166,34 @@ class DockerRuntime(ContainerRuntime):
         await self._docker.close()
 
     async def pods(self) -> set[str]:
-        uids = {each["Labels"][POD] for each in await self._containers.list({})}
+        uids = {entry["Labels"][POD] for entry in await self._containers.list({})}
         return uids | self._files.pods()
 
     async def inspect(self, uid: str) -> Observed:
         sandbox: Sandbox | None = None
-        runs: dict[str, list[ContainerRun]] = {}
-        for each in await self._containers.list({POD: uid}):
-            if is_sandbox(each):
-                sandbox = sandbox or await self._sandboxes.observe(uid, each)
+        runs = []
+        for entry in await self._containers.list({POD: uid}):
+            if is_sandbox(entry):
+                sandbox = sandbox or await self._sandboxes.observe(uid, entry)
                 continue
             try:
-                details = await self._containers.show(each["Id"])
+                details = await self._containers.show(entry["Id"])
                 if details["State"]["Status"] != "created" or details["State"].get("Error"):
                     run = run_of(details, await self._images.status_image_id(details["Image"]))
-                    runs.setdefault(run.name, []).append(with_verified_pid(run, each["Id"]))
+                    runs.append(with_verified_pid(run, entry["Id"]))
             except DockerError as error:
-                if error.status != NOT_FOUND:  # a missing run would be started again
-                    raise
-        ordered = {
-            name: tuple(sorted(container_runs, key=lambda run: run.attempt))
-            for name, container_runs in runs.items()
-        }
-        return Observed(sandbox, ordered)
+                if error.status != NOT_FOUND:
+                    raise  # leaving the run out would get the container started again
+        return Observed(sandbox, group_runs(runs))
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
         """Start the pause container, first stopping the containers of a dead sandbox."""
         containers = await self._containers.list({POD: config.uid})
-        before = [each for each in containers if is_sandbox(each)]
-        for each in before:
-            if await self._sandboxes.observe(config.uid, each):
+        before = [entry for entry in containers if is_sandbox(entry)]
+        for entry in before:
+            if await self._sandboxes.observe(config.uid, entry):
                 return
-        for name in {each["Labels"][NAME] for each in containers if not is_sandbox(each)}:
+        for name in {entry["Labels"][NAME] for entry in containers if not is_sandbox(entry)}:
             await self.stop_container(config.uid, name, 0)
         await self._images.ensure_pause()  # unused images may have been pruned
         await self._sandboxes.create(config, before)
@@ -224,7 +223,7 @@ class DockerRuntime(ContainerRuntime):
             tree["HostConfig"]["Ulimits"] = ulimits(await self._sandboxes.process_limits(uid))
             tree["HostConfig"]["LogConfig"] = log_config(self._settings)
             if config.target:
-                target = await self._containers.running(uid, config.target)
+                target = await self._containers.running_id(uid, config.target)
                 tree["HostConfig"]["PidMode"] = f"container:{target}"
             await finish(self._create(tree, name, config.log_link))
         except DockerError as error:  # a container that failed to start stays, with the error
@@ -241,10 +240,10 @@ class DockerRuntime(ContainerRuntime):
         await self._pulls.ensure(self._images, config, emit)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
-        for each in await self._containers.list({POD: uid, NAME: name}):
-            if each["State"] not in ("running", "paused", "restarting"):
+        for entry in await self._containers.list({POD: uid, NAME: name}):
+            if entry["State"] not in ("running", "paused", "restarting"):
                 continue
-            container = self._docker.containers.container(each["Id"])
+            container = self._docker.containers.container(entry["Id"])
             with suppress(DockerError):  # already exited or removed
                 if grace_s > 0:
                     stop_signal = (await container.show())["Config"].get("StopSignal")
@@ -252,13 +251,13 @@ class DockerRuntime(ContainerRuntime):
                     with suppress(TimeoutError):
                         async with asyncio.timeout(grace_s):
                             await container.wait()
-                            continue
+                            continue  # it has exited within the grace period
                 await container.kill(signal="SIGKILL")
                 async with asyncio.timeout(STOP_MARGIN_S):
                     await container.wait()
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        container = await self._containers.running(uid, name)
+        container = await self._containers.running_id(uid, name)
         tree = limits_of(limits)
         before = (await self._containers.show(container))["HostConfig"]
         if before["NanoCpus"]:  # NanoCpus and CpuQuota are mutually exclusive
@@ -274,8 +273,8 @@ class DockerRuntime(ContainerRuntime):
         await self._sandboxes.remove(uid)
 
     async def remove_sandbox(self, uid: str) -> None:
-        for each in await self._containers.list({POD: uid}):
-            await self._containers.remove(each["Id"])
+        for entry in await self._containers.list({POD: uid}):
+            await self._containers.remove(entry["Id"])
         await self._sandboxes.remove(uid)
         await in_thread(self._files.remove, uid)
 
@@ -283,11 +282,11 @@ class DockerRuntime(ContainerRuntime):
         """Return each container's disk usage; logs count only if they are readable."""
         by_container = await in_thread(self._files.storage, uid)
         containers = await self._containers.list({POD: uid}, with_sizes=True)
-        for each in sorted(containers, key=lambda each: int(each["Labels"].get(ATTEMPT, 0))):
-            if name := each["Labels"].get(NAME):
+        for entry in sorted(containers, key=lambda entry: int(entry["Labels"].get(ATTEMPT, 0))):
+            if name := entry["Labels"].get(NAME):
                 before = by_container.get(name, Storage())
-                layer = DiskUsage(each.get("SizeRw", 0))
-                directory = (self.folder or Path()) / "containers" / each["Id"]
+                layer = DiskUsage(entry.get("SizeRw", 0))
+                directory = (self.folder or Path()) / "containers" / entry["Id"]
                 logs = await in_thread(files_usage, directory.glob("*-json.log*"))
                 by_container[name] = Storage(layer, before.logs.plus(logs))
         return by_container
@@ -319,11 +318,12 @@ class DockerRuntime(ContainerRuntime):
     async def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None
     ) -> AsyncGenerator[LogLine, None]:
-        for each in await self._containers.list({POD: uid, NAME: name, ATTEMPT: str(attempt)}):
-            parser = LogParser(tty=(await self._containers.show(each["Id"]))["Config"]["Tty"])
+        for entry in await self._containers.list({POD: uid, NAME: name, ATTEMPT: str(attempt)}):
+            details = await self._containers.show(entry["Id"])
+            parser = LogParser(tty=details["Config"]["Tty"])
             params = {"stdout": "1", "stderr": "1", "timestamps": "1", "follow": str(int(follow))}
             params["tail"] = "all" if tail is None else str(tail)
-            query = self._docker._query(f"containers/{each['Id']}/logs", params=params)
+            query = self._docker._query(f"containers/{entry['Id']}/logs", params=params)
             async with query as response, response:
                 async for data in response.content.iter_any():
                     for line in parser.feed(data):
@@ -334,7 +334,7 @@ class DockerRuntime(ContainerRuntime):
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> DockerExec:
-        container = self._docker.containers.container(await self._containers.running(uid, name))
+        container = self._docker.containers.container(await self._containers.running_id(uid, name))
         try:
             execution = await container.exec(
                 list(command), stdin=stdin, tty=tty, detach_keys=DETACH_KEYS
@@ -346,7 +346,7 @@ class DockerRuntime(ContainerRuntime):
         return session
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> DockerAttach:
-        container = self._docker.containers.container(await self._containers.running(uid, name))
+        container = self._docker.containers.container(await self._containers.running_id(uid, name))
         stream = container.attach(stdin=stdin, stdout=True, stderr=True, detach_keys=DETACH_KEYS)
         session = DockerAttach(container, stream, DockerError)
         try:
@@ -361,12 +361,11 @@ class DockerRuntime(ContainerRuntime):
     async def _remove_old_runs(self, uid: str, config: ContainerConfig) -> None:
         """Remove all runs but the previous one, and any leftover of the new attempt."""
         containers = await self._containers.list({POD: uid, NAME: config.name})
-        containers.sort(key=lambda each: int(each["Labels"][ATTEMPT]))
-        for each in containers:
-            if each in containers[: -KEPT_RUNS + 1] or each["Labels"][ATTEMPT] == str(
-                config.attempt
-            ):
-                await self._containers.remove(each["Id"])
+        containers.sort(key=lambda entry: int(entry["Labels"][ATTEMPT]))
+        outdated = containers[: -KEPT_RUNS + 1]
+        for entry in containers:
+            if entry in outdated or entry["Labels"][ATTEMPT] == str(config.attempt):
+                await self._containers.remove(entry["Id"])
 
 
 async def cleanup(config: Config, end_pods: EndPods = remove_pods) -> None:
@@ -376,5 +375,5 @@ async def cleanup(config: Config, end_pods: EndPods = remove_pods) -> None:
         await end_pods(runtime)
         if not config.keep_address:
             await remove_network(docker, config)
-    with suppress(OSError):  # it is kept with the pods
+    with suppress(OSError):  # the directory is not empty if the pods were only stopped
         (config.data_dir / "docker").rmdir()

@@ -57,8 +57,8 @@ class DockerSandboxes:
         if not (pod.host_users or self.has_userns):
             text = "can't set `spec.hostUsers: false`, runtime does not support user namespaces"
             raise StartError("FailedCreatePodSandBox", text)
-        for each in before:
-            await self._containers.remove(each["Id"])
+        for entry in before:
+            await self._containers.remove(entry["Id"])
         if not self.accepts_cgroup_parent:
             pod = replace(pod, cgroup="")
         self._files.save(pod)
@@ -80,23 +80,23 @@ class DockerSandboxes:
                 network.join_namespace,
                 namespace,
                 network.within(pod.ip, self._config.cluster_cidr),
-                self._config.node_ip,
-                self._config.bridge,
-                network.interface_of(pod.uid),
-                self._config.external_ip,
+                gateway=self._config.node_ip,
+                bridge=self._config.bridge,
+                interface=network.interface_of(pod.uid),
+                machine=self._config.external_ip,
             )
 
     async def remove(self, uid: str) -> None:
         """Remove a pod's sandbox; its other containers are kept."""
         await in_thread(network.leave_namespace, network.interface_of(uid))
-        for each in await self._list(uid):
-            await self._containers.remove(each["Id"])
+        for entry in await self._list(uid):
+            await self._containers.remove(entry["Id"])
 
     async def dial(self, uid: str, port: int) -> socket.socket:
         """Connect to a TCP port at a pod's localhost. Raises OSError."""
-        for each in await self._list(uid):
-            if each["State"] == "running":
-                with network_namespace(await self._pid(each["Id"]), each["Id"]) as namespace:
+        for entry in await self._list(uid):
+            if entry["State"] == "running":
+                with network_namespace(await self._pid(entry["Id"]), entry["Id"]) as namespace:
                     return await localhost.dial(namespace, port)
         raise ConnectionRefusedError("the pod sandbox no longer exists")
 
@@ -104,16 +104,16 @@ class DockerSandboxes:
         """Return /proc/PID/limits of a pause container; empty if this pod's does not run."""
         if self.default_limits:
             return self.default_limits
-        for each in await self._list(uid):
-            if each["State"] == "running":
-                self.default_limits = read_proc_file(await self._pid(each["Id"]), "limits") or ""
+        for entry in await self._list(uid):
+            if entry["State"] == "running":
+                self.default_limits = read_proc_file(await self._pid(entry["Id"]), "limits") or ""
         return self.default_limits
 
     async def _pid(self, container: str) -> int:
         return int((await self._containers.show(container))["State"]["Pid"])
 
     async def _list(self, uid: str) -> list[dict[str, Any]]:
-        return [each for each in await self._containers.list({POD: uid}) if is_sandbox(each)]
+        return [entry for entry in await self._containers.list({POD: uid}) if is_sandbox(entry)]
 
 
 def is_sandbox(entry: Mapping[str, Any]) -> bool:

@@ -12,8 +12,9 @@ from pybernetes.tasks import TaskGroup
 from ..container_process import send_signal
 
 STDERR = 2
-PID_POLLS, PID_POLL_S = 100, 0.02
-"""Polling until the engine reports an exec's PID, which may be after its first output."""
+# Polling until the engine reports an exec's PID, which may be after its first output.
+PID_POLLS = 100
+PID_POLL_S = 0.02
 DETACH_KEYS = "ctrl-@,ctrl-^,ctrl-@,ctrl-_,ctrl-@,ctrl-^,ctrl-@,ctrl-_"
 """The detach sequence.
 
@@ -26,6 +27,7 @@ class DockerExec:
     """An exec session; the command blocks unless its output is consumed."""
 
     def __init__(self, execution: Any, stream: Any, error_type: type[Exception]) -> None:
+        """The arguments are aiodocker's: an exec or container, its stream, and DockerError."""
         self._execution = execution
         self._error_type = error_type
         self._stream = stream

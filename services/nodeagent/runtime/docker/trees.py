@@ -5,7 +5,6 @@ Source: Docker Engine API, HostConfig; moby, daemon/daemon_unix.go (parseSecurit
 
 import re
 from collections.abc import Iterable, Mapping
-from datetime import datetime
 from math import ceil
 from typing import Any
 
@@ -17,18 +16,17 @@ from ...core.pods.observed import START_ERROR, START_ERROR_CODE, ContainerRun, L
 from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED, Security, user_of_image
 from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_PER_CPU, container_values
 from ..oom import attainable_score
-from ..protocol import BoundMount, ContainerConfig, SandboxConfig
+from ..protocol import BoundMount, ContainerConfig, SandboxConfig, exit_reason
 from . import pause
 
+# The keys of our labels.
 CLUSTER = "pybernetes.cluster"
+"""Has the name of the cluster's network, because nodes of two clusters may share a name."""
 NODE = "pybernetes.node"
 POD = "pybernetes.pod-uid"
-NAME, ATTEMPT = "pybernetes.container", "pybernetes.attempt"
-"""Label keys; a sandbox has no container name.
-
-Nodes of two clusters may share a name, so everything also has a cluster label, whose value is the
-name of the cluster's network.
-"""
+NAME = "pybernetes.container"
+"""Has the container's name in its pod. A sandbox lacks this label."""
+ATTEMPT = "pybernetes.attempt"
 PROPAGATION = {"": "", "HostToContainer": "rslave", "Bidirectional": "rshared"}
 """Mount propagation modes in Docker's terms.
 
@@ -179,17 +177,22 @@ def ulimits(default_limits: str) -> list[dict[str, Any]]:
     `default_limits` is /proc/PID/limits of a container without Ulimits; empty if it has exited. Its
     hard limit is kept, because runc may be unable to set a higher one.
     """
-    match = re.search(r"^Max open files +(\d+) +(\d+)", default_limits, re.MULTILINE)
+    match = re.search(
+        r"^Max open files +(?P<soft>\d+) +(?P<hard>\d+)", default_limits, re.MULTILINE
+    )
     if match is None:
         return []
-    soft = int(match[1])
-    hard = int(match[2])
+    soft = int(match["soft"])
+    hard = int(match["hard"])
     raised = min(hard, OPEN_FILES_MAX)
     return [{"Name": "nofile", "Soft": max(soft, raised), "Hard": hard}]
 
 
 def limits_of(limits: Limits) -> dict[str, int]:
-    """Convert limits to HostConfig fields; `NanoCpus` cannot exceed the host's CPU count."""
+    """Convert limits to HostConfig fields.
+
+    CPU is limited by a quota, because `NanoCpus` cannot exceed the host's CPU count.
+    """
     values = container_values(limits)
     return {
         "CpuShares": values.shares or 0,
@@ -200,7 +203,7 @@ def limits_of(limits: Limits) -> dict[str, int]:
     }
 
 
-def _limits(host: Mapping[str, Any]) -> Limits:
+def _parse_limits(host: Mapping[str, Any]) -> Limits:
     period_us = host["CpuPeriod"] or PERIOD_US
     shares = host["CpuShares"]
     quota_milli = host["CpuQuota"] * MILLI // period_us
@@ -217,7 +220,7 @@ def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
     state = details["State"]
     is_running = state["Status"] in ("running", "paused", "restarting")
     code = 0 if is_running else int(state["ExitCode"])
-    reason = "OOMKilled" if state.get("OOMKilled") else "Error" if code else "Completed"
+    reason = exit_reason(code, is_oom_killed=state.get("OOMKilled", False))
     started = state["StartedAt"]
     finished = state["FinishedAt"]
     if state["Status"] == "created":  # it failed to start, so it has no timestamps
@@ -231,19 +234,15 @@ def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
         image=details["Config"]["Image"],
         image_id=image_id,
         phase=Phase.RUNNING if is_running else Phase.EXITED,
-        started_at=_parse_time(started),
-        finished_at=None if is_running else _parse_time(finished),
+        started_at=timestamps.parse(started),
+        finished_at=None if is_running else timestamps.parse(finished),
         exit_code=code,
         reason="" if is_running else reason,
         message=state.get("Error", ""),
-        limits=_limits(details["HostConfig"]),
+        limits=_parse_limits(details["HostConfig"]),
         pid=state["Pid"],
         spec_image=details["Config"]["Image"],
     )
-
-
-def _parse_time(stamp: str) -> datetime:
-    return timestamps.parse(stamp)
 
 
 def privileges(security: Security, seccomp: str) -> dict[str, Any]:

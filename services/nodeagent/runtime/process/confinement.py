@@ -1,6 +1,7 @@
-"""Translates a container's security context for the engine."""
+"""Adds a container's security context to its `Spec`, from which `pybernetes.engine` runs it."""
 
 import json
+from collections.abc import Mapping
 from dataclasses import fields
 from pathlib import Path
 from typing import Any, Final
@@ -14,17 +15,19 @@ from ...core.pods.capabilities import numbers
 from ...core.pods.security import RUNTIME_DEFAULT, UNCONFINED
 from ..protocol import ContainerConfig, SandboxConfig, StartError
 from ..refusals import granted_capabilities, refuse_apparmor, refuse_root, seccomp_text
+from .files import SandboxRecord
 
 PROFILES: Final = Path("/sys/kernel/security/apparmor/profiles")
 ENGINES_PROFILES: Final = ("docker-default", "cri-containerd.apparmor.d")
 """The default profiles that other engines load; this runtime ships none."""
 
 
-def confined(spec: Spec, node: Config, sandbox: dict[str, Any], config: ContainerConfig) -> Spec:
+def with_security(
+    spec: Spec, node: Config, sandbox: SandboxRecord, config: ContainerConfig
+) -> Spec:
     """Add the security context to a spec. Raises StartError if it is not allowed."""
     security = config.security
-    field_names = {each.name for each in fields(SandboxConfig)} & sandbox.keys()
-    refuse_root(SandboxConfig(**{name: sandbox[name] for name in field_names}), config, spec.user)
+    refuse_root(_sandbox_config(sandbox), config, spec.user)
     refuse_apparmor(config)
     text = seccomp_text(node, security.seccomp)
     granted = granted_capabilities(config)
@@ -42,11 +45,17 @@ def confined(spec: Spec, node: Config, sandbox: dict[str, Any], config: Containe
         masked_proc=security.masked_proc,
         seccomp=seccomp.program,
         seccomp_flags=seccomp.flags,
-        apparmor=_apparmor(security.apparmor),
+        apparmor=_resolve_apparmor(security.apparmor),
     )
 
 
-def _apparmor(profile: str) -> str:
+def _sandbox_config(sandbox: Mapping[str, Any]) -> SandboxConfig:
+    """Return the SandboxConfig whose fields a sandbox's record contains."""
+    names = {field.name for field in fields(SandboxConfig)} & sandbox.keys()
+    return SandboxConfig(**{name: sandbox[name] for name in names})
+
+
+def _resolve_apparmor(profile: str) -> str:
     """Resolve an AppArmor profile to a loaded name; empty if unconfined. Raises StartError."""
     if profile != RUNTIME_DEFAULT:
         return "" if profile == UNCONFINED else profile

@@ -1,4 +1,8 @@
-"""Learns of the exits of containers through descriptors of their shims, without polling."""
+"""Notices when containers of the process runtime exit, without polling.
+
+Each *run* (one execution of a container) has a supervising process, its *shim*, which exits after
+it. The event loop watches a descriptor that becomes readable at the shim's exit.
+"""
 
 import asyncio
 import os

@@ -5,7 +5,11 @@
 - `pods/UID/shm/`: the /dev/shm that its containers share
 - `pods/UID/ports/`: the addresses that its traced containers have bound
 - `pods/UID/volume-layers/`: an empty file for each layer of its image volumes
-- `pods/UID/containers/NAME/ATTEMPT/`: a run, which is one of the engine's containers
+- `pods/UID/containers/NAME/ATTEMPT/`: a run, which is one of `pybernetes.engine`'s containers
+
+A *run* is one execution of a container. A *traced* container runs under a system call tracer,
+because the host forbids namespaces. A *pause* process holds a PID namespace that a pod's containers
+share, and like each container it has a supervising process, its *shim*.
 """
 
 import os
@@ -14,7 +18,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict, cast
 
 from pybernetes.engine.container import Container, read_record, write_record
 from pybernetes.engine.host.owner_keeping import OwnerKeeping
@@ -37,13 +41,45 @@ from ...core.pods.observed import (
 from ...core.resources.storage import SHARED, Storage
 from ...host.disks import directory_usage, files_usage
 from ...host.public_paths import set_mode
+from ..protocol import KEPT_RUNS, exit_reason
 from ..sandbox_files import ETC
 
-KEPT_RUNS = 2
-"""The newest run and the one before, for `kubectl logs --previous`."""
 REFUSED_BYTES_MAX = 4096
-REFUSALS_SHOWN, REFUSAL_CHARS_MAX = 3, 120
-"""These leave room for the fix in an event's 1024 characters."""
+# These two limits leave room for the advice in an event's 1024 characters.
+REFUSALS_SHOWN = 3
+REFUSAL_CHARS_MAX = 120
+
+
+class SandboxRecord(TypedDict, total=False):
+    """The content of sandbox.json: the pod's SandboxConfig, and what was created for it.
+
+    A key is absent if the pod lacks that resource, or if an older release wrote the file.
+    """
+
+    # The fields of SandboxConfig that are read from here.
+    ip: str
+    hostname: str
+    hosts: str
+    resolv_conf: str
+    cgroup: str
+    host_network: bool
+    host_ipc: bool
+    host_pid: bool
+    share_processes: bool
+
+    netns: str | None
+    """The path of the network namespace; None if the pod uses the host's."""
+    ipcns: str
+    userns: str
+    first_user: int
+    """The host's UID for root in `userns`."""
+    cluster_userns: str
+    """The user namespace of a rootless cluster, which owns `netns`."""
+    shm: str
+    pause: dict[str, Any]
+    """The PID of the pause process (`first`), and the PID and start time of its shim."""
+    etc: dict[str, str]
+    """The host's path of each shared file in /etc."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,16 +115,16 @@ class PodFiles:
 
     def volume_layers(self) -> list[str]:
         """Return the names of the layers of the pod's image volumes."""
-        return [each.name for each in self.path.glob("volume-layers/*")]
+        return [marker.name for marker in self.path.glob("volume-layers/*")]
 
     def add_volume_layers(self, layers: Iterable[Path]) -> None:
         """Record an image volume's layers, so that they can be locked again."""
         self.path.mkdir(exist_ok=True, mode=0o700)
         (self.path / "volume-layers").mkdir(exist_ok=True)
-        for each in layers:
-            (self.path / "volume-layers" / each.name).touch()
+        for layer in layers:
+            (self.path / "volume-layers" / layer.name).touch()
 
-    def sandbox(self) -> dict[str, Any] | None:
+    def sandbox(self) -> SandboxRecord | None:
         """Return the contents of sandbox.json; None unless the sandbox is intact.
 
         After a reboot, its namespaces are gone and only the files remain.
@@ -97,22 +133,28 @@ class PodFiles:
         if not content or not _is_of_this_boot(content):
             return None
         mount_points = [content.get(name) for name in ("netns", "ipcns", "userns", "shm")]
-        try:  # `ismount` would take ten times as long
-            if os.stat(self.path).st_dev in [os.stat(x).st_dev for x in mount_points if x]:
-                return None
+        # Comparing devices shows what is still mounted. `ismount` would take ten times as long.
+        try:
+            directory_device = os.stat(self.path).st_dev
+            mount_devices = [os.stat(path).st_dev for path in mount_points if path]
         except FileNotFoundError:
             return None
-        return None if content.get("pause") and not self.pause_pids() else content
+        if directory_device in mount_devices:
+            return None
+        if content.get("pause") and not self.pause_pids():
+            return None
+        return cast("SandboxRecord", content)
 
     def _created_at(self) -> datetime:
         return datetime.fromtimestamp((self.path / "sandbox.json").stat().st_mtime, UTC)
 
     def pause_pids(self) -> tuple[int, ...]:
-        """Return the PIDs of a running pause process's shim, and of that process."""
+        """Return the PIDs of the pause process's shim and of that process; empty if none runs."""
         content = read_record(self.path / "sandbox.json") or {}
         pause = content.get("pause") if _is_of_this_boot(content) else None
-        is_running = pause and start_time(pause["shim"]) == pause["shim_started"]
-        return (pause["shim"], pause["first"]) if pause and is_running else ()
+        if pause and start_time(pause["shim"]) == pause["shim_started"]:
+            return pause["shim"], pause["first"]
+        return ()
 
     def write_etc(self, texts: Mapping[str, str], owners: OwnerKeeping) -> dict[str, str]:
         """Write the files in /etc that the containers share; map their paths to the host's."""
@@ -136,14 +178,17 @@ class PodFiles:
     def runs(self, name: str) -> list[Container]:
         """Return the runs of a container, oldest first."""
         directory = self.path / "containers" / name
-        attempts = sorted(int(each) for each in names_in(directory) if each.isdigit())
+        attempts = sorted(int(entry) for entry in names_in(directory) if entry.isdigit())
         return [Container(directory / str(attempt)) for attempt in attempts]
 
     def outdated_runs(self, name: str, attempt: int) -> list[Container]:
-        """Return all runs but the one before `attempt`; its own is left if it never started."""
+        """Return the runs to remove before starting `attempt`: all but the previous one.
+
+        They include a leftover of `attempt` itself, from a start that failed.
+        """
         runs = self.runs(name)
-        kept = [each for each in runs[-KEPT_RUNS + 1 :] if each.path.name != str(attempt)]
-        return [each for each in runs if each not in kept]
+        kept = [run for run in runs[-KEPT_RUNS + 1 :] if run.path.name != str(attempt)]
+        return [run for run in runs if run not in kept]
 
     def run(self, name: str, attempt: int) -> Container:
         """Return a run of a container, whether or not it exists."""
@@ -169,7 +214,7 @@ class PodFiles:
         sandbox = self.sandbox()
         runs: dict[str, list[ContainerRun]] = {}
         for files in self.all_runs():
-            run = _observed(files)
+            run = _observe_run(files)
             if run is not None:
                 runs.setdefault(run.name, []).append(run)
         return Observed(
@@ -182,7 +227,7 @@ def _is_of_this_boot(record: Mapping[str, Any]) -> bool:
     return bool(record.get("boot", boot_id()) == boot_id())  # older releases did not record it
 
 
-def _observed(run: Container) -> ContainerRun | None:
+def _observe_run(run: Container) -> ContainerRun | None:
     """Return the observed run; None if it never started or is being removed."""
     labels = run.spec().labels
     state = run.started()
@@ -211,7 +256,7 @@ def _observed(run: Container) -> ContainerRun | None:
         return replace(
             observed, finished_at=observed.started_at, exit_code=UNKNOWN_CODE, reason=UNKNOWN
         )
-    reason = "OOMKilled" if exited.oom_killed else "Error" if exited.code else "Completed"
+    reason = exit_reason(exited.code, is_oom_killed=exited.oom_killed)
     return replace(
         observed,
         finished_at=datetime.fromisoformat(exited.finished_at),
@@ -223,15 +268,22 @@ def _observed(run: Container) -> ContainerRun | None:
 
 
 def _tracer_limit(run: Container, restriction: str) -> str:
-    """Return the event for what the tracer has refused. The container can replace that file."""
+    """Return a warning about the last things that the tracer refused; empty if there are none.
+
+    `restriction` is why the container is traced; it is empty if the container is not.
+    """
+    if not restriction:
+        return ""
     lines: list[str] = []
-    if restriction:
-        with suppress(OSError), ExitStack() as stack:
-            file = os.open(run.path / "scratch/refused", os.O_NOFOLLOW | os.O_NONBLOCK)
-            stack.callback(os.close, file)
-            lines = os.pread(file, REFUSED_BYTES_MAX, 0).decode(errors="replace").splitlines()
-    quoted = ", ".join(repr(each)[:REFUSAL_CHARS_MAX] for each in lines[-REFUSALS_SHOWN:] if each)
-    return quoted and f"The tracer refused {quoted}. The container is traced, because {restriction}"
+    with suppress(OSError), ExitStack() as stack:
+        # The container can replace this file, for example with a symlink or a FIFO.
+        file = os.open(run.path / "scratch/refused", os.O_NOFOLLOW | os.O_NONBLOCK)
+        stack.callback(os.close, file)
+        lines = os.pread(file, REFUSED_BYTES_MAX, 0).decode(errors="replace").splitlines()
+    quoted = ", ".join(repr(line)[:REFUSAL_CHARS_MAX] for line in lines[-REFUSALS_SHOWN:] if line)
+    if not quoted:
+        return ""
+    return f"The tracer refused {quoted}. The container is traced, because {restriction}"
 
 
 def with_limits(spec: Spec, limits: Limits) -> Spec:

@@ -1,9 +1,16 @@
-"""Which host files a container without an image sees.
+"""Decides which of the host's files a container without an image sees.
 
-Home and temporary directories are replaced by empty ones. Of their contents the container gets the
-projects that it needs: those of the agent's own Python, PATH and working directory, and those
-that its command, environment or working directory name. Data directories and credentials are
-masked wherever they are. The engine does the mounting.
+Such a container runs on the host's file system, with three kinds of exceptions, which
+`pybernetes.engine` mounts:
+
+- *Hidden* directories are replaced by empty ones: homes, temporary directories and /run.
+- *Shared* roots are made visible again inside those. They are the projects that the container
+  needs: those of the agent's own Python, PATH and working directory, and those that its command,
+  environment or working directory name.
+- *Masked* paths are never visible: clusters' data directories and the user's credentials.
+
+A *closed* directory is one that other users cannot enter. A *barrier* is a hidden directory, a home
+or a closed directory on the way to a path.
 """
 
 import os
@@ -70,33 +77,37 @@ PATH_IN_TEXT: Final = re.compile(r"(?<![\w./])/[\w.@+~/-]{2,4095}")
 NAMED_MAX: Final = 256
 """The limit on paths that are looked up for one container."""
 AGENT_ROOTS_S: Final = 5.0
+"""How long the lookup of the agent's own roots is cached."""
 
 
-def on_host(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
+def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     """Add the hidden, shared and masked paths to a spec."""
     is_privileged = config.security.privileged
     if not spec.mode.has_namespaces:
-        return spec if is_privileged else spec._replace(masked=_outermost(_masked(node)))
-    hidden = [*TEMPORARY, RUN, *(() if is_privileged else (HOMES, ROOT_HOME, *_own_homes()))]
-    masked = [node.data_dir.resolve()] if is_privileged else _masked(node)
+        return spec if is_privileged else spec._replace(masked=_outermost(_masked_paths(node)))
+    hidden = [*TEMPORARY, RUN]
+    if not is_privileged:
+        hidden += [HOMES, ROOT_HOME, *_own_homes()]
+    masked = [node.data_dir.resolve()] if is_privileged else _masked_paths(node)
     roots = set(_agent_roots(tuple(hidden), time.monotonic() // AGENT_ROOTS_S))
-    for each in _named_paths(config, spec.env["PATH"]):
-        roots.update(_roots(each, hidden, is_trusted=False))
-    if public_only := spec.mode.is_host_root and not is_privileged:
+    for path in _named_paths(config, spec.env["PATH"]):
+        roots.update(_roots_to_share(path, hidden, is_trusted=False))
+    public_only = spec.mode.is_host_root and not is_privileged
+    if public_only:
         roots = set(filter(_is_public, roots))
     else:  # file modes protect nothing here
-        masked += [each for root in roots for each in _children(root) if is_private(each)]
+        masked += [path for root in roots for path in _children(root) if is_private(path)]
     return spec._replace(
-        hidden=sorted({str(each) for each in hidden}),
-        shared=_outermost(each for each in roots if not _is_below(each, masked)),
+        hidden=sorted({str(path) for path in hidden}),
+        shared=_outermost(path for path in roots if not _is_below(path, masked)),
         masked=_outermost(masked),
         public_only=public_only,
     )
 
 
-def _masked(node: Config) -> list[Path]:
+def _masked_paths(node: Config) -> list[Path]:
     credentials = [home / name for home in _own_homes() for name in CREDENTIALS]
-    credential_dirs = [each.resolve() for each in credentials if os.path.isdir(each)]
+    credential_dirs = [path.resolve() for path in credentials if os.path.isdir(path)]
     return [*private_dirs.own_directories(node), *private_dirs.registered(), *credential_dirs]
 
 
@@ -108,14 +119,16 @@ def _own_homes() -> frozenset[Path]:
 @lru_cache(maxsize=1)
 def _homes(own_home: str, sudo_user: str) -> frozenset[Path]:
     homes = (own_home, os.path.expanduser(f"~{sudo_user}"))
-    return frozenset(Path(each).resolve() for each in homes if os.path.isdir(each)) - {Path("/")}
+    return frozenset(Path(home).resolve() for home in homes if os.path.isdir(home)) - {Path("/")}
 
 
 @lru_cache(maxsize=2)
 def _agent_roots(hidden: tuple[Path, ...], _period: float) -> frozenset[Path]:
-    """Return the roots shared with every container; a burst of starts shares one lookup."""
+    """Return the roots shared with every container. A new `_period` expires the cache."""
     paths = _agent_paths()
-    return frozenset(root for each in paths for root in _roots(each, hidden, is_trusted=True))
+    return frozenset(
+        root for path in paths for root in _roots_to_share(path, hidden, is_trusted=True)
+    )
 
 
 def _agent_paths() -> Iterator[Path]:
@@ -123,8 +136,8 @@ def _agent_paths() -> Iterator[Path]:
     search_path = os.environ.get("PATH", "").split(os.pathsep)
     paths = (sys.prefix, sys.base_prefix, *sys.path, *search_path, os.environ.get("PWD", ""))
     toolchains = (str(home / name) for home in _own_homes() for name in TOOLCHAINS)
-    for each in {*paths, *toolchains}:
-        yield from _path_variants(each)
+    for path in {*paths, *toolchains}:
+        yield from _path_variants(path)
 
 
 def _named_paths(config: ContainerConfig, path: str) -> Iterator[Path]:
@@ -133,8 +146,9 @@ def _named_paths(config: ContainerConfig, path: str) -> Iterator[Path]:
     program = shutil.which(config.command[0], path=path) or ""
     arguments = dict.fromkeys([program, *words[:NAMED_MAX]])
     embedded_paths = (match[0] for word in words for match in PATH_IN_TEXT.finditer(word))
-    for each in arguments | dict.fromkeys(islice(embedded_paths, NAMED_MAX)):
-        for variant in _path_variants(each):
+    candidates = arguments | dict.fromkeys(islice(embedded_paths, NAMED_MAX))  # without duplicates
+    for candidate in candidates:
+        for variant in _path_variants(candidate):
             if variant.parent not in TEMPORARY or _may_be_program(variant):
                 yield variant
             if variant.parent.name == "bin":
@@ -156,29 +170,38 @@ def _may_be_program(path: Path) -> bool:
     return path.suffix in SCRIPTS or os.access(path, os.X_OK)
 
 
-def _roots(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> Iterator[Path]:
-    """Yield the roots to share to make `path` visible; none if it is visible already or
-    forbidden.
+def _roots_to_share(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> Iterator[Path]:
+    """Yield what must be shared to make `path` visible; nothing if it is visible or forbidden.
+
+    `is_trusted` means that the path comes from the agent and not from a pod's spec.
     """
-    chain = [*reversed(path.parents), path]
-    if link := next((each for each in chain if os.path.islink(each)), None):
-        # its target is handled as another variant of the path
+    chain = [*reversed(path.parents), path]  # from / down to the path
+    if link := next((step for step in chain if os.path.islink(step)), None):
+        # The link's target is handled as another variant of the path.
         chain = chain[: chain.index(link) + 1]
-    barriers = [each for each in chain if each in hidden or _is_home(each) or _is_closed(each)]
-    if not barriers or any(map(is_private, chain[chain.index(barriers[0]) :])):
+    barriers = [step for step in chain if step in hidden or _is_home(step) or _is_closed(step)]
+    if not barriers:
         return
-    if not (is_trusted or all(_may_share(each, path) for each in barriers)):
+    if any(map(is_private, chain[chain.index(barriers[0]) :])):
         return
-    last = barriers[-1]
-    if last == chain[-1]:
-        if last not in hidden and not _is_home(last):
-            yield from _shareable_entries(last)
-    elif _is_home(last) and chain[chain.index(last) + 1].name.startswith("."):
-        yield _toolchain(last, chain[-1]) or chain[-1]
-    elif chain[-2] == last and last not in hidden and not _is_home(last) and path.is_file():
-        yield from _shareable_entries(last)  # a script imports its neighbours
+    if not (is_trusted or all(_may_share(barrier, path) for barrier in barriers)):
+        return
+
+    target = chain[-1]
+    innermost = barriers[-1]
+    is_home = _is_home(innermost)
+    is_only_closed = innermost not in hidden and not is_home
+    if innermost == target:
+        if is_only_closed:
+            yield from _shareable_entries(innermost)
+        return
+    project = chain[chain.index(innermost) + 1]
+    if is_home and project.name.startswith("."):  # the rest of a dot directory stays hidden
+        yield _toolchain(innermost, target) or target
+    elif is_only_closed and project == target and path.is_file():
+        yield from _shareable_entries(innermost)  # a script imports its neighbours
     else:
-        yield chain[chain.index(last) + 1]
+        yield project
 
 
 def _may_share(barrier: Path, path: Path) -> bool:
@@ -194,7 +217,7 @@ def _may_share(barrier: Path, path: Path) -> bool:
 
 
 def _toolchain(home: Path, path: Path) -> Path | None:
-    return next((home / each for each in TOOLCHAINS if path.is_relative_to(home / each)), None)
+    return next((home / name for name in TOOLCHAINS if path.is_relative_to(home / name)), None)
 
 
 def _is_home(path: Path) -> bool:
@@ -213,8 +236,8 @@ def _is_public(path: Path) -> bool:
 
 def _shareable_entries(directory: Path) -> Iterator[Path]:
     """Yield the shareable entries of a closed directory, which cannot be shared whole."""
-    entries = (each for each in _children(directory) if not (_is_closed(each) or is_private(each)))
-    return islice((each for each in entries if each.is_dir() or each.is_file()), NAMED_MAX)
+    entries = (path for path in _children(directory) if not (_is_closed(path) or is_private(path)))
+    return islice((path for path in entries if path.is_dir() or path.is_file()), NAMED_MAX)
 
 
 def _children(directory: Path) -> list[Path]:
@@ -239,4 +262,4 @@ def _is_below(path: Path, roots: Iterable[Path]) -> bool:
 def _outermost(paths: Iterable[Path]) -> list[str]:
     """Return the paths that are not inside another one."""
     unique = set(paths)
-    return sorted(str(each) for each in unique if unique.isdisjoint(each.parents))
+    return sorted(str(path) for path in unique if unique.isdisjoint(path.parents))

@@ -1,4 +1,9 @@
-"""Provides images to the containers of a node that has no container engine."""
+"""The images of the process runtime: finds, pulls, locks and removes them.
+
+They are unpacked in `pybernetes.engine`'s image store, which other nodes and commands use at the
+same time. So a container's layers are *locked* against removal, and *checked* for damaged files. A
+container may also run without its image, on the host's files (`--images`).
+"""
 
 import asyncio
 import os
@@ -40,8 +45,10 @@ if TYPE_CHECKING:
 
 QUICK_ENTRIES_MAX = 1000
 """An image with more files is checked after its container's start, which it would delay."""
-CHECK_DELAY_S, CHECK_INTERVAL_S = 1.0, 60.0
-"""How long after that start, and how often at most."""
+CHECK_DELAY_S = 1.0
+"""How long after its container's start a large image is checked."""
+CHECK_INTERVAL_S = 60.0
+"""The minimum time between two checks of a large image."""
 
 log = get_logger("images")
 
@@ -65,8 +72,8 @@ class ImageRoot:
         image_id = f"{self.name.name}@{self.image.digest}" if self.image.digest else self.image.id
         return spec._replace(
             labels={**spec.labels, "image_name": str(self.name), "image_id": image_id},
-            layers=[str(each) for each in self.layers],
-            volumes=anonymous_volumes(image_config, [each.target for each in config.mounts]),
+            layers=[str(layer) for layer in self.layers],
+            volumes=anonymous_volumes(image_config, [mount.target for mount in config.mounts]),
             argv=argv,
             env={"PATH": STANDARD_PATH, **spec.env, **image_config.env, **config.env},
             working_dir=config.working_dir or image_config.working_dir,
@@ -88,6 +95,7 @@ class LocalImages:
         self._pulls = Pulls(config.docker_login)
         self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._chores: set[Callable[[], None]] = set()
+        """The background jobs that are requested and have not begun."""
         self._chores_lock = Lock()
         self._checked_s: dict[str, float] = {}
         """When the recent checks of large images were requested, by image ID."""
@@ -102,13 +110,13 @@ class LocalImages:
     def settle(self) -> None:
         """Flush new images and remove what is left over, in the background."""
         if self._mode != NEVER:
-            self._in_background(self._settle)
+            self._run_in_background(self._settle)
 
     def is_needed(self, config: ContainerConfig, *, has_program: bool = False) -> bool:
         """Return whether a container runs on its image, not the host's files. Raises StartError."""
         if self._mode == NEVER:
             return False
-        is_present = self.usable(config) is not None
+        is_present = self.find_usable(config) is not None
         has_program = has_program or (bool(config.command) and _has_program(config))
         return wants_image(
             self._mode, config.command, is_present=is_present, has_program=has_program
@@ -148,20 +156,24 @@ class LocalImages:
     async def _acquire(
         self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
     ) -> StoredImage:
+        """Pull an image if necessary, and lock its layers. Raises StartError."""
         while True:
             await self._pulls.ensure(_ImagesOf(self, config), config, emit)
-            image = self.usable(config)
+            image = self.find_usable(config)
             try:
-                if image is not None and await in_thread(self._hold, image, locks):
-                    break  # otherwise the image was just removed
+                if image is not None and await in_thread(self._lock_layers, image, locks):
+                    break  # otherwise the image was just removed, and is pulled again
             except DamagedImage as error:
                 emit("ImageDamaged", f'Container image "{config.image}": {error.strerror}')
         self.store.use(image)
-        if (name := reference_of(config.image)).digest:  # it now keeps the image, as a tag does
+        name = reference_of(config.image)
+        if name.digest:  # this name keeps the image from now on, as a tag does
             await in_thread(self.store.tag, image, [str(name)])
         if self.store.owners.are_recorded or not is_recorded(self.store.layer(image.layers[0])):
             return image
-        from pybernetes.engine.images.layers import ensure_real  # only after leaving the tracer
+        # The image was unpacked for the system call tracer, with its owners only in records. This
+        # node no longer uses the tracer, so it needs a copy with real owners.
+        from pybernetes.engine.images.layers import ensure_real
 
         try:
             return replace(image, layers=await ensure_real(self.store, image.layers, locks))
@@ -169,24 +181,33 @@ class LocalImages:
             text = f"cannot give the files of the image their owners: {error}"
             raise StartError("CreateContainerError", text) from error
 
-    def _hold(self, image: StoredImage, locks: ExitStack) -> bool:
-        """Lock an image's layers, and check them now or soon. Raises DamagedImage."""
-        entries = [self.store.layers.entries(each) for each in image.layers]
-        is_due = None in entries or sum(filter(None, entries)) <= QUICK_ENTRIES_MAX
+    def _lock_layers(self, image: StoredImage, locks: ExitStack) -> bool:
+        """Lock an image's layers, and check them now or soon; return False if they are gone.
+
+        Raises DamagedImage.
+        """
+        entry_counts = [self.store.layers.entries(layer) for layer in image.layers]
+        should_check_now = (
+            None in entry_counts or sum(filter(None, entry_counts)) <= QUICK_ENTRIES_MAX
+        )
         now_s = time.monotonic()
-        recent = {id: s for id, s in [*self._checked_s.items()] if now_s - s < CHECK_INTERVAL_S}
-        if not is_due and image.id not in recent:
+        recent = {
+            id: requested_s
+            for id, requested_s in [*self._checked_s.items()]
+            if now_s - requested_s < CHECK_INTERVAL_S
+        }
+        if not should_check_now and image.id not in recent:
             self._checked_s = {**recent, image.id: now_s}
-            timer = Timer(CHECK_DELAY_S, self._in_background, [partial(self._check, image)])
+            timer = Timer(CHECK_DELAY_S, self._run_in_background, [partial(self._check, image)])
             timer.daemon = True
             timer.start()
-        return self.store.lock_layers(image, locks, check=is_due)
+        return self.store.lock_layers(image, locks, check=should_check_now)
 
     def _check(self, image: StoredImage) -> None:
         with ExitStack() as locks:
             self.store.lock_layers(image, locks)
 
-    def usable(self, config: ContainerConfig) -> StoredImage | None:
+    def find_usable(self, config: ContainerConfig) -> StoredImage | None:
         """Return a container's image if it is present and the pod's credentials allow its use."""
         name = reference_of(config.image)
         stored = self.store.find(str(name))
@@ -201,7 +222,7 @@ class LocalImages:
         name = reference_of(config.image)
         lock = self._pull_locks.setdefault(str(name), asyncio.Lock())
         async with lock:
-            stored = self.usable(config)
+            stored = self.find_usable(config)
             if stored is None or (name.tag and config.pull_policy == "Always"):
                 try:
                     stored = await self._puller.pull(name, logins)
@@ -227,14 +248,14 @@ class LocalImages:
     def release(self) -> None:
         """Free the nameless images, after a container or an image volume has let go of one."""
         if self._mode != NEVER:
-            self._in_background(self.store.remove_nameless)
+            self._run_in_background(self.store.remove_nameless)
 
     def _settle(self) -> None:
         self.store.flush()
         self.store.tidy()
         self.store.layers.migrate()
 
-    def _in_background(self, chore: Callable[[], None]) -> None:
+    def _run_in_background(self, chore: Callable[[], None]) -> None:
         """Do slow work that may be interrupted at any time. A burst of requests runs it once."""
 
         def run() -> None:
@@ -254,8 +275,10 @@ class LocalImages:
             return []
         entries = await in_thread(lambda: list(self.store.images()))
         return [
-            replace(_describe(each.image, each.names), used_at=each.used_at, pinned=each.is_loaded)
-            for each in entries
+            replace(
+                _describe(entry.image, entry.names), used_at=entry.used_at, pinned=entry.is_loaded
+            )
+            for entry in entries
         ]
 
     async def remove(self, id: str) -> None:
@@ -280,7 +303,7 @@ class _ImagesOf:
     checks_access: bool = True
 
     async def find_image(self, name: str) -> Image | None:
-        stored = self.images.usable(self.config)
+        stored = self.images.find_usable(self.config)
         if stored is None:
             return None
         pulled_name = f"{reference_of(name).name}@{stored.digest}"
@@ -302,14 +325,16 @@ def _has_program(config: ContainerConfig) -> bool:
         default_path = f"{STANDARD_PATH}:{os.environ.get('PATH', '')}"
         directories = (config.env.get("PATH") or default_path).split(":")
     return any(
-        os.access(_host_path(config, f"{each}/{program}"), os.X_OK) for each in directories if each
+        os.access(_host_path(config, f"{directory}/{program}"), os.X_OK)
+        for directory in directories
+        if directory
     )
 
 
 def _host_path(config: ContainerConfig, path: str) -> str:
     """Translate a container path to a host path, taking volume mounts into account."""
     path = os.path.normpath(path)
-    for mount in sorted(config.mounts, key=lambda each: -len(each.target)):
+    for mount in sorted(config.mounts, key=lambda mount: -len(mount.target)):
         target = mount.target.rstrip("/")
         if path == target or path.startswith(f"{target}/"):
             return f"{mount.source}{path[len(target) :]}"

@@ -1,4 +1,12 @@
-"""Chooses a container's mode: the isolation that it gets from the engine."""
+"""Chooses a container's mode: the isolation that it gets from `pybernetes.engine`.
+
+- ROOT: namespaces that the host's root creates.
+- USER: namespaces inside a user namespace, on a rootless node.
+- TRACED: no namespaces; a system call tracer emulates the image and the volumes.
+- PLAIN: an ordinary process on the host's file system.
+
+A `restriction` says why the host forbids namespaces; None means that it allows them.
+"""
 
 import os
 from typing import Final
@@ -23,15 +31,21 @@ def mode_of(
 ) -> Mode:
     """Return a container's mode; on a rootless node, the least that gives it what it needs.
 
+    `has_own_root` means that the container needs a root file system of its own.
+
     Differs: a `plain` container gets no service account token. Raises StartError for a container
     that needs more than this agent is allowed to do.
     """
     if not node.is_rootless:
         return ROOT
-    if config.security.privileged and not (is_root() or (can_trace and has_own_root)):
-        refuse("privileged", restriction)  # --full would not help
+    can_be_traced = can_trace and has_own_root
+    if config.security.privileged and not (is_root() or can_be_traced):
+        require_namespaces(
+            "privileged", restriction
+        )  # the next error suggests --full, which would not help
         raise StartError("CreateContainerError", format_needs_root("privileged"))
     is_own_user = config.user in (None, os.getuid()) and config.group in (None, os.getgid())
+    # Each of these features needs more than a plain process.
     features = {
         "images": has_own_root,
         "volumes": not all(map(is_dispensable, config.mounts)),
@@ -44,11 +58,11 @@ def mode_of(
         return PLAIN
     if can_trace and not config.devices:
         return TRACED
-    refuse("devices" if can_trace else feature, restriction)
+    require_namespaces("devices" if can_trace else feature, restriction)
     return ROOT if is_host_root() else USER
 
 
-def refuse(feature: str, restriction: Restriction | None) -> None:
+def require_namespaces(feature: str, restriction: Restriction | None) -> None:
     """Raise StartError if the host forbids namespaces. The container then waits, and is retried."""
     if restriction is not None:
         raise StartError("CreateContainerError", format_waiting(feature, restriction))

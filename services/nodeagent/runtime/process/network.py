@@ -1,4 +1,7 @@
-"""Pod networking of the process runtime: one bridge per cluster, one network namespace per pod.
+"""Pod networking: one bridge per cluster, and a veth pair into each pod's network namespace.
+
+The process runtime creates the namespaces here. Docker and CRI runtimes create their own, which
+`join_namespace` connects. `machine` is the host's address in a multi-machine cluster, or empty.
 
 MAC addresses are deterministic: the bridge's derives from its name and a pod's from its IP address,
 so ARP caches stay valid when one is recreated. Everything here blocks for milliseconds; the runtime
@@ -22,8 +25,9 @@ from pybernetes.uninterrupted import in_own_thread
 from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
 
-BRIDGE_MAC, POD_MAC = b"\x02", b"\x0a\x58"
-"""MAC address prefixes; both are locally administered."""
+# The prefixes of MAC addresses; both are locally administered.
+BRIDGE_MAC = b"\x02"
+POD_MAC = b"\x0a\x58"
 LOOPBACK = IPv4Interface("127.0.0.1/8")
 NARROW_LOOPBACK = IPv4Interface("127.0.0.1/16")
 
@@ -84,7 +88,7 @@ def remove_bridge(name: str, node: IPv4Interface) -> None:
         if index is None:
             return
         if node in links.addresses(index):
-            # or removing the primary address also removes other nodes' addresses
+            # Without this, removing the primary address also removes the other nodes' addresses.
             with suppress(OSError):
                 Path(f"/proc/sys/net/ipv4/conf/{name}/promote_secondaries").write_text("1")
             links.remove_address(index, node)
@@ -150,7 +154,8 @@ def remove_namespace(path: Path, interface: str) -> None:
     """
     with ExitStack() as stack:
         with suppress(FileNotFoundError):
-            stack.enter_context(path.open())  # or the kernel would remove the link at the same time
+            # Keep the namespace alive, or the kernel would remove its link at the same time.
+            stack.enter_context(path.open())
         with suppress(OSError):  # it is no longer mounted
             while True:
                 mounting.unmount(path)
@@ -162,7 +167,7 @@ def remove_namespace(path: Path, interface: str) -> None:
 def _create(
     path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, interface: str, machine: str
 ) -> None:
-    """Run in a dedicated thread, which stays in the new namespace."""
+    """Create and connect a namespace. Needs a dedicated thread, which stays in it."""
     with Netlink() as outside:
         _unshare(path, namespaces.NET, "net")
         set_default_sysctls()
@@ -187,7 +192,7 @@ def in_namespaces(paths: Sequence[Path], work: Callable[[], None]) -> None:
 
 
 def _unshare(path: Path, kind: int, name: str) -> None:
-    """Run in a dedicated thread, which stays in the new namespace."""
+    """Create and bind-mount a namespace. Needs a dedicated thread, which stays in it."""
     namespaces.unshare(kind)
     mounting.mount(f"/proc/thread-self/ns/{name}", path, flags=mounting.MS.BIND)
 
@@ -195,7 +200,7 @@ def _unshare(path: Path, kind: int, name: str) -> None:
 def _join(
     path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, name: str, machine: str
 ) -> None:
-    """Run in a dedicated thread, which stays in the namespace."""
+    """Connect an existing namespace. Needs a dedicated thread, which stays in it."""
     with Netlink() as outside:
         namespaces.enter(path)
         _connect(outside, path, pod, gateway, bridge, name, machine)

@@ -28,7 +28,7 @@ from . import network
 
 BACKLOG = 1_024
 
-_links = threading.Lock()
+_links_lock = threading.Lock()
 """Serializes link changes, so that a killed agent's request finishes before its successor's."""
 
 
@@ -43,10 +43,10 @@ def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> 
     """
     if restriction := restrictions.restriction(network=True):
         raise Forbidden(restriction)
-    _step("cannot create a user namespace", users.enter_own)
+    _run_step("cannot create a user namespace", users.enter_own)
     kinds = namespaces.NET | namespaces.MOUNT
-    _step("cannot create a network namespace", lambda: namespaces.unshare(kinds))
-    _step("cannot set up the pod network", lambda: _set_up(bridge, node, IPv4Network(services)))
+    _run_step("cannot create a network namespace", lambda: namespaces.unshare(kinds))
+    _run_step("cannot set up the pod network", lambda: _set_up(bridge, node, IPv4Network(services)))
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     (directory / protocol.SOCKET).unlink(missing_ok=True)
     with protocol.socket_path(directory) as path:
@@ -55,7 +55,8 @@ def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> 
     return listener
 
 
-def _step(operation: str, work: Callable[[], object]) -> None:
+def _run_step(operation: str, work: Callable[[], object]) -> None:
+    """Run one step of the setup. Raises Forbidden, with `operation` as its text, if it fails."""
     try:
         work()
     except OSError as error:
@@ -85,12 +86,12 @@ def _handle(client: socket.socket, bridge: str) -> None:
         response: dict[str, object] = {"pid": os.getpid()}
         try:
             sockets = [
-                stack.enter_context(each) for each in _perform(orjson.loads(request), bridge)
+                stack.enter_context(sock) for sock in _perform(orjson.loads(request), bridge)
             ]
         except OSError as error:
             sockets = []
             response = {"errno": error.errno, "strerror": error.strerror}
-        socket.send_fds(client, [orjson.dumps(response)], [each.fileno() for each in sockets])
+        socket.send_fds(client, [orjson.dumps(response)], [sock.fileno() for sock in sockets])
 
 
 def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
@@ -100,7 +101,7 @@ def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
             return [socket.socket(family, kind, number) for _ in range(request["count"])]
         case {"verb": "pod_socket", "path": path, "family": family}:
             return [socket_inside(Path(path), family)]
-    with _links:
+    with _links_lock:
         _change_links(request, bridge)
     return []
 

@@ -1,9 +1,12 @@
-"""Makes a rootless container's image and PVs match the way in which it gets its user.
+"""Gives the files of a rootless container's image and PVs the owners that the container expects.
 
-A container with real IDs runs as a subordinate ID, and expects files to have their own owners. Any
-other container runs as the cluster's user under another name, and expects that user to own
-everything. Images and PVs last longer than that choice, which changes with an upgrade from version
-0.2.0, with `--full`, and with the user's subordinate IDs, and when `up --from` gives them to root.
+A container with *real IDs* runs as one of the user's subordinate IDs (/etc/subuid), and expects
+each file to have its own owner. Any other container runs as the user who started the cluster, under
+another UID, and expects that user to own everything. In the cluster's user namespace, that user has
+UID 0.
+
+Images and PVs last longer than this choice. It changes with an upgrade from version 0.2.0, with `up
+--full`, with the user's subordinate IDs, and when `up --from` gives them to root.
 """
 
 import os
@@ -27,41 +30,47 @@ ROOT = Ids(0, 0)
 def can_use_real_ids(mounts: Sequence[BoundMount]) -> bool:
     """Return whether a container gets real IDs: not if that would lock it out of the user's files.
 
-    Raises StartError.
+    That would happen with a host path that the user owns and others cannot write to. Raises
+    StartError.
     """
     try:
-        on_host = [os.stat(each.source) for each in mounts if each.is_on_host]
+        on_host = [os.stat(mount.source) for mount in mounts if mount.is_on_host]
     except OSError as error:
         raise StartError("CreateContainerError", f"hostPath: {error}") from error
-    return not any(each.st_uid == 0 and not each.st_mode & stat.S_IWOTH for each in on_host)
+    return not any(info.st_uid == 0 and not info.st_mode & stat.S_IWOTH for info in on_host)
 
 
-async def adapted(spec: Spec, mounts: Sequence[BoundMount], store: Store, locks: ExitStack) -> Spec:
-    """Convert the PVs that do not match, and replace such an image's layers with copies.
+async def adapt_owners(
+    spec: Spec, mounts: Sequence[BoundMount], store: Store, locks: ExitStack
+) -> Spec:
+    """Convert the PVs whose owners do not match, and replace such an image's layers with copies.
 
     The copies stay locked until `locks` is closed. Raises StartError.
     """
     user = Ids(user_namespace.nearest_uid(spec.uid or 0), user_namespace.nearest_gid(spec.gid or 0))
     if user.uid == 0:  # root may use the files of every user
         return spec
-    is_root = spec.mode.is_host_root
-    is_real = is_root or (spec.real_ids and user_namespace.has_subordinate_ids())
-    layers = [Path(each) for each in spec.layers]
-    needs_copy = bool(layers) and not is_root and has_owners(layers[0].name) != is_real
+    is_host_root = spec.mode.is_host_root
+    wants_real_ids = is_host_root or (spec.real_ids and user_namespace.has_subordinate_ids())
+    layers = [Path(layer) for layer in spec.layers]
+    needs_copy = bool(layers) and not is_host_root and has_owners(layers[0].name) != wants_real_ids
     try:
-        volumes = {Path(each.provisioned) for each in mounts if each.provisioned}
-        if is_root:
+        volumes = {Path(mount.provisioned) for mount in mounts if mount.provisioned}
+        if is_host_root:
             volumes = set(filter(volume_owners.has_one_owner, volumes))
         else:
-            volumes = {it for it in volumes if volume_owners.has_real_ids(it) is (not is_real)}
-        old, new = (ROOT, user) if is_real else (user, ROOT)
+            # A volume that is of neither kind (None) is left as it is.
+            wrong_kind = not wants_real_ids
+            volumes = {path for path in volumes if volume_owners.has_real_ids(path) is wrong_kind}
+        old = ROOT if wants_real_ids else user
+        new = user if wants_real_ids else ROOT
         for volume in sorted(volumes):
             await in_thread(container_files.run_as_root, "convert", volume, *old, *new)
         if needs_copy:
             from pybernetes.engine.images.layers import ensure_copy  # rarely needed
 
-            layers = [await ensure_copy(store, each.name, new, locks) for each in layers]
+            layers = [await ensure_copy(store, layer.name, new, locks) for layer in layers]
     except (OSError, ImageError) as error:
         text = f"cannot give the files of the image and the volumes to the user: {error}"
         raise StartError("CreateContainerError", text) from error
-    return spec._replace(layers=[str(each) for each in layers])
+    return spec._replace(layers=[str(layer) for layer in layers])

@@ -1,10 +1,14 @@
-"""Rootless pod networking: requests to the namespace holder, and warning events without one."""
+"""The process runtime on a rootless node: its pod network, and warnings about what pods lack.
+
+The agent cannot create networks itself. It asks the *holder*, the process that owns the cluster's
+namespaces (`network_holder.py`). Without a holder, pods share the host's network.
+"""
 
 import os
 import socket
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from pybernetes.engine.spec import Mode
 from pybernetes.linux.rootless_network import RootlessNetwork
@@ -12,7 +16,7 @@ from pybernetes.machinery.host_restrictions import USE_FULL
 
 from ...config import Config
 from ..protocol import ContainerConfig
-from .files import PodFiles
+from .files import PodFiles, SandboxRecord
 from .network import interface_of, within
 
 LOG_TAIL_BYTES: Final = 4096
@@ -50,11 +54,12 @@ def remove_pod(holder: RootlessNetwork, files: PodFiles) -> None:
 
 def socket_inside(holder: RootlessNetwork, namespace: Path, family: int) -> socket.socket:
     """Return a TCP socket in a pod's network namespace. Raises OSError."""
-    return holder.call("pod_socket", path=str(namespace), family=family)[1][0]
+    _, sockets = holder.call("pod_socket", path=str(namespace), family=family)
+    return sockets[0]
 
 
 def limitations(
-    mode: Mode, sandbox: dict[str, Any], config: ContainerConfig
+    mode: Mode, sandbox: SandboxRecord, config: ContainerConfig
 ) -> Iterator[tuple[str, str]]:
     """Yield an event for each setting that a rootless or traced container gets only in part."""
     if mode.is_rootless and sandbox.get("share_processes") and not sandbox.get("pause"):
@@ -65,7 +70,7 @@ def limitations(
         yield "PrivilegedInUserNamespace", text
 
 
-def warning(failure: str, files: PodFiles, container: str) -> str:
+def shared_network_warning(failure: str, files: PodFiles, container: str) -> str:
     """Return the event for a container that starts on the host's network; empty for none.
 
     `failure` is why the cluster did not get the namespaces that it requested. If it requested none,
@@ -73,12 +78,12 @@ def warning(failure: str, files: PodFiles, container: str) -> str:
     """
     if failure:
         return f"{SHARED}. Cause: {failure}"
-    for run in files.runs(container)[-1:]:
-        if PORT_CONFLICT in _tail(run.log).lower():
-            return (
-                f"{SHARED}. Listen on the pod's IP only, or start the cluster with"
-                " `pybernetes up --full`"
-            )
+    runs = files.runs(container)
+    if runs and PORT_CONFLICT in _tail(runs[-1].log).lower():
+        return (
+            f"{SHARED}. Listen on the pod's IP only, or start the cluster with"
+            " `pybernetes up --full`"
+        )
     return ""
 
 

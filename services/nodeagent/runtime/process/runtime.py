@@ -1,7 +1,12 @@
 """The process runtime: runs pods on our own container engine (`pybernetes.engine`).
 
-It adds what a pod's containers share, and chooses their images and modes. On a rootless node, pods
-share the host's network unless the cluster has its own namespaces (`network_holder.py`).
+It adds what a pod's containers share (`pod_namespaces.py`), and chooses each container's image and
+its *mode* of isolation (`modes.py`). The methods are documented in `ContainerRuntime`.
+
+A *run* is one execution of a container, supervised by a process called its *shim*. On a rootless
+node, pods share the host's network unless the cluster has a *holder* process with namespaces of its
+own (`network_holder.py`). Where a *restriction* of the host forbids namespaces altogether,
+containers may be *traced*: a system call tracer emulates their image, volumes and address.
 """
 
 import asyncio
@@ -13,7 +18,6 @@ from dataclasses import asdict
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from typing import Any
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.timers import MovableClock
@@ -27,16 +31,13 @@ from pybernetes.engine.client import (
 )
 from pybernetes.engine.container import Container
 from pybernetes.engine.exec import ProcessExec
-from pybernetes.engine.host import user_namespace
 from pybernetes.engine.host.container_files import remove
 from pybernetes.engine.host.owner_keeping import detect_owner_keeping
-from pybernetes.engine.host.privileges import is_host_root
 from pybernetes.engine.logs import read_log
 from pybernetes.engine.shim.protocol import ENTER
 from pybernetes.engine.spec import Spec
 from pybernetes.engine.stopping import ignores_stop_signal, stop
 from pybernetes.linux import high_ports
-from pybernetes.linux.pids import terminate
 from pybernetes.linux.rootless_network import RootlessNetwork, failure
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import Restriction
@@ -65,11 +66,12 @@ from ..protocol import (
 from ..sandbox_files import ETC
 from . import network, owners, rootless
 from .exit_watcher import ExitWatcher
-from .files import PodFiles, with_limits
+from .files import PodFiles, SandboxRecord, with_limits
 from .image_user import with_image_user
 from .images import LocalImages
-from .modes import mode_of, refuse
-from .sandbox import create_shared, first_user, remove_shared, set_sysctls, unsupported_reason
+from .modes import mode_of, require_namespaces
+from .pod_namespaces import PodNamespaces
+from .sandbox import unsupported_reason
 from .spec import spec_of
 
 log = get_logger("process-runtime")
@@ -99,19 +101,20 @@ class ProcessRuntime(ContainerRuntime):
         self._clock = clock
         self._root = config.data_dir.absolute() / "pods"
         self._privileged = not config.is_rootless
-        self._may_mount = self._privileged or user_namespace.is_inside()
         self._holder = RootlessNetwork.find(
             config.rootless_network, config.cluster_cidr, config.service_cidr
         )
-        self._no_holder = failure(config.rootless_network)
-        self._ports = high_ports.of(config.rootless_network)
+        self._holder_failure = failure(config.rootless_network)
+        """Why the cluster did not get the pod network that it requested; otherwise empty."""
+        self._high_ports = high_ports.of(config.rootless_network)
+        """The high ports that stand in for the privileged ports of traced containers, if any."""
         self.shares_network = not self._privileged and self._holder is None
         self.owners = detect_owner_keeping()
         self._images = LocalImages(config, self.owners)
-        self._mounted: dict[str, dict[str, ExitStack]] = {}
+        self._volume_locks: dict[str, dict[str, ExitStack]] = {}
         """The layer locks of image volumes, by pod UID and volume name."""
-        self._network = asyncio.Lock()
         self._engine = Engine(self._root)
+        self._namespaces = PodNamespaces(config, self._engine, self._holder)
         self._on_change: OnChange = lambda _uid: None
         self._has_reported_restriction = False
         self._exits = ExitWatcher(self._on_exit)
@@ -119,7 +122,7 @@ class ProcessRuntime(ContainerRuntime):
     async def start(self, on_change: OnChange) -> None:
         """Create the pod network, and watch the containers that are still running."""
         self._on_change = on_change
-        is_first = not self._root.exists()
+        is_first_start = not self._root.exists()
         self._root.mkdir(parents=True, exist_ok=True, mode=0o700)
         if self._privileged:
             node = network.within(self._config.node_ip, self._config.cluster_cidr)
@@ -129,16 +132,26 @@ class ProcessRuntime(ContainerRuntime):
         await self._images.start()
         if self._images.store.layers.is_shared:
             self.image_folder = self._images.store.layers.path
-        if not is_first:
+        if not is_first_start:
             await kill_unfinished(self._root, _pause_pids)
         for uid in await self.pods():
             for run in PodFiles(self._root / uid).all_runs():
                 self._exits.watch(uid, run)
-            for layer in PodFiles(self._root / uid).volume_layers():
-                if (lock := await in_thread(self._images.store.lock_layer, layer)) is not None:
-                    volumes = self._mounted.setdefault(uid, {"": ExitStack()})
-                    volumes[""].callback(os.close, lock)  # their names may have moved on
+            await self._relock_volume_layers(uid)
         self._images.settle()
+
+    async def _relock_volume_layers(self, uid: str) -> None:
+        """Lock the layers of the image volumes that a pod got from an earlier agent.
+
+        They are locked as recorded, because the images' names may refer to other layers by now.
+        """
+        for layer in PodFiles(self._root / uid).volume_layers():
+            lock = await in_thread(self._images.store.lock_layer, layer)
+            if lock is not None:
+                volumes = self._volume_locks.setdefault(
+                    uid, {"": ExitStack()}
+                )  # the volume is unknown
+                volumes[""].callback(os.close, lock)
 
     async def run_events(self) -> None:
         """Block forever; exits are detected through descriptors."""
@@ -146,8 +159,8 @@ class ProcessRuntime(ContainerRuntime):
 
     async def close(self) -> None:
         self._exits.close()
-        for uid in [*self._mounted]:
-            for locks in self._mounted.pop(uid).values():
+        for uid in [*self._volume_locks]:
+            for locks in self._volume_locks.pop(uid).values():
                 locks.close()
         await self._engine.close()
 
@@ -156,7 +169,7 @@ class ProcessRuntime(ContainerRuntime):
 
         It is created first and removed last, so a pod's interface and namespaces are always found.
         """
-        return {each.name for each in self._root.iterdir()} if self._root.is_dir() else set()
+        return {path.name for path in self._root.iterdir()} if self._root.is_dir() else set()
 
     async def inspect(self, uid: str) -> Observed:
         self._exits.watch_pending(uid)
@@ -176,57 +189,10 @@ class ProcessRuntime(ContainerRuntime):
             await self.stop_container(config.uid, name, 0)  # their sandbox is gone
         files.path.mkdir(exist_ok=True, mode=0o700)
         self._engine.prepare()  # starts in parallel with the first pod's network setup
-        shared: dict[str, object] = {"netns": None}
-        if self._may_mount:
-            await in_thread(remove_shared, files)
-        if self._privileged:
-            shared = await self._create_namespaces(files, config)
-        try:
-            if self._holder is not None and not config.host_network:
-                shared = await in_thread(
-                    rootless.add_pod, self._holder, self._config, files, config.ip
-                )
-            if self._may_mount and not config.host_ipc:
-                await in_thread(create_shared, files)
-                shared |= {"ipcns": str(files.ipcns), "shm": str(files.shm)}
-            if config.sysctls:
-                await in_thread(set_sysctls, files, config.sysctls)
-        except OSError as error:
-            text = f"Failed to create pod sandbox: {error.strerror}"
-            raise StartError("FailedCreatePodSandBox", text) from error
-        if config.share_processes and self._may_mount and not config.host_pid:
-            shared["pause"] = await finish(self._engine.pause(files.path))
+        shared = await self._namespaces.create(files, config)
         texts = (config.resolv_conf, config.hosts, f"{config.hostname}\n")
         shared["etc"] = files.write_etc(dict(zip(ETC, texts, strict=True)), self.owners)
         files.save_sandbox({**asdict(config), **shared})
-
-    async def _create_namespaces(self, files: PodFiles, config: SandboxConfig) -> dict[str, object]:
-        """Recreate a pod's namespaces; return their paths for sandbox.json."""
-        shared: dict[str, object] = {"netns": None}
-        interface = network.interface_of(config.uid)
-        async with self._network:
-            await in_thread(network.remove_namespace, files.netns, interface)
-        if not config.host_users:
-            first = first_user(config.ip)
-            with _failing("FailedCreatePodSandBox", "Failed to create pod sandbox: hostUsers: "):
-                await finish(self._engine.make_users(files.path, first))
-            shared |= {"userns": str(files.userns), "first_user": first}
-        if not config.host_network:
-            make = network.create_namespace if config.host_users else network.join_namespace
-            async with self._network:
-                await in_thread(
-                    make,
-                    files.netns,
-                    network.within(config.ip, self._config.cluster_cidr),
-                    self._config.node_ip,
-                    self._config.bridge,
-                    interface,
-                    self._config.external_ip,
-                )
-            if not config.host_users:
-                await in_thread(network.in_namespaces, [files.netns], network.set_default_sysctls)
-            shared["netns"] = str(files.netns)
-        return shared
 
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
@@ -237,23 +203,24 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
         group = str(sandbox.get("cgroup", ""))
         with ExitStack() as locks:
-            spec = await self._spec(files, sandbox, config, locks, emit)
+            spec = await self._prepare_spec(files, sandbox, config, locks, emit)
             try:
-                procs, oom = await in_thread(
+                procs_files, oom_file = await in_thread(
                     self._groups.add_container, group, config.name, config.limits
                 )
             except OSError as error:
                 raise StartError("CreateContainerError", f"cgroup: {error}") from error
-            if procs:
-                spec = with_limits(spec._replace(cgroups=procs, oom=oom), config.limits)
+            if procs_files:
+                spec = with_limits(spec._replace(cgroups=procs_files, oom=oom_file), config.limits)
             if config.log_link:  # collectors expect an id of 64 hex digits
                 digest = sha256(f"{uid}/{config.name}/{config.attempt}".encode()).hexdigest()
                 log_links.add(config.log_link, digest)
             for old in files.outdated_runs(config.name, config.attempt):
                 await in_thread(remove, old.path)  # its writable layer may be large
-            with _failing("CreateContainerError"):
+            with _convert_engine_errors("CreateContainerError"):
                 path = files.run(config.name, config.attempt).path
-                run = await finish(self._engine.create(path, spec))  # or its removal would race
+                # A cancellation must wait for this, or the pod's removal would race with it.
+                run = await finish(self._engine.create(path, spec))
             await finish(self._start(uid, run))
         if text := self._groups.not_enforced(group, config.limits):
             emit("LimitsNotEnforced", text)
@@ -261,10 +228,10 @@ class ProcessRuntime(ContainerRuntime):
             text = f'the host\'s file system, not on image "{config.image}"'
             emit("Created", f"Container created on {text}")
 
-    async def _spec(
+    async def _prepare_spec(
         self,
         files: PodFiles,
-        sandbox: dict[str, Any],
+        sandbox: SandboxRecord,
         config: ContainerConfig,
         locks: ExitStack,
         emit: EmitEvent,
@@ -279,47 +246,56 @@ class ProcessRuntime(ContainerRuntime):
         can_trace = bool(restriction) and self.shares_network and await self._engine.can_trace()
         lacks_network = self.shares_network and not sandbox.get("host_network")
         # A tracer stands in for a pod network that has failed.
-        traced_ip = sandbox["ip"] if lacks_network and can_trace and self._no_holder else ""
-        is_shared = lacks_network and not traced_ip
-        if is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
-            emit("SharedHostNetwork", warning)
+        traced_ip = sandbox["ip"] if lacks_network and can_trace and self._holder_failure else ""
+        if lacks_network and not traced_ip:
+            warning = rootless.shared_network_warning(self._holder_failure, files, config.name)
+            if warning:
+                emit("SharedHostNetwork", warning)
+
         if self._images.is_needed(config):
-            refuse("images", None if can_trace else restriction)
+            if not can_trace:
+                require_namespaces("images", restriction)
             image = await self._images.root_of(config, locks, emit)
-        own_root = bool(image or sandbox["netns"] or traced_ip)  # for the cluster's resolv.conf
+        # A pod with its own address also needs its own root, to get the cluster's resolv.conf.
+        own_root = bool(image or sandbox["netns"] or traced_ip)
         mode = mode_of(
             self._config, config, restriction, has_own_root=own_root, can_trace=can_trace
         )
         spec = spec_of(mode, self._config, self._settings, sandbox, config, image)
         if image:
             spec = await in_thread(with_image_user, spec, self.owners)
-        if config.target and (target := self._running(uid, config.target).started()):
-            spec = spec._replace(pidns=spec.pidns or f"/proc/{target.pid}/ns/pid")
-        if uid in self._mounted:  # the shim keeps them while no agent runs
+        if config.target:  # an ephemeral container joins its target's PID namespace
+            target = self._require_running(uid, config.target).started()
+            if target:
+                spec = spec._replace(pidns=spec.pidns or f"/proc/{target.pid}/ns/pid")
+        if uid in self._volume_locks:  # the shim keeps these layers locked while no agent runs
             layers = map(self._images.store.layer, files.volume_layers())
-            spec = spec._replace(volume_layers=[str(each) for each in layers if each.exists()])
+            spec = spec._replace(volume_layers=[str(layer) for layer in layers if layer.exists()])
         if mode.has_namespaces:
-            spec = await owners.adapted(spec, config.mounts, self._images.store, locks)
+            spec = await owners.adapt_owners(spec, config.mounts, self._images.store, locks)
         for reason, text in rootless.limitations(mode, sandbox, config):
             emit(reason, text)
         if mode.is_traced:
             emit("NotIsolated", f"{rootless.TRACED}, because {restriction}")
             spec = spec._replace(labels={**spec.labels, "traced_because": str(restriction)})
         spec = spec._replace(ip=traced_ip, ports=str(files.ports))
-        return spec._replace(**self._ports._asdict()) if self._ports else spec
+        return spec._replace(**self._high_ports._asdict()) if self._high_ports else spec
 
     async def _restriction(self) -> Restriction | None:
         """Return the restriction that forbids namespaces on a rootless node. Raises StartError."""
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                known = self.owners.traced_because  # files have records until the agent restarts
-                return known if known or self._privileged else await self._engine.restriction()
+                # An agent that has set its files up for the tracer keeps to it until it restarts.
+                traced_because = self.owners.traced_because
+                if traced_because or self._privileged:
+                    return traced_because
+                return await self._engine.restriction()
         except TimeoutError as error:
             raise StartError("RunContainerError", "the container did not start in time") from error
 
     async def _start(self, uid: str, run: Container) -> None:
         """Wait until a container's process runs, and watch for its exit."""
-        with _failing("RunContainerError"):
+        with _convert_engine_errors("RunContainerError"):
             await self._engine.start(run)
         self._exits.add_started(uid, run)
 
@@ -331,10 +307,11 @@ class ProcessRuntime(ContainerRuntime):
             await stop(run, grace_s)
 
     def ignores_stop_signal(self, uid: str, name: str) -> bool:
-        return all(map(ignores_stop_signal, PodFiles(self._root / uid).runs(name)[-1:]))
+        runs = PodFiles(self._root / uid).runs(name)
+        return not runs or ignores_stop_signal(runs[-1])
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
-        running = self._running(uid, name)
+        running = self._require_running(uid, name)
         sandbox = PodFiles(self._root / uid).sandbox()
         group = str(sandbox.get("cgroup", "")) if sandbox else ""
         if not group:
@@ -347,17 +324,7 @@ class ProcessRuntime(ContainerRuntime):
 
     async def release_network(self, uid: str) -> None:
         files = PodFiles(self._root / uid)
-        if self._holder is not None and files.netns.exists():
-            await in_thread(rootless.remove_pod, self._holder, files)
-        elif files.netns.exists():
-            # without root, a link of that name on the host belongs to a copy of this cluster
-            interface = network.interface_of(uid) if is_host_root() else ""
-            async with self._network:
-                await in_thread(network.remove_namespace, files.netns, interface)
-        if self._may_mount:
-            await in_thread(remove_shared, files)
-        if pause := files.pause_pids():
-            await terminate(pause[0], 0)
+        await self._namespaces.remove(files, uid)
         files.forget_sandbox()
 
     async def remove_sandbox(self, uid: str) -> None:
@@ -366,7 +333,7 @@ class ProcessRuntime(ContainerRuntime):
             await self.stop_container(uid, run.path.parent.name, 0)
             self._exits.forget(run)
         await self.release_network(uid)
-        for locks in self._mounted.pop(uid, {}).values():
+        for locks in self._volume_locks.pop(uid, {}).values():
             locks.close()
         await in_thread(remove, files.path)
         self._images.release()
@@ -391,11 +358,12 @@ class ProcessRuntime(ContainerRuntime):
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
         """Return an image's layers, locked until the sandbox is removed. Raises StartError."""
-        refuse("volumes", None if self.owners.are_recorded else await self._restriction())
+        if not self.owners.are_recorded:  # the tracer needs no namespaces for a volume
+            require_namespaces("volumes", await self._restriction())
         with ExitStack() as locks:
             layers = await self._images.layers_of(config, locks, emit)
             PodFiles(self._root / uid).add_volume_layers(layers)
-            volumes = self._mounted.setdefault(uid, {})
+            volumes = self._volume_locks.setdefault(uid, {})
             previous = volumes.get(config.name)
             volumes[config.name] = locks.pop_all()
         if previous is not None:
@@ -410,21 +378,25 @@ class ProcessRuntime(ContainerRuntime):
     async def exec(
         self, uid: str, name: str, command: Sequence[str], *, tty: bool, stdin: bool
     ) -> ProcessExec:
-        return await self._engine.exec(self._running(uid, name), command, tty=tty, stdin=stdin)
+        return await self._engine.exec(
+            self._require_running(uid, name), command, tty=tty, stdin=stdin
+        )
 
     def exec_pids(self, uids: Collection[str]) -> Collection[int]:
-        return [pid for pid, run in shims(self._root, ENTER) if not {*uids}.isdisjoint(run.parts)]
+        wanted = set(uids)
+        exec_shims = shims(self._root, ENTER)
+        return [pid for pid, run_dir in exec_shims if not wanted.isdisjoint(run_dir.parts)]
 
     async def attach(self, uid: str, name: str, *, stdin: bool) -> ProcessAttach:
         try:
-            return await attach(self._running(uid, name).path, stdin=stdin)
+            return await attach(self._require_running(uid, name).path, stdin=stdin)
         except (FileNotFoundError, ConnectionError) as error:
             raise StartError("ContainerNotRunning", "the container is not running") from error
 
     async def socket_for(self, host: str) -> socket.socket | None:
         """Return a TCP socket that can reach `host`; None if any socket can. Raises OSError."""
-        if self._ports and host.startswith("127."):
-            return high_ports.Socket(self._ports)
+        if self._high_ports and host.startswith("127."):
+            return high_ports.Socket(self._high_ports)
         if self._holder is None or not self._holder.has(host):
             return None
         return (await in_thread(self._holder.sockets, socket.SOCK_STREAM))[0]
@@ -439,17 +411,17 @@ class ProcessRuntime(ContainerRuntime):
             return await localhost.dial(files.netns, port, create)
         if sandbox["netns"]:
             return await localhost.dial(Path(str(sandbox["netns"])), port)
-        if (bound := files.ports / str(port)).is_symlink():
-            host = str(bound.readlink())
-            return await localhost.connected(
-                await self.socket_for(host) or socket.socket(), host, port
-            )
+        port_link = files.ports / str(port)  # names the address that a traced container has bound
+        if port_link.is_symlink():
+            host = str(port_link.readlink())
+            sock = await self.socket_for(host) or socket.socket()
+            return await localhost.connected(sock, host, port)
         hosts = ("127.0.0.1", "::1") if self._privileged else (str(sandbox["ip"]), "127.0.0.1")
         return await localhost.dial_first(hosts, port)
 
-    def _running(self, uid: str, name: str) -> Container:
+    def _require_running(self, uid: str, name: str) -> Container:
         """Return the running run of a container. Raises StartError."""
-        running = [each for each in PodFiles(self._root / uid).runs(name) if each.running()]
+        running = [run for run in PodFiles(self._root / uid).runs(name) if run.running()]
         if not running:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
         return running[-1]
@@ -460,12 +432,12 @@ class ProcessRuntime(ContainerRuntime):
 
 
 @contextmanager
-def _failing(reason: str, prefix: str = "") -> Iterator[None]:
+def _convert_engine_errors(reason: str) -> Iterator[None]:
     """Give an error of the engine the reason that kubectl shows."""
     try:
         yield
     except engine.StartError as error:
-        raise StartError(reason, f"{prefix}{error}") from error
+        raise StartError(reason, str(error)) from error
 
 
 def _pause_pids(pod: Path) -> tuple[int, ...]:

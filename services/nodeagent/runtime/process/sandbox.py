@@ -62,7 +62,8 @@ def unsupported_reason(config: SandboxConfig, *, has_namespaces: bool) -> str:
         kind = namespace_of(normalize(name))
         if not kind:
             return f'sysctl "{name}" is not in a separate kernel namespace'
-        if config.host_network if kind == "net" else config.host_ipc:
+        is_host_namespace = config.host_network if kind == "net" else config.host_ipc
+        if is_host_namespace:
             return f'sysctl "{name}" not allowed with host {kind} enabled'
     return ""
 
@@ -78,4 +79,4 @@ def set_sysctls(files: PodFiles, sysctls: Mapping[str, str]) -> None:
             except OSError as error:
                 raise OSError(error.errno, f'sysctl "{name}": {error.strerror}') from error
 
-    in_namespaces([each for each in (files.netns, files.ipcns) if each.exists()], write)
+    in_namespaces([path for path in (files.netns, files.ipcns) if path.exists()], write)

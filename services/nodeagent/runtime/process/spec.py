@@ -1,7 +1,11 @@
-"""Describes a pod's container to the engine."""
+"""Builds the `Spec` from which `pybernetes.engine` runs a pod's container.
+
+`mode` is the container's kind of isolation (`modes.py`). Without an image, the container runs on
+the host's file system.
+"""
 
 import os
-from typing import Any, Final
+from typing import Final
 
 from pybernetes.engine.host import user_namespace
 from pybernetes.engine.spec import STANDARD_PATH, Mode, Mount, Spec
@@ -11,8 +15,9 @@ from pybernetes.machinery.host_restrictions import USE_FULL, format_needs_root
 from ...config import Config
 from ...core.node.settings import Settings
 from ..protocol import ContainerConfig, StartError
-from .confinement import confined
-from .host_view import on_host
+from .confinement import with_security
+from .files import SandboxRecord
+from .host_view import with_host_view
 from .images import ImageRoot
 from .modes import is_dispensable
 from .owners import can_use_real_ids
@@ -24,20 +29,24 @@ def spec_of(
     mode: Mode,
     node: Config,
     settings: Settings,
-    sandbox: dict[str, Any],
+    sandbox: SandboxRecord,
     config: ContainerConfig,
     image: ImageRoot | None,
 ) -> Spec:
-    """Return what follows from a container and its sandbox. Raises StartError if unsupported."""
+    """Return the spec of a container in its sandbox. Raises StartError if it is unsupported."""
     if mode.is_rootless and sandbox.get("host_pid"):
         raise StartError("CreateContainerError", format_needs_root("hostPID"))
-    mounts = [each for each in config.mounts if mode.has_mounts or not is_dispensable(each)]
-    texts = {"/etc/resolv.conf": "resolv_conf", "/etc/hosts": "hosts"}
-    files = {path: str(sandbox[key]) for path, key in texts.items() if sandbox[key]}
+    mounts = [mount for mount in config.mounts if mode.has_mounts or not is_dispensable(mount)]
+    texts = {"/etc/resolv.conf": sandbox["resolv_conf"], "/etc/hosts": sandbox["hosts"]}
+    files = {path: text for path, text in texts.items() if text}
+    env = {"HOSTNAME": sandbox["hostname"]}
+    if config.tty:
+        env["TERM"] = "xterm"
+    pause = sandbox.get("pause")
     spec = Spec(
         mode,
         labels={"image": config.image},
-        env={"HOSTNAME": sandbox["hostname"], **({"TERM": "xterm"} if config.tty else {})},
+        env=env,
         working_dir=config.working_dir,
         tty=config.tty,
         stdin=config.stdin,
@@ -49,7 +58,7 @@ def spec_of(
         groups=config.groups,
         strict_groups=config.strict_groups,
         real_ids=user_namespace.is_inside() and can_use_real_ids(mounts),
-        mounts=[Mount(*(getattr(each, name) for name in Mount._fields)) for each in mounts],
+        mounts=[Mount(*(getattr(mount, name) for name in Mount._fields)) for mount in mounts],
         files={**files, "/etc/hostname": f"{sandbox['hostname']}\n"},
         etc=sandbox.get("etc", {}),
         shm=SHM if sandbox.get("host_ipc") else sandbox.get("shm", ""),
@@ -57,7 +66,7 @@ def spec_of(
         hostname=sandbox["hostname"],
         netns=sandbox["netns"] or "",
         ipcns=sandbox.get("ipcns", ""),
-        pidns=f"/proc/{pause['first']}/ns/pid" if (pause := sandbox.get("pause")) else "",
+        pidns=f"/proc/{pause['first']}/ns/pid" if pause else "",
         host_ipc=sandbox.get("host_ipc", False),
         host_pid=sandbox.get("host_pid", False),
         userns=sandbox.get("userns", ""),
@@ -74,7 +83,7 @@ def spec_of(
         number_of(spec.stop_signal)
     except ValueError as error:
         raise StartError("CreateContainerError", str(error)) from error
-    return confined(spec, node, sandbox, config)
+    return with_security(spec, node, sandbox, config)
 
 
 def _without_image(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
@@ -84,12 +93,12 @@ def _without_image(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
             "this node runs containers on the host's file system, so no image provides a command:"
             f" set `command` of container {config.name}, or use images: {USE_FULL}",
         )
-    is_switched = not spec.mode.has_mounts and config.user not in (None, os.getuid())
-    home = "/" if is_switched else os.environ.get("HOME", "/")
+    is_other_host_user = not spec.mode.has_mounts and config.user not in (None, os.getuid())
+    home = "/" if is_other_host_user else os.environ.get("HOME", "/")
     defaults = {
         "PATH": f"{STANDARD_PATH}:{os.environ.get('PATH', '')}".rstrip(":"),
         "HOME": "/root" if spec.mode.is_host_root else home,
     }
     argv = [*config.command, *config.args]
     spec = spec._replace(argv=argv, env={**defaults, **spec.env, **config.env})
-    return spec if spec.mode.is_traced else on_host(spec, node, config)
+    return spec if spec.mode.is_traced else with_host_view(spec, node, config)

@@ -7,7 +7,7 @@ from pybernetes.api.core_v1 import GRPCAction
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.services.nodeagent.pods import grpc_probe
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles
-from pybernetes.services.nodeagent.runtime.process.rootless import warning
+from pybernetes.services.nodeagent.runtime.process.rootless import shared_network_warning
 from pybernetes.testing.ports import free_port
 
 
@@ -27,8 +27,8 @@ async def test_a_grpc_probe_uses_the_socket_that_it_is_given() -> None:
 
 def test_explicit_host_network_sharing_warns_only_on_a_port_conflict(tmp_path: Path) -> None:
     files = PodFiles(tmp_path)
-    assert warning("", files, "web") == ""
+    assert shared_network_warning("", files, "web") == ""
     (run := files.run("web", 0)).path.mkdir(parents=True)
-    assert warning("", files, "web") == ""
+    assert shared_network_warning("", files, "web") == ""
     run.log.write_text("listening\n" * 1000 + "OSError: [Errno 98] Address already in use\n")
-    assert "up --full" in warning("", files, "web")
+    assert "up --full" in shared_network_warning("", files, "web")

@@ -1,0 +1,111 @@
+"""Creates and removes the kernel namespaces that a pod's containers share, for the process runtime.
+
+What a pod gets depends on the node:
+
+- As root, the agent creates the pod's network, IPC and, if requested, user and PID namespaces.
+- In a rootless cluster with a pod network, the *holder* process creates the network namespace
+  (`network_holder.py`). An agent inside the cluster's user namespace adds the IPC and PID ones.
+- On any other rootless node, pods get no namespaces, and share the host's network.
+"""
+
+import asyncio
+
+from pybernetes.engine import spec as engine_spec
+from pybernetes.engine.client import Engine
+from pybernetes.engine.host import user_namespace
+from pybernetes.engine.host.privileges import is_host_root
+from pybernetes.linux.pids import terminate
+from pybernetes.linux.rootless_network import RootlessNetwork
+from pybernetes.uninterrupted import finish, in_thread
+
+from ...config import Config
+from ..protocol import SandboxConfig, StartError
+from . import network, rootless
+from .files import PodFiles
+from .sandbox import create_shared, first_user, remove_shared, set_sysctls
+
+
+class PodNamespaces:
+    """Manages the namespaces of one node's pods."""
+
+    def __init__(self, config: Config, engine: Engine, holder: RootlessNetwork | None) -> None:
+        self._config = config
+        self._engine = engine
+        self._holder = holder
+        self._privileged = not config.is_rootless
+        self._may_mount = self._privileged or user_namespace.is_inside()
+        self._network_lock = asyncio.Lock()
+
+    async def create(self, files: PodFiles, pod: SandboxConfig) -> dict[str, object]:
+        """Create a pod's namespaces anew; return their entries of its `SandboxRecord`.
+
+        Raises StartError.
+        """
+        entries: dict[str, object] = {"netns": None}
+        if self._may_mount:
+            await in_thread(remove_shared, files)
+        if self._privileged:
+            entries = await self._create_as_root(files, pod)
+        try:
+            if self._holder is not None and not pod.host_network:
+                entries = await in_thread(
+                    rootless.add_pod, self._holder, self._config, files, pod.ip
+                )
+            if self._may_mount and not pod.host_ipc:
+                await in_thread(create_shared, files)
+                entries |= {"ipcns": str(files.ipcns), "shm": str(files.shm)}
+            if pod.sysctls:
+                await in_thread(set_sysctls, files, pod.sysctls)
+        except OSError as error:
+            text = f"Failed to create pod sandbox: {error.strerror}"
+            raise StartError("FailedCreatePodSandBox", text) from error
+        if pod.share_processes and self._may_mount and not pod.host_pid:
+            entries["pause"] = await finish(self._engine.pause(files.path))
+        return entries
+
+    async def _create_as_root(self, files: PodFiles, pod: SandboxConfig) -> dict[str, object]:
+        """Create the user and network namespaces that a pod needs; return their entries."""
+        entries: dict[str, object] = {"netns": None}
+        interface = network.interface_of(pod.uid)
+        async with self._network_lock:
+            await in_thread(network.remove_namespace, files.netns, interface)
+        if not pod.host_users:
+            root_uid = first_user(pod.ip)
+            try:
+                await finish(self._engine.make_users(files.path, root_uid))
+            except engine_spec.StartError as error:
+                text = f"Failed to create pod sandbox: hostUsers: {error}"
+                raise StartError("FailedCreatePodSandBox", text) from error
+            entries |= {"userns": str(files.userns), "first_user": root_uid}
+        if not pod.host_network:
+            # Together with a user namespace, the engine has created the network namespace.
+            connect = network.create_namespace if pod.host_users else network.join_namespace
+            async with self._network_lock:
+                await in_thread(
+                    connect,
+                    files.netns,
+                    network.within(pod.ip, self._config.cluster_cidr),
+                    gateway=self._config.node_ip,
+                    bridge=self._config.bridge,
+                    interface=interface,
+                    machine=self._config.external_ip,
+                )
+            if not pod.host_users:
+                await in_thread(network.in_namespaces, [files.netns], network.set_default_sysctls)
+            entries["netns"] = str(files.netns)
+        return entries
+
+    async def remove(self, files: PodFiles, uid: str) -> None:
+        """Remove those namespaces of a pod that exist."""
+        if self._holder is not None and files.netns.exists():
+            await in_thread(rootless.remove_pod, self._holder, files)
+        elif files.netns.exists():
+            # Without root, a link of that name on the host belongs to a copy of this cluster.
+            interface = network.interface_of(uid) if is_host_root() else ""
+            async with self._network_lock:
+                await in_thread(network.remove_namespace, files.netns, interface)
+        if self._may_mount:
+            await in_thread(remove_shared, files)
+        if pause_pids := files.pause_pids():
+            shim_pid, _ = pause_pids
+            await terminate(shim_pid, 0)
