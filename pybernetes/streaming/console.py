@@ -1,4 +1,8 @@
-"""The client side of exec and attach, and its WebSocket implementation."""
+"""The server's end of a client's exec or attach connection, and its WebSocket implementation.
+
+`exec.py` relays between such a `Console` and a node agent. `spdy_console.py` is the implementation
+for SPDY.
+"""
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -60,8 +64,12 @@ class WebSocketConsole:
 
     async def send_initial_message(self) -> None:
         """Send an empty message on the first channel that the client listens to."""
-        start = self._start
-        first = STDOUT if start.stdout else STDERR if start.stderr else OUTCOME
+        if self._start.stdout:
+            first = STDOUT
+        elif self._start.stderr:
+            first = STDERR
+        else:
+            first = OUTCOME
         await self.send(first, b"")
 
     async def send(self, channel: int, data: bytes) -> None:

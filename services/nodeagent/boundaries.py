@@ -9,12 +9,15 @@ import asyncio
 import errno
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from pybernetes.component import run
 from pybernetes.logs import get_logger
 from pybernetes.primitives.backoff import doubled_s
 from pybernetes.tasks import TaskGroup, leaves
+
+if TYPE_CHECKING:
+    from grpc.aio import AioRpcError
 
 T = TypeVar("T")
 Errors = tuple[type[Exception], ...]
@@ -35,6 +38,12 @@ def raise_if_exhausted(error: BaseException) -> None:
     """
     if isinstance(error, OSError) and error.errno in EXHAUSTED:
         raise error
+
+
+def format_rpc_error(error: "AioRpcError") -> str:
+    """Return the error of a call to a driver or plugin, worded as by Go's gRPC."""
+    code = error.code().name.title().replace("_", "")
+    return f"rpc error: code = {code} desc = {error.details()}"
 
 
 @contextmanager

@@ -16,6 +16,7 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.csi import registration_pb2
 from pybernetes.rpc.dra import v1_pb2 as pb
 
+from ..boundaries import format_rpc_error
 from ..core.pods.environment import ConfigError
 
 TYPE: Final = "DRAPlugin"
@@ -64,9 +65,7 @@ class Driver:
         try:
             response: Response = await call(request, timeout=CALL_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
-            code = error.code().name.title().replace("_", "")
-            text = f"{name}: rpc error: code = {code} desc = {error.details()}"
-            raise ConfigError(text) from error
+            raise ConfigError(f"{name}: {format_rpc_error(error)}") from error
         return response
 
     @staticmethod

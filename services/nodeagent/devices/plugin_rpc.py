@@ -19,7 +19,7 @@ from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
 
-from ..boundaries import contain_errors, run_with_retries
+from ..boundaries import contain_errors, format_rpc_error, run_with_retries
 from ..core.devices.allocation import HEALTHY, registration_error
 
 CONNECT_TIMEOUT_S: Final = 10.0
@@ -98,9 +98,8 @@ async def _call(call: Awaitable[Response]) -> Response:
     try:
         return await call
     except grpc.aio.AioRpcError as error:
-        code = error.code().name.title().replace("_", "")
-        text = f"rpc error: code = {code} desc = {error.details()}"
-        raise PluginError(text, is_temporary=code == "Unavailable") from error
+        is_temporary = error.code() is grpc.StatusCode.UNAVAILABLE
+        raise PluginError(format_rpc_error(error), is_temporary=is_temporary) from error
 
 
 class Registration(pb_grpc.RegistrationServicer):

@@ -25,7 +25,6 @@ from pybernetes.linux import activation
 from pybernetes.linux.netlink import Netlink
 from pybernetes.linux.underlay import underlay_of
 from pybernetes.logs import get_logger
-from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
@@ -35,6 +34,7 @@ from ..boundaries import BUGS, contain_errors
 from ..config import Config
 from ..core.node import report
 from ..core.node.conditions import conditions, events
+from ..core.node.lease import LEASE_NAMESPACE, lease_patch
 from ..core.node.registration import CloudNode, Registration, labels, taints
 from ..core.node.report import Machine
 from ..core.node.settings import Settings
@@ -45,7 +45,6 @@ from ..volumes.provisioned import root_of
 from .evictions import Evictions
 from .host_ports import HostPorts
 
-LEASE_NAMESPACE = "kube-node-lease"
 LEASE_BEATS = 4
 """The Lease duration in heartbeat intervals. Source: kubelet, 40 s for a 10 s interval."""
 CHECK_INTERVAL_S: Final = 7.0
@@ -378,13 +377,8 @@ class Heartbeat:
     async def _renew(self, node: Node, now: datetime) -> None:
         """Renew the Lease, creating it if necessary."""
         name = self._config.node_name
-        spec: Json = {
-            "holderIdentity": name,
-            "leaseDurationSeconds": max(1, round(self._config.heartbeat_s * LEASE_BEATS)),
-            "renewTime": timestamps.format_micro(now),
-        }
-        owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node.metadata.uid}
-        tree: Json = {"metadata": {"ownerReferences": [owner]}, "spec": spec}
+        duration_s = max(1, round(self._config.heartbeat_s * LEASE_BEATS))
+        tree = lease_patch(name, node.metadata.uid, duration_s, now)
         try:
             await self._client.patch(Lease, name, tree, LEASE_NAMESPACE)
         except NotFound:

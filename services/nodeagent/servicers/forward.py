@@ -1,4 +1,4 @@
-"""One forwarded TCP connection: a socket on one side, a gRPC stream on the other."""
+"""Relays one TCP connection of a port-forward between a pod's socket and a gRPC stream."""
 
 import asyncio
 import socket

@@ -1,4 +1,8 @@
-"""The streams behind kubectl logs, exec, attach and port-forward, and the metrics behind top."""
+"""The node agent's gRPC service, which the API server and the node's own HTTPS API call.
+
+It serves kubectl logs, exec, attach, port-forward and top, and freezes PVs for `pybernetes save`. A
+*run* is one execution of a container.
+"""
 
 import asyncio
 import socket
@@ -97,27 +101,27 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
 
     async def open_logs(self, request: pb.LogsRequest) -> AsyncGenerator[bytes, None]:
         """Return a container's log stream. Raises ApiError if there is none."""
-        pod, name = await self._container(request.container)
+        pod, name = await self._resolve_container(request.container)
         selection = self._selection(request)
         tail = request.tail_lines if request.HasField("tail_lines") else None
         follow = request.follow and not request.previous
         if self._extension and self._is_host_process(pod) and not request.previous:
             lines = self._extension.logs(pod, follow=follow, tail=tail)
         else:
-            attempt = (await self._run(pod, name, previous=request.previous)).attempt
+            attempt = (await self._find_run(pod, name, previous=request.previous)).attempt
             lines = self._runtime.logs(pod.metadata.uid, name, attempt, follow=follow, tail=tail)
         stream = request.stream.lower().replace("all", "")
-        return coalesce(_selected(lines, selection, stream))
+        return coalesce(_select_lines(lines, selection, stream))
 
     async def Exec(
         self, requests: AsyncIterator[pb.ExecInput], context: Caller
     ) -> AsyncIterator[pb.ExecOutput]:
         """Run a command in a container; stream its output, then its exit code."""
         authorize(context)
-        start = await _start(requests)
+        start = await _read_start(requests)
         if not start.command:
             raise BadRequest("you must specify at least 1 command for the container")
-        pod, name = await self._container(start.container)
+        pod, name = await self._resolve_container(start.container)
         self._require_container(pod)
         uid = pod.metadata.uid
         command = list(start.command)
@@ -138,8 +142,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
     ) -> AsyncIterator[pb.ExecOutput]:
         """Attach to a container until it exits or the client disconnects."""
         authorize(context)
-        start = await _start(requests)
-        pod, name = await self._container(start.container)
+        start = await _read_start(requests)
+        pod, name = await self._resolve_container(start.container)
         self._require_container(pod)
         uid = pod.metadata.uid
         start.ClearField("command")
@@ -153,7 +157,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
     ) -> AsyncIterator[pb.ForwardOutput]:
         """Forward one TCP connection to a port of a pod or of the node."""
         authorize(context)
-        start = await _start(requests)
+        start = await _read_start(requests)
         if not 0 < start.port < 1 << 16:
             raise BadRequest(f"port {start.port} is not valid")
         try:
@@ -168,7 +172,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         """Return the CPU and memory usage of the node and the requested pods."""
         authorize(context)
         measurement = await self._meter.measure(set(request.pod_uids))
-        pods = {uid: pb.PodUsage(uid=uid) for uid, _, _ in measurement.runs}
+        pods = {run.uid: pb.PodUsage(uid=run.uid) for run in measurement.runs}
         for run, usage in measurement.runs.items():
             pods[run.uid].containers[run.container].CopyFrom(_usage(usage))
         return pb.UsageReply(
@@ -186,6 +190,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             await anext(requests, None)
 
     def _is_host_process(self, pod: Pod) -> bool:
+        """Return whether a pod only represents a process of the host, as in `pybernetes kind`."""
         meta = pod.metadata
         return (
             self._extension is not None and self._extension.find(meta.namespace, meta.name) is pod
@@ -224,7 +229,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             raise NotFound(f'pod "{name}" in namespace "{namespace}" is not on this node')
         return pod
 
-    async def _container(self, ref: pb.ContainerRef) -> tuple[Pod, str]:
+    async def _resolve_container(self, ref: pb.ContainerRef) -> tuple[Pod, str]:
         """Resolve a ContainerRef to a pod and a container name."""
         pod = await self._find(ref.namespace, ref.pod, ref.pod_uid)
         if ref.container:
@@ -232,15 +237,15 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
                 raise NotFound(f"container {ref.container} is not valid for pod {ref.pod}")
             return pod, ref.container
         if len(pod.spec.containers) != 1:
-            choices = " ".join(each.name for each in pod.spec.containers)
+            choices = " ".join(container.name for container in pod.spec.containers)
             raise BadRequest(
                 f"a container name must be specified for pod {ref.pod}, choose one of: [{choices}]"
             )
         return pod, pod.spec.containers[0].name
 
-    async def _run(self, pod: Pod, name: str, *, previous: bool) -> ContainerRun:
+    async def _find_run(self, pod: Pod, name: str, *, previous: bool) -> ContainerRun:
         """Return the run whose log is requested. Raises BadRequest if there is none."""
-        with _runtime_errors("finding a log"):
+        with _convert_runtime_errors("finding a log"):
             observed = await self._runtime.inspect(pod.metadata.uid)
         runs = observed.runs.get(name, ())
         status = _status(pod, name)
@@ -284,23 +289,24 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
 def container_names(pod: Pod) -> list[str]:
     """Return the names of all containers of a pod."""
     spec = pod.spec
-    names = [each.name for each in (*spec.init_containers, *spec.containers)]
-    return names + [each.name for each in spec.ephemeral_containers]
+    names = [container.name for container in (*spec.init_containers, *spec.containers)]
+    return names + [container.name for container in spec.ephemeral_containers]
 
 
-def has_terminal(pod: Pod, container: str) -> bool:
+def has_terminal(pod: Pod, name: str) -> bool:
     """Return whether a container has a TTY."""
     spec = pod.spec
-    terminals = {each.name for each in (*spec.init_containers, *spec.containers) if each.tty}
-    terminals |= {each.name for each in spec.ephemeral_containers if each.tty}
-    return container in terminals
+    containers = (*spec.init_containers, *spec.containers)
+    terminals = {container.name for container in containers if container.tty}
+    terminals |= {container.name for container in spec.ephemeral_containers if container.tty}
+    return name in terminals
 
 
-async def _selected(
+async def _select_lines(
     lines: AsyncGenerator[LogLine, None], selection: Selection, stream: str
 ) -> AsyncGenerator[bytes, None]:
     """Yield the selected parts of a log; an empty `stream` means both streams."""
-    with _runtime_errors("reading a log"):
+    with _convert_runtime_errors("reading a log"):
         async with aclosing(lines):
             async for line in lines:
                 if stream and line.stream != stream:
@@ -311,7 +317,7 @@ async def _selected(
                     return
 
 
-def _runtime_errors(what: str) -> AbstractContextManager[None]:
+def _convert_runtime_errors(what: str) -> AbstractContextManager[None]:
     """Convert an error of the runtime or the host to an ApiError."""
     return contain_errors(what, raise_as(Internal), passing=(ApiError,))
 
@@ -320,7 +326,7 @@ def _usage(usage: MeasuredUsage) -> pb.Usage:
     return pb.Usage(cpu_nanocores=usage.cpu_nanocores, memory_bytes=usage.memory_bytes)
 
 
-async def _start(requests: AsyncIterator[Any]) -> Any:
+async def _read_start(requests: AsyncIterator[Any]) -> Any:
     """Return a stream's `start` message. Raises BadRequest if it does not come first."""
     first = await anext(requests, None)
     if first is None or first.WhichOneof("input") != "start":
@@ -335,7 +341,7 @@ def _status(pod: Pod, name: str) -> ContainerStatus:
         *status.container_statuses,
         *status.ephemeral_container_statuses,
     )
-    return next((each for each in statuses if each.name == name), ContainerStatus(name=name))
+    return next((entry for entry in statuses if entry.name == name), ContainerStatus(name=name))
 
 
 def authorize(context: Caller) -> None:

@@ -1,4 +1,8 @@
-"""Exec and attach sessions. An exec'd command keeps running after its client disconnects."""
+"""Relays exec and attach sessions between a gRPC call and the container runtime.
+
+A session is *detached* once its client has left. An attach session then ends. An exec'd command
+keeps running, and its output is discarded.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
@@ -14,9 +18,11 @@ from ..boundaries import contain_errors, raise_as
 from ..runtime.protocol import ExecSession, StartError
 
 DETACHED_MAX = 32
-"""Commands without a client in one container. Differs: one more kills the oldest."""
+"""The limit on detached commands in one container. Differs: one more kills the oldest."""
 DISCARDED_BYTES_PER_S = 1 << 20
 """The rate at which unread output is discarded, so that `yes` cannot keep the agent busy."""
+CANNOT_EXECUTE = 126
+"""The exit code of a command that could not be started, as in a shell."""
 
 log = get_logger("sessions")
 
@@ -46,8 +52,9 @@ class Sessions:
                 session = _Session(await starting, start)
         except StartError as error:
             is_absent = error.reason == "ContainerNotRunning"  # clients look for a kubelet's words
-            text = f'container not found ("{container[1]}")' if is_absent else str(error)
-            yield pb.ExecOutput(exit=pb.ExecExit(code=126, error=text))
+            _, name = container
+            text = f'container not found ("{name}")' if is_absent else str(error)
+            yield pb.ExecOutput(exit=pb.ExecExit(code=CANNOT_EXECUTE, error=text))
             return
         running = self._tasks.create_task(session.run(), name="exec")
         try:
@@ -61,15 +68,15 @@ class Sessions:
         finally:
             session.detach()
             if not session.has_ended:
-                self._keep(container, running)
+                self._track_detached(container, running)
 
-    def _keep(self, container: Container, running: asyncio.Task[None]) -> None:
+    def _track_detached(self, container: Container, running: asyncio.Task[None]) -> None:
         """Count a session without a client against its container's limit until it ends."""
         detached = self._detached.setdefault(container, [])
         detached.append(running)
         if len(detached) > DETACHED_MAX:
             log.warning("killing the oldest command without a client", container=container)
-            detached[-DETACHED_MAX - 1].cancel()
+            detached[-DETACHED_MAX - 1].cancel()  # any older ones are already cancelled
 
         def forget(_: object) -> None:
             detached.remove(running)
@@ -130,7 +137,7 @@ class _Session:
     def detach(self) -> None:
         """Discard the output from now on."""
         self._is_detached.set()
-        if self._outputs.full():
+        if self._outputs.full():  # unblock the task that reads the output
             self._outputs.get_nowait()
 
     async def _relay(self) -> None:

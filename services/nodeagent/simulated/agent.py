@@ -35,10 +35,11 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         tracked = self._pods.tracked
         loads = Loads(self._pods.rules, self._pods.pods_per_load)
         nodes = {name: pb.Usage() for name in request.nodes}
-        for each in tracked.values() if nodes else ():
-            if (node := nodes.get(each.node)) is not None:
-                node.cpu_nanocores += round(loads.cpu(each.usage) * NANOCORES)
-                node.memory_bytes += each.usage.memory_bytes
+        if nodes:
+            for pod in tracked.values():
+                if (node := nodes.get(pod.node)) is not None:
+                    node.cpu_nanocores += round(loads.cpu(pod.usage) * NANOCORES)
+                    node.memory_bytes += pod.usage.memory_bytes
         return pb.UsageReply(
             window_s=WINDOW_S,
             nodes=nodes,
@@ -90,12 +91,13 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
 
 
 def _usages(usage: PodUsage, loads: Loads) -> dict[str, pb.Usage]:
+    """Divide a pod's usage equally among its running containers."""
     count = len(usage.containers) or 1
-    each = pb.Usage(
+    share = pb.Usage(
         cpu_nanocores=round(loads.cpu(usage) * NANOCORES / count),
         memory_bytes=usage.memory_bytes // count,
     )
-    return dict.fromkeys(usage.containers, each)
+    return dict.fromkeys(usage.containers, share)
 
 
 def _not_supported() -> BadRequest:

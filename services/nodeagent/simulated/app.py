@@ -56,6 +56,6 @@ async def _follow(config: Config, settings: Settings, nodes: Nodes, pods: Pods) 
     """Apply changes of the configuration file until cancelled."""
     assert config.config is not None
     async with aclosing(changes(config.config, config.nodes, settings)) as updates:
-        async for each in updates:
-            await pods.follow(each.pods)
-            await nodes.follow(each)
+        async for new_settings in updates:
+            await pods.follow(new_settings.pods)
+            await nodes.follow(new_settings)

@@ -1,4 +1,4 @@
-"""Watches all scheduled pods, without caching them."""
+"""Watches all scheduled pods for the simulated nodes. Unlike an informer, it caches none."""
 
 import random
 from collections.abc import Iterable, Set
@@ -13,7 +13,7 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
 SCHEDULED: Final = "spec.nodeName!="
-PAGE: Final = 500
+PAGE_SIZE: Final = 500
 
 log = get_logger("feed")
 
@@ -68,7 +68,7 @@ class Feed:
     async def list_all(self) -> tuple[Set[str], str]:
         """Deliver all pods; return their UIDs and the resourceVersion. Raises ApiError."""
         listed_uids = set()
-        pages = self._client.pages(Pod, limit=PAGE, field_selector=SCHEDULED)
+        pages = self._client.pages(Pod, limit=PAGE_SIZE, field_selector=SCHEDULED)
         async with aclosing(pages):
             async for page in pages:
                 version = page.resource_version
@@ -79,12 +79,14 @@ class Feed:
         return listed_uids, version
 
     async def _list_or_watch(self) -> bool:
-        if isinstance(request := self._cursor.next_request(), Watch):
+        """List or watch once, as the cursor requires; return whether anything was received."""
+        request = self._cursor.next_request()
+        if isinstance(request, Watch):
             return await self._watch(request.resource_version)
         listed_uids, version = await self.list_all()
         for uid in [uid for uid in self._handler.uids() if uid not in listed_uids]:
             self._handler.forget(uid)
-        self._reached(version)
+        self._advance_to(version)
         return True
 
     async def _watch(self, version: str) -> bool:
@@ -98,10 +100,10 @@ class Feed:
                     self._handler.forget(event.object.metadata.uid)
                 elif event.type != "BOOKMARK":
                     self._handler.on_pod(event.object)
-                self._reached(event.object.metadata.resource_version)
+                self._advance_to(event.object.metadata.resource_version)
         return has_events
 
-    def _reached(self, version: str) -> None:
+    def _advance_to(self, version: str) -> None:
         self._cursor.advance(version)
         self._client.progress.moved()
 

@@ -1,4 +1,8 @@
-"""Creates the configured simulated nodes, and sends their heartbeats."""
+"""Creates the configured simulated nodes, and sends their heartbeats.
+
+Each node has a *block* of pod addresses. The `silence` setting is the duration of its Lease. A user
+can mark a node *unreachable* with an annotation, which stops its heartbeats.
+"""
 
 import random
 from collections.abc import Callable, Iterator
@@ -12,12 +16,11 @@ from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.clock import Clock
 from pybernetes.component.workqueue import WorkQueue
 from pybernetes.logs import get_logger
-from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.releases import DEFAULT, Release
-from pybernetes.machinery.resource import Json
 from pybernetes.tasks import TaskGroup
 
+from ..core.node.lease import LEASE_NAMESPACE, lease_patch
 from ..core.simulated import nodes
 from ..core.simulated.addresses import Block, Blocks
 from ..core.simulated.nodes import NodeAddresses
@@ -30,7 +33,6 @@ HEARTBEATS: Final = 3
 """Heartbeats per `silence` period."""
 SILENCED_S: Final = 1
 """The Lease duration of an unreachable node, so that the default grace period applies."""
-LEASE_NAMESPACE: Final = "kube-node-lease"
 
 log = get_logger("nodes")
 
@@ -67,7 +69,7 @@ class Nodes:
         self._unreachable: set[str] = set()
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         self._cache = informers.of(Node, label_selector=nodes.LABEL)
-        self._cache.add_handler(self._changed)
+        self._cache.add_handler(self._on_node_event)
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -92,15 +94,16 @@ class Nodes:
     async def register(self) -> None:
         """Create the configured nodes that are missing. Raises ApiError."""
         await self._cache.synced.wait()
-        desired = (
-            (group, i + 1)
+        # All workers take their next node from this one generator.
+        missing = (
+            (group, index)
             for group in self._settings.nodes
-            for i in range(group.count or group.min)
+            for index in range(1, (group.count or group.min) + 1)
+            if nodes.name_of(group, index) not in self._blocks
         )
-        missing = (each for each in desired if nodes.name_of(*each) not in self._blocks)
         async with TaskGroup() as tasks:
             for _ in range(WORKERS):
-                tasks.create_task(self._make(missing), name="register")
+                tasks.create_task(self._create_nodes(missing), name="register")
 
     async def run(self) -> None:
         """Reconcile the nodes until cancelled."""
@@ -108,7 +111,7 @@ class Nodes:
             for _ in range(WORKERS):
                 tasks.create_task(work(self._queue, self._sync), name="node")
 
-    async def _make(self, missing: Iterator[tuple[Group, int]]) -> None:
+    async def _create_nodes(self, missing: Iterator[tuple[Group, int]]) -> None:
         for group, index in missing:
             block = self._blocks.take(nodes.name_of(group, index))
             tree = nodes.new(group, index, self._addresses(block), self._clock.now(), self._release)
@@ -117,13 +120,13 @@ class Nodes:
             except AlreadyExists:
                 continue  # the informer will deliver it
             # Renew at once, or the node is soon marked NotReady.
-            self._due_s[node.metadata.name] = self._first_beat_s()
-            await self._renew(node, self._settings.silence_s, is_new=True)
+            self._due_s[node.metadata.name] = self._random_beat_s()
+            await self._renew_lease(node, self._settings.silence_s, is_new=True)
 
     def _addresses(self, block: Block) -> NodeAddresses:
         return NodeAddresses(block.cidr, block.node_ip, self._agent)
 
-    def _changed(self, old: Node | None, new: Node | None) -> None:
+    def _on_node_event(self, old: Node | None, new: Node | None) -> None:
         name = (new or old or Node()).metadata.name
         if new is None:
             self._blocks.release(name)
@@ -154,7 +157,7 @@ class Nodes:
         if nodes.is_unreachable(node):
             if name not in self._unreachable:
                 self._unreachable.add(name)
-                await self._renew(node, SILENCED_S)
+                await self._renew_lease(node, SILENCED_S)
             return
         if name in self._unreachable:
             self._unreachable.discard(name)
@@ -178,27 +181,22 @@ class Nodes:
         now_s = self._clock.monotonic_s()
         if self._due_s.get(name, now_s) <= now_s:
             is_first = name not in self._due_s
-            await self._renew(node, self._settings.silence_s, is_new=not node.status.conditions)
+            await self._renew_lease(
+                node, self._settings.silence_s, is_new=not node.status.conditions
+            )
             next_s = now_s + self._settings.silence_s / HEARTBEATS
-            self._due_s[name] = self._first_beat_s() if is_first else next_s
+            self._due_s[name] = self._random_beat_s() if is_first else next_s
         self._queue.recheck_after(name, self._due_s[name] - now_s)
 
-    def _first_beat_s(self) -> float:
+    def _random_beat_s(self) -> float:
         """Return a random time for a node's second heartbeat, which spreads the load."""
         period_s = self._settings.silence_s / HEARTBEATS
         return self._clock.monotonic_s() + period_s * self._rng.random()
 
-    async def _renew(self, node: Node, duration_s: int, *, is_new: bool = False) -> None:
+    async def _renew_lease(self, node: Node, duration_s: int, *, is_new: bool = False) -> None:
         """Renew a node's Lease, creating it if necessary."""
         name = node.metadata.name
-        uid = node.metadata.uid
-        spec: Json = {
-            "holderIdentity": name,
-            "leaseDurationSeconds": duration_s,
-            "renewTime": timestamps.format_micro(self._clock.now()),
-        }
-        owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": uid}
-        tree: Json = {"metadata": {"ownerReferences": [owner]}, "spec": spec}
+        tree = lease_patch(name, node.metadata.uid, duration_s, self._clock.now())
         if not is_new:
             with suppress(NotFound):
                 await self._client.patch_raw(Lease.resource, name, tree, LEASE_NAMESPACE)

@@ -37,6 +37,7 @@ from .workers import work
 WORKERS: Final = 64
 """The number of concurrent writes."""
 PENDING_MAX: Final = 2_000
+"""A list of all pods pauses while more than this many wait in the queue."""
 
 
 log = get_logger("pods")
@@ -46,8 +47,9 @@ class DelayingQueue:
     """Calls `due` with each key when its delay expires, once per `add`."""
 
     def __init__(self, due: Callable[[str], None]) -> None:
-        self._due = due
+        self._on_due = due
         self._heap: list[tuple[float, str]] = []
+        """Pairs of due time and key."""
         self._head_changed = asyncio.Event()
 
     def add(self, key: str, delay_s: float) -> None:
@@ -63,9 +65,11 @@ class DelayingQueue:
         while True:
             self._head_changed.clear()
             while self._heap and self._heap[0][0] <= source.time():
-                self._due(heapq.heappop(self._heap)[1])
+                _, key = heapq.heappop(self._heap)
+                self._on_due(key)
+            wait_s = self._heap[0][0] - source.time() if self._heap else None
             try:
-                async with timers.timeout(self._heap[0][0] - source.time() if self._heap else None):
+                async with timers.timeout(wait_s):
                     await self._head_changed.wait()
             except TimeoutError:
                 continue
@@ -127,9 +131,9 @@ class Pods:
         """How many pods share the load of each rule, by its index."""
         self._pending: dict[str, Pod] = {}
         """The latest version of each pod that is waiting in the queue."""
-        self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=self._moved)
+        self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=self._on_queue_progress)
         self._has_room = asyncio.Event()
-        self._delayed = DelayingQueue(self._due)
+        self._delayed = DelayingQueue(self._on_due)
         self._feed = Feed(client, self, rng)
         self._relist_queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         """Nodes whose pods must be relisted."""
@@ -163,12 +167,13 @@ class Pods:
         """Apply new rules to all pods. Raises ApiError."""
         self.rules = rules
         for tracked in self._tracked.values():
-            tracked.revision = 0
+            tracked.revision = 0  # so that an unchanged pod is evaluated again
         await self._feed.list_all()
 
     # --- feed handler ---
 
     def on_pod(self, pod: Pod) -> None:
+        """Track a new or changed pod, and queue it unless its status is already right."""
         uid = pod.metadata.uid
         block = self._nodes.block(pod.spec.node_name)
         if block is None:
@@ -210,7 +215,7 @@ class Pods:
             self._has_room.clear()
             await self._has_room.wait()
 
-    def _moved(self) -> None:
+    def _on_queue_progress(self) -> None:
         self._has_room.set()
         self._client.progress.moved()
 
@@ -234,7 +239,7 @@ class Pods:
             return
         now = self._clock.now()
         behaviour = behaviour_of(pod, self.rules)
-        state = advance(pod, behaviour, self._ips(pod, tracked), now)
+        state = advance(pod, behaviour, self._assign_ips(pod, tracked), now)
         self._set_usage(tracked, usage_of(state.status, behaviour))
         if not state.is_removed or pod.metadata.finalizers:  # otherwise the pod is deleted at once
             await self._write_status(pod, tracked, state)
@@ -249,7 +254,7 @@ class Pods:
             self._delayed.add(uid, (state.changes_at - now).total_seconds())
         tracked.changes_at = state.changes_at
 
-    def _due(self, uid: str) -> None:
+    def _on_due(self, uid: str) -> None:
         """Queue a pod whose transition is due."""
         if tracked := self._tracked.get(uid):
             tracked.changes_at = None
@@ -261,7 +266,7 @@ class Pods:
         self.pods_per_load[pod_usage.load] += 1
         tracked.usage = pod_usage
 
-    def _ips(self, pod: Pod, tracked: TrackedPod) -> PodIps:
+    def _assign_ips(self, pod: Pod, tracked: TrackedPod) -> PodIps:
         """Return a pod's IPs, allocating one if needed. Raises LookupError if none is left."""
         block = self._nodes.block(tracked.node)
         if block is None:

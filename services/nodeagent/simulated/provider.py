@@ -27,13 +27,15 @@ class SimulatedNodes:
         wake: Callable[[], None],
         release: Release = DEFAULT,
     ) -> None:
-        """Raises ConfigError."""
-        self._source = file, count
-        self._settings = read(*self._source)
+        """`wake` is called when the file has changed. Raises ConfigError."""
+        self._file = file
+        self._count = count
+        self._settings = read(file, count)
         self._client = client
         self._wake = wake
         self._release = release
         self._members: dict[str, set[int]] = {}
+        """By group, the numbers of its existing nodes, which are named GROUP-NUMBER."""
         cache.add_handler(self._on_node)
 
     def groups(self) -> Sequence[NodeGroup]:
@@ -63,8 +65,9 @@ class SimulatedNodes:
 
     async def run(self) -> None:
         """Follow the configuration file until cancelled."""
-        async with aclosing(changes(*self._source, self._settings)) as updates:
-            async for self._settings in updates:
+        async with aclosing(changes(self._file, self._count, self._settings)) as updates:
+            async for settings in updates:
+                self._settings = settings
                 self._wake()
 
     def _on_node(self, old: Node | None, new: Node | None) -> None:

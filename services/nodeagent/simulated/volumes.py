@@ -23,7 +23,7 @@ class Volumes:
         self._nodes = nodes
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
         self._cache = informers.of(PersistentVolume, label_selector=local_volumes.NODE)
-        self._cache.add_handler(self._changed)
+        self._cache.add_handler(self._on_volume_event)
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -34,7 +34,7 @@ class Volumes:
         """Complete copies and delete released PVs until cancelled."""
         await work(self._queue, self._sync)
 
-    def _changed(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
+    def _on_volume_event(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
         if new is not None and (awaits_cleanup(new) or source_of(new)):
             self._queue.add(new.metadata.name)
 

@@ -24,7 +24,10 @@ DATA = "..data"
 
 
 def write(directory: Path, files: Iterable[File], group: int | None, owners: OwnerKeeping) -> None:
-    """Update a directory to hold exactly these files; do nothing if it is up to date."""
+    """Update a directory to hold exactly these files; do nothing if it is up to date.
+
+    Each version's directory is named after a hash of its files. `group` is the pod's fsGroup.
+    """
     ordered = sorted(files, key=lambda file: file.path)
     digest = hashlib.sha256(repr(group).encode())
     for file in ordered:
@@ -33,9 +36,10 @@ def write(directory: Path, files: Iterable[File], group: int | None, owners: Own
         )
     target = directory / f"..{digest.hexdigest()[:16]}"
     data = directory / DATA
-    if not (data.is_symlink() and os.readlink(data) == target.name and _is_whole(target, ordered)):
+    is_linked = data.is_symlink() and os.readlink(data) == target.name
+    if not (is_linked and _is_whole(target, ordered)):
         remove_tree(target)
-        _write(target, ordered, owners)
+        _write_version(target, ordered, owners)
         set_group(target, group, owners, read_only=True)
         temporary = directory / f"{DATA}.new"
         temporary.unlink(missing_ok=True)
@@ -46,14 +50,14 @@ def write(directory: Path, files: Iterable[File], group: int | None, owners: Own
 
 def _is_whole(target: Path, files: Iterable[File]) -> bool:
     """Return whether a version is complete: a power loss leaves unsynced files empty."""
-    sizes = {target / each.path: len(each.content) for each in files}  # a path may repeat
+    sizes = {target / file.path: len(file.content) for file in files}  # a path may repeat
     try:
         return target.is_dir() and all(path.stat().st_size == size for path, size in sizes.items())
     except FileNotFoundError:
         return False
 
 
-def _write(target: Path, files: Iterable[File], owners: OwnerKeeping) -> None:
+def _write_version(target: Path, files: Iterable[File], owners: OwnerKeeping) -> None:
     target.mkdir()
     set_mode(target, DIRECTORY_MODE, owners)
     for file in files:
@@ -66,7 +70,8 @@ def _write(target: Path, files: Iterable[File], owners: OwnerKeeping) -> None:
         set_mode(path, file.mode, owners, user=file.user or 0)
         if file.user is not None and is_root():
             os.chown(path, user_namespace.nearest_uid(file.user), -1)
-            if user_namespace.is_inside():  # Differs: a container may lack real IDs
+            # Differs: a rootless container may not run as that UID, so everyone may read the file.
+            if user_namespace.is_inside():
                 path.chmod(file.mode | stat.S_IRGRP | stat.S_IROTH)
 
 
@@ -75,7 +80,9 @@ def _link_and_prune(directory: Path, target: Path, top_names: Set[str]) -> None:
     for name in sorted(top_names):
         if not os.path.lexists(directory / name):  # as in the kubelet, a mount point hides a key
             (directory / name).symlink_to(Path(DATA) / name)
-            if owner := is_host_root() and (target / name).stat().st_uid:  # fs.protected_symlinks
+            # The link gets its file's owner, because of the sysctl fs.protected_symlinks.
+            owner = (target / name).stat().st_uid if is_host_root() else 0
+            if owner:
                 os.lchown(directory / name, owner, -1)
     for path in directory.iterdir():
         if path.name in top_names or path.name in (DATA, target.name):

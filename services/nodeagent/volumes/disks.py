@@ -38,7 +38,8 @@ class Disks:
             kind = volume.type or DEFAULT_TYPE
             async with self._lock:
                 await finish(_format_if_empty(volume, kind))
-                # not `ro`, which would fail beside another pod's mount: containers get that flag
+                # The mount is not read-only, which would fail beside another pod's mount of the
+                # device. The containers' bind mounts get that flag instead.
                 await remote.mount(Remote(volume.name, kind, volume.path, volume.options), target)
         if not volume.read_only and "ro" not in volume.options:
             await in_thread(ownership.ensure, target, group, self._owners, policy=policy)

@@ -5,6 +5,9 @@
 - `volumes/UID/..mounts/`: bind mounts for subPaths and recursive read-only mounts
 - `volumes/UID/termination_messages/`: termination messages (pods/termination.py)
 - `csi/`, `plugins/kubernetes.io/csi/`: staged CSI volumes (csi/mounter.py)
+
+These paths are in the node's data directory. `root` is always a pod's `volumes/UID`, a *content*
+describes one volume, and `owners` says whether files have real owners or only records of them.
 """
 
 import errno
@@ -38,10 +41,13 @@ from ..host.public_paths import set_mode
 from ..runtime.protocol import BoundMount
 from . import atomic, memory, ownership, paths, sub_paths
 
-MOUNTS, MESSAGES = "..mounts", "termination_messages"
-"""Reserved directory names, which are not valid volume names."""
-STAGED, KUBELET_STAGED = "csi", "plugins/kubernetes.io/csi"
-"""The directories of CSI staging paths; the second is for drivers that use /var/lib/kubelet."""
+# Reserved directory names, which are not valid volume names.
+MOUNTS = "..mounts"
+MESSAGES = "termination_messages"
+STAGED = "csi"
+"""The directory of CSI staging paths."""
+KUBELET_STAGED = "plugins/kubernetes.io/csi"
+"""The directory of staging paths for CSI drivers that use /var/lib/kubelet."""
 NOT_SUPPORTED = (errno.ENOSYS, errno.EINVAL)
 
 
@@ -83,26 +89,26 @@ def _prepare(
     policy: str,
     owners: OwnerKeeping,
 ) -> Path:
+    root = directory.parent
     match content:
         case Empty():
-            _empty(directory, content, group, owners)
+            _prepare_empty_dir(directory, content, group, owners)
         case Written(files=files, in_memory=in_memory):
-            # or written by an older release
+            # A volume that an older release has written to the disk stays there.
             if in_memory and not (directory / atomic.DATA).is_symlink():
-                root = directory.parent
-                directory = memory.folder(root.parents[1], root.name) / directory.name
+                directory = memory.ensure_folder(_data_dir(root), root.name) / directory.name
             if not content.error:
                 directory.mkdir(parents=True, exist_ok=True)
-                # As in the kubelet, whose mount is read-only too. A tmpfs has the sticky bit.
+                # The modes are the kubelet's; containers mount the volume read-only anyway.
                 set_mode(directory, 0o1777 if in_memory else 0o777, owners)
                 ownership.set_group(directory, group, owners, read_only=True, deep=False)
                 atomic.write(directory, files, group, owners)
             elif not (directory / atomic.DATA).is_symlink():
                 raise ConfigError(content.error)
         case Host():
-            return paths.host(content, directory.parents[2])
+            return paths.prepare_host_path(content, _data_dir(root))
         case Local():
-            return _local(content, group, policy, owners)
+            return _prepare_local(content, group, policy, owners)
     return directory
 
 
@@ -119,15 +125,17 @@ def bind(
     """Return a container's bind mounts; `warn` is told of lost propagation. Raises ConfigError."""
     bind_mounts = []
     nested = []
-    outside = [each for each in contents if isinstance(each, Host | Local)]
-    provisioned = {x.name: x.path for x in outside if isinstance(x, Local) and x.may_create}
-    on_host = {each.name for each in outside} - provisioned.keys()
-    sources = _sources(root.parents[1], container, [*mounts], volume_paths)
+    data_dir = _data_dir(root)
+    outside = [content for content in contents if isinstance(content, Host | Local)]
+    provisioned = {pv.name: pv.path for pv in outside if isinstance(pv, Local) and pv.may_create}
+    on_host = {content.name for content in outside} - provisioned.keys()
+    sources = _sources(data_dir, container, [*mounts], volume_paths)
     for number, (mount, volume_path) in enumerate(sources):
         source = volume_path
         mount_point = root / MOUNTS / container / str(number)
-        if source == log_links.root_of(root.parents[1]):
-            host_entries = {each.name: each for each in paths.host_logs(source)}
+        if source == log_links.root_of(data_dir):
+            # The node has its own /var/log, into which the entries of the host's are mounted.
+            host_entries = {entry.name: entry for entry in paths.host_logs(source)}
             if mount.sub_path.partition("/")[0] in host_entries:
                 source = paths.LOGS
             elif not mount.sub_path:
@@ -135,11 +143,11 @@ def bind(
                     BoundMount(str(path), f"{mount.target}/{name}", mount.read_only)
                     for name, path in host_entries.items()
                 ]
-        propagation = mount.propagation and _propagation(source, mount, root, warn)
+        propagation = _enable_propagation(source, mount, root, warn) if mount.propagation else ""
         if mount.sub_path:
-            source = _sub_path(source, mount, container, mount_point, owners)
+            source = _prepare_sub_path(source, mount, container, mount_point, owners)
         if mount.recursive_read_only and is_root():
-            source = _recursive_read_only(source, mount, mount_point)
+            source = _bind_read_only(source, mount, mount_point)
         bind_mounts.append(
             BoundMount(
                 source=str(source),
@@ -152,8 +160,8 @@ def bind(
                 provisioned=provisioned.get(mount.volume, ""),
             )
         )
-    targets = {each.target for each in bind_mounts}
-    return bind_mounts + [each for each in nested if each.target not in targets]
+    targets = {bound.target for bound in bind_mounts}
+    return bind_mounts + [bound for bound in nested if bound.target not in targets]
 
 
 def _sources(
@@ -166,16 +174,18 @@ def _sources(
             raise ConfigError(text)
         source = volume_paths[mount.volume]
         first, _, rest = mount.sub_path.partition("/")
-        if source != data_dir / kubelet_dir.REST or first not in ("", *kubelet_dir.ENTRIES):
+        is_kubelet_dir = source == data_dir / kubelet_dir.REST
+        if not is_kubelet_dir or first not in ("", *kubelet_dir.ENTRIES):
             yield mount, source
-        elif first:
+        elif first:  # the subPath is inside one of those directories
             yield replace(mount, sub_path=rest), data_dir / kubelet_dir.ENTRIES[first]
         else:
-            yield replace(mount, propagation=""), source  # or its entries would reach the host
-            for name, own in kubelet_dir.ENTRIES.items():
+            # With propagation, the mounts of its entries would also appear on the host.
+            yield replace(mount, propagation=""), source
+            for name, name_on_host in kubelet_dir.ENTRIES.items():
                 target = Path(mount.target, name)
-                if all(Path(each.target) != target for each in mounts):
-                    yield replace(mount, target=str(target)), data_dir / own
+                if all(Path(other.target) != target for other in mounts):
+                    yield replace(mount, target=str(target)), data_dir / name_on_host
 
 
 def root_of(data_dir: Path, uid: str) -> Path:
@@ -183,10 +193,15 @@ def root_of(data_dir: Path, uid: str) -> Path:
     return data_dir.absolute() / "volumes" / uid
 
 
+def _data_dir(root: Path) -> Path:
+    """Return the data directory that has a pod's volumes: the inverse of `root_of`."""
+    return root.parents[1]
+
+
 def pods(data_dir: Path) -> set[str]:
     """Return the UIDs of all pods that have volumes on disk or in memory."""
     volumes_dir = data_dir / "volumes"
-    on_disk = {each.name for each in volumes_dir.iterdir()} if volumes_dir.is_dir() else set()
+    on_disk = {path.name for path in volumes_dir.iterdir()} if volumes_dir.is_dir() else set()
     return on_disk | memory.pods(data_dir)
 
 
@@ -198,9 +213,9 @@ def remove_all(data_dir: Path) -> None:
 
 
 def unmount_all(data_dir: Path) -> None:
-    """Leave of all volumes what a reboot would: the files on disk."""
+    """Unmount all volumes and discard those in memory, as a reboot would. Files on disk stay."""
     mounting.unmount_below(data_dir.absolute() / "volumes")
-    for uid in (*memory.pods(data_dir), ""):
+    for uid in (*memory.pods(data_dir), ""):  # "" also removes a tmpfs without pods
         memory.remove(data_dir, uid)
     mounting.unmount_below(data_dir / STAGED)
     mounting.unmount_below(data_dir / KUBELET_STAGED)
@@ -224,10 +239,12 @@ def release(root: Path) -> None:
         for path in root.iterdir():
             if path.name != MESSAGES:
                 container_files.remove(path)
-    memory.remove(root.parents[1], root.name)
+    memory.remove(_data_dir(root), root.name)
 
 
-def _empty(directory: Path, content: Empty, group: int | None, owners: OwnerKeeping) -> None:
+def _prepare_empty_dir(
+    directory: Path, content: Empty, group: int | None, owners: OwnerKeeping
+) -> None:
     if not directory.is_dir():
         temporary = directory.with_name(f"..{directory.name}")  # no volume can have this name
         temporary.mkdir(parents=True, exist_ok=True)
@@ -245,8 +262,8 @@ def _empty(directory: Path, content: Empty, group: int | None, owners: OwnerKeep
         mounting.mount_memory(directory, f"{options},size={content.size_bytes or '100%'}")
 
 
-def _local(content: Local, group: int | None, policy: str, owners: OwnerKeeping) -> Path:
-    path = paths.local(content)
+def _prepare_local(content: Local, group: int | None, policy: str, owners: OwnerKeeping) -> Path:
+    path = paths.prepare_local_path(content)
     if content.may_create:
         recorded_volumes.adapt(path, owners)
     if content.may_create and user_namespace.has_subordinate_ids():
@@ -256,7 +273,7 @@ def _local(content: Local, group: int | None, policy: str, owners: OwnerKeeping)
     return path
 
 
-def _sub_path(
+def _prepare_sub_path(
     volume: Path, mount: Mount, container: str, mount_point: Path, owners: OwnerKeeping
 ) -> Path:
     """Return a safe path for a subPath mount.
@@ -276,7 +293,7 @@ def _sub_path(
         raise ConfigError(f"failed to prepare subPath for {subject}") from error
 
 
-def _recursive_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
+def _bind_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
     """Return a recursively read-only bind mount of a path."""
     if source != mount_point:
         descriptor = os.open(source, O_PATH | os.O_CLOEXEC)
@@ -295,27 +312,28 @@ def _recursive_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
     return mount_point
 
 
-def _propagation(source: Path, mount: Mount, root: Path, warn: Callable[[str], None]) -> str:
-    """Return a mount's propagation, after sharing a volume of the pod's own. Raises ConfigError.
+def _enable_propagation(source: Path, mount: Mount, root: Path, warn: Callable[[str], None]) -> str:
+    """Return the propagation that a mount can have. Raises ConfigError.
 
-    Differs: HostToContainer on a private mount of the host is a warning, not an error.
+    A volume in the pod's own directory is made a shared mount if necessary. Differs:
+    HostToContainer on a private mount of the host is a warning, not an error.
     """
-    holder = mounting.mount_of(source)
+    parent_mount = mounting.mount_of(source)
     only_receives = mount.propagation == "HostToContainer"
-    if holder.is_shared:
+    if parent_mount.is_shared:
         return mount.propagation
     if not (source.is_relative_to(root) and is_root()):
-        if only_receives and holder.is_slave:
+        if only_receives and parent_mount.is_slave:
             return mount.propagation
         if not only_receives and user_namespace.is_inside():
             raise ConfigError(format_needs_root("mountPropagation: Bidirectional"))
-        text = f"path {source} is mounted on {holder.path} but it is not a shared mount"
-        fix = shlex.join(["mount", "--make-rshared", holder.path])
+        text = f"path {source} is mounted on {parent_mount.path} but it is not a shared mount"
+        fix = shlex.join(["mount", "--make-rshared", parent_mount.path])
         if not only_receives:
             raise ConfigError(f"{text}; on the host, run `{fix}`")
         warn(f"{text}, so later mounts will not appear in {mount.target}; on the host, run `{fix}`")
         return ""
-    if holder.path != os.path.realpath(source):
+    if parent_mount.path != os.path.realpath(source):
         mounting.mount(str(source), source, flags=mounting.MS.BIND | mounting.MS.REC)
     mounting.change(source, mounting.MS.SHARED)
     return mount.propagation

@@ -1,9 +1,12 @@
 """Freezes a node's PVs while `pybernetes save` reads them, as if the power were cut.
 
-A freeze holds back whatever would start a process in a pod with a PVC, or remove a PV; it waits
-for such work in progress; it stops the processes of those pods; and at its end it confirms that
-none has run. They are recorded in a file first, so that the next agent continues them if this one
-is killed.
+A freeze affects the pods that have a PVC, and has four steps:
+
+1. It holds back work that would start a process in such a pod or remove a PV (`changing`).
+2. It waits for such work that is in progress.
+3. It stops the pods' processes. They are recorded in a file first, so that the next agent continues
+   them if this one is killed.
+4. At its end, it confirms that none of them has run, and continues them.
 """
 
 import asyncio
@@ -41,27 +44,32 @@ class Freezer:
         self._lock = asyncio.Lock()
         """Held during a freeze."""
         self._freezes = 0
+        """The number of freezes that have begun."""
         self._busy: Counter[str] = Counter()
-        self._has_left = asyncio.Event()
+        """The number of active `changing` blocks, by pod UID; "" counts removals of PVs."""
+        self._block_finished = asyncio.Event()
 
     @asynccontextmanager
     async def changing(self, uid: str = "") -> AsyncIterator[None]:
-        """Keep freezes away from a block that starts a process in a pod, or else removes a PV."""
-        await self._thawed(uid)
+        """Wait for a freeze to end, and delay the next one until the block is done.
+
+        The block starts a process in the pod `uid`; without a UID, it removes a PV.
+        """
+        await self._wait_until_thawed(uid)
         self._busy[uid] += 1
         try:
             yield
         finally:
-            self._busy -= Counter((uid,))
-            self._has_left.set()
+            self._busy -= Counter((uid,))  # this also drops a count of zero
+            self._block_finished.set()
 
     async def undisturbed(self, uid: str, probe: Callable[[], Awaitable[T]]) -> T:
-        """Return the result of a probe during which its pod was not frozen."""
+        """Run a probe and return its result; repeat it if its pod was frozen meanwhile."""
         while True:
-            await self._thawed(uid)
+            await self._wait_until_thawed(uid)
             before = self._freezes
             result = await probe()
-            if before == self._freezes or uid not in self._affected():
+            if before == self._freezes or uid not in self._affected_pods():
                 return result
 
     @asynccontextmanager
@@ -70,10 +78,10 @@ class Freezer:
         async with self._lock:
             self._freezes += 1
             await self._wait_idle()
-            uids = self._affected()
+            uids = self._affected_pods()
             observed = [await self._runtime.inspect(uid) for uid in uids]
             is_real = self._runtime.name != "fake"
-            pids = [run.pid for each in observed for run in each.running() if is_real]
+            pids = [run.pid for state in observed for run in state.running() if is_real]
             if not all(pids):
                 raise Internal("cannot pause containers: the runtime does not report their PIDs")
             try:
@@ -97,8 +105,8 @@ class Freezer:
     def _save(self, stopped: processes.Stopped) -> None:
         replace_file(self._record, msgspec.json.encode(stopped), fsync=False)
 
-    async def _thawed(self, uid: str) -> None:
-        while self._lock.locked() and (not uid or uid in self._affected()):
+    async def _wait_until_thawed(self, uid: str) -> None:
+        while self._lock.locked() and (not uid or uid in self._affected_pods()):
             async with self._lock:
                 pass
 
@@ -107,20 +115,25 @@ class Freezer:
         try:
             async with asyncio.timeout(BUSY_S):
                 while busy := self._first_busy():
-                    self._has_left.clear()
-                    await self._has_left.wait()
+                    self._block_finished.clear()
+                    await self._block_finished.wait()
         except TimeoutError:
             raise Unavailable(f"{busy} after {BUSY_S:g} s; try again later") from None
 
     def _first_busy(self) -> str:
-        names = {uid: f"the pod {name} is still starting" for uid, name in self._affected().items()}
+        """Describe some work that a freeze must wait for; empty if there is none."""
+        names = {
+            uid: f"the pod {name} is still starting" for uid, name in self._affected_pods().items()
+        }
         names[""] = "a PV is still being removed"
         return next((names[uid] for uid in self._busy if uid in names), "")
 
-    def _affected(self) -> dict[str, str]:
+    def _affected_pods(self) -> dict[str, str]:
         """Return the names of the pods that have a PVC, by UID."""
         return {
             pod.metadata.uid: f"{pod.metadata.namespace}/{pod.metadata.name}"
             for pod in self.pods()
-            if any(each.persistent_volume_claim or each.ephemeral for each in pod.spec.volumes)
+            if any(
+                volume.persistent_volume_claim or volume.ephemeral for volume in pod.spec.volumes
+            )
         }

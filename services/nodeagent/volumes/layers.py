@@ -1,4 +1,8 @@
-"""Image volumes: a read-only overlay of an image's layers, or links to them for the tracer."""
+"""Mounts an image volume, as a read-only overlay of the image's layers.
+
+A node that runs containers under the system call tracer (`owners.are_recorded`) cannot mount. There
+the layers are assembled into one tree of links.
+"""
 
 import os
 from collections.abc import Sequence
@@ -25,7 +29,7 @@ def mount(layers: Sequence[Path], target: Path, owners: OwnerKeeping) -> Path:
         if not is_mounted(target, owners):
             container_files.remove(target)  # an interrupted attempt
             target.mkdir(parents=True)
-            assemble([str(each) for each in layers], str(target))
+            assemble([str(layer) for layer in layers], str(target))
         return target / "root"
     target.mkdir(parents=True, exist_ok=True)
     if not layers or mounting.below(target):

@@ -1,8 +1,10 @@
-"""Local PVs, which are directories on this node: copies them, and removes deleted ones.
+"""The local PVs of this node, which are directories: fills copies, and removes deleted ones.
 
-A directory is created when a pod first mounts it (`paths.py`). A finalizer keeps the PV until its
-directory is removed, so an agent that was down still sees the deletion. A PV that is being copied
-is removed only afterwards.
+A PV that is to be a copy names its *source* PV in an annotation, until the copy is complete. Any
+other PV's directory is created when a pod first mounts it (`paths.py`).
+
+A finalizer keeps a PV until its directory is removed, so an agent that was down still sees the
+deletion. A source is removed only after its copies are complete.
 """
 
 import asyncio
@@ -51,10 +53,10 @@ class LocalVolumes:
         selector = f"{local_volumes.NODE}={config.node_name}"
         self._volumes = informers.of(PersistentVolume, label_selector=selector)
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
-        self._running: dict[str, asyncio.StreamWriter] = {}
+        self._running_copies: dict[str, asyncio.StreamWriter] = {}
         """The standard input of each running copy, by PV name. EOF ends it."""
         self._volumes.add_index("source", lambda volume: (source_of(volume),))
-        self._volumes.add_handler(self._changed)
+        self._volumes.add_handler(self._on_volume_event)
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
@@ -89,11 +91,12 @@ class LocalVolumes:
             finally:
                 self._queue.done(name)
 
-    def _changed(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        old_source, new_source = (source_of(each) if each else "" for each in (old, new))
-        if old is not None and old_source and not new_source:
+    def _on_volume_event(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
+        old_source = source_of(old) if old else ""
+        new_source = source_of(new) if new else ""
+        if old is not None and old_source and not new_source:  # the copy is complete or deleted
             self._queue.add(old_source)  # its removal may have waited for this copy
-            if (stdin := self._running.get(old.metadata.name)) is not None:
+            if (stdin := self._running_copies.get(old.metadata.name)) is not None:
                 stdin.close()
         if new is not None and (awaits_cleanup(new) or (new_source and not old_source)):
             self._queue.add(new.metadata.name)
@@ -128,14 +131,14 @@ class LocalVolumes:
         elif awaits_cleanup(source) or local_volumes.SNAPSHOTS in source.metadata.annotations:
             raise OSError("its directory no longer exists")
         else:  # no pod has mounted the source yet
-            paths.local(Local(target.name, str(target), may_create=True))
+            paths.prepare_local_path(Local(target.name, str(target), may_create=True))
 
     async def _remove(self, volume: PersistentVolume) -> None:
         name = volume.metadata.name
-        if self._volumes.by_index("source", name):
+        if self._volumes.by_index("source", name):  # it is still being copied
             return
         path = self._root / name
-        partial = _partial(path)
+        partial = _partial_path(path)
         is_deleted = volume.spec.persistent_volume_reclaim_policy == "Delete"
         if is_deleted and provisioned.is_managed(volume) and path.exists():
             require_no_mounts(path)  # the rename would move a mount from where its owner put it
@@ -148,12 +151,12 @@ class LocalVolumes:
         await remove_finalizer(self._client, volume)
 
     async def _run_copy(self, source: Path, target: Path) -> None:
-        """Run `file_worker.py`; its duration depends on the volume's size. Raises OSError."""
+        """Copy a directory in a child process, without a timeout. Raises OSError."""
         process = await asyncio.create_subprocess_exec(
             *container_files.PROGRAM,
             "copy",
             source,
-            _partial(target),
+            _partial_path(target),
             target,
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.DEVNULL,
@@ -161,19 +164,19 @@ class LocalVolumes:
         )
         assert process.stdin is not None
         assert process.stderr is not None
-        self._running[target.name] = process.stdin
+        self._running_copies[target.name] = process.stdin
         try:
             output = (await process.stderr.read()).decode(errors="replace").strip()
             status = await process.wait()
         finally:
-            del self._running[target.name]
+            del self._running_copies[target.name]
             process.stdin.close()
             await finish(process.wait())
         if status:
             raise OSError(output.rpartition("\n")[2] or f"exit status {status}")
 
 
-def _partial(path: Path) -> Path:
+def _partial_path(path: Path) -> Path:
     """Return where a PV's directory is while it is being filled or emptied."""
     return path.with_name(f".{path.name}")
 
@@ -196,7 +199,7 @@ async def report_copy(client: ObjectsClient, volume: PersistentVolume, failure: 
 async def remove_finalizer(client: ObjectsClient, volume: PersistentVolume) -> None:
     """Remove the finalizer of a PV whose directory is gone. Raises ApiError."""
     meta = volume.metadata
-    remaining = [each for each in meta.finalizers if each != local_volumes.FINALIZER]
+    remaining = [name for name in meta.finalizers if name != local_volumes.FINALIZER]
     preconditions = {"uid": meta.uid, "resourceVersion": meta.resource_version}
     patch = {"metadata": {**preconditions, "finalizers": remaining or None}}
     try:

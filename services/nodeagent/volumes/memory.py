@@ -15,7 +15,7 @@ from pybernetes.linux.removal import remove_tree
 _lock = threading.Lock()
 
 
-def folder(data_dir: Path, uid: str) -> Path:
+def ensure_folder(data_dir: Path, uid: str) -> Path:
     """Return a pod's directory on the tmpfs, creating it if necessary. Raises OSError.
 
     Differs: a rootless agent cannot mount, so it uses a private directory on disk.
@@ -33,7 +33,7 @@ def folder(data_dir: Path, uid: str) -> Path:
 def pods(data_dir: Path) -> set[str]:
     """Return the UIDs of all pods that have a directory on the tmpfs."""
     top = data_dir / "memory"
-    return {each.name for each in top.iterdir()} if top.is_dir() else set()
+    return {path.name for path in top.iterdir()} if top.is_dir() else set()
 
 
 def remove(data_dir: Path, uid: str) -> None:

@@ -20,7 +20,21 @@ from ..core.volumes.plugins import CSI, plugin_of
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
-MOUNTS_S: Final = (0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0)
+MOUNT_BUCKETS_S: Final = (
+    0.1,
+    0.25,
+    0.5,
+    1.0,
+    2.5,
+    5.0,
+    10.0,
+    15.0,
+    25.0,
+    50.0,
+    120.0,
+    300.0,
+    600.0,
+)
 DESIRED = "desired_state_of_world"
 ACTUAL = "actual_state_of_world"
 SUCCESS = "success"
@@ -32,7 +46,7 @@ class VolumeMetrics:
 
     def __init__(self, has_driver: Callable[[str], bool]) -> None:
         self._has_driver = has_driver
-        self._mounts = Timings(MOUNTS_S)
+        self._mounts = Timings(MOUNT_BUCKETS_S)
         self._plugins: dict[str, dict[str, str]] = {}
         """Plugin names by pod and volume. A PVC's plugin is known only once its PV is."""
         self._mounted: dict[str, set[str]] = {}
@@ -79,11 +93,13 @@ class VolumeMetrics:
         """Yield all metrics, given the pods of the node."""
         totals: Counter[tuple[str, str]] = Counter()
         for pod in pods:
+            if is_terminal(pod):
+                continue
             plugins = self._plugins.get(pod.metadata.uid, {})
-            for volume in () if is_terminal(pod) else used_volumes(pod):
+            for volume in used_volumes(pod):
                 if plugin := plugins.get(volume.name) or plugin_of(volume):
                     totals[plugin, DESIRED] += 1
-                    totals[plugin, ACTUAL] += 0
+                    totals[plugin, ACTUAL] += 0  # so that this series exists too
         # iterate over copies: other threads set up volumes concurrently
         for uid, names in list(self._mounted.items()):
             totals.update((self._plugins[uid][name], ACTUAL) for name in list(names))
@@ -103,6 +119,6 @@ class VolumeMetrics:
     def _count(self, plugin: str, status: str, duration_s: float) -> None:
         kind, _, driver = plugin.partition(":")
         if kind == CSI and not self._has_driver(driver):
-            # one label for all CSI drivers, since users can choose arbitrary driver names
+            # Unregistered drivers share one label, since users can choose arbitrary driver names.
             plugin = CSI
         self._mounts.add((plugin, "volume_mount", status, "false"), duration_s)

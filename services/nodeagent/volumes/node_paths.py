@@ -1,4 +1,9 @@
-"""Locates hostPath and local volumes for a node that has its own view of the host's files."""
+"""Translates the paths of hostPath and local volumes from the node's view to the host's.
+
+Several nodes share a host, so a node's path may be elsewhere on it. An *extra mount* shows a host
+path at another path of the node, as in kind. A *private* path does not exist on the host, and is
+kept in the node's data directory.
+"""
 
 import errno
 import os
@@ -30,13 +35,13 @@ class NodePaths:
         self._mounts = extra_mounts.parse(config.extra_mounts)
         self._data_dir = config.data_dir.absolute()
         self._has_private = config.private_host_paths
-        # With an engine, a path that this user cannot see may be meant: Docker keeps logs in one.
+        # Docker or a CRI runtime can mount paths that this user cannot see, such as Docker's logs.
         self._lacks_root = config.is_rootless and config.runtime not in ("docker", "cri")
 
     def applies_to(self, contents: Iterable[Content]) -> bool:
         """Whether one of these volumes may be elsewhere than its path says."""
         moves_paths = bool(self._mounts) or self._has_private or self._lacks_root
-        return moves_paths and any(isinstance(each, Host | Local) for each in contents)
+        return moves_paths and any(isinstance(content, Host | Local) for content in contents)
 
     def locate(self, content: Content) -> Content:
         """Return a volume with the host's path in place of the node's. Raises NotMounted."""
@@ -57,7 +62,7 @@ class NodePaths:
         return content
 
     def hidden(self, contents: Iterable[Content]) -> list[str]:
-        """Return the paths that `locate` replaces although the host may have them."""
+        """Return the paths that become private only because this user may not look them up."""
         if self._has_private:  # every path is then the node's own, unless the host shows it
             return []
         return [
@@ -77,28 +82,34 @@ class NodePaths:
         points would be created on the host.
         """
         volumes = {
-            each.name: Path(each.path) for each in contents if isinstance(each, Host | Local)
+            content.name: Path(content.path)
+            for content in contents
+            if isinstance(content, Host | Local)
         }
-        by_target = {each.target: each for each in bound}
+        by_target = {entry.target: entry for entry in bound}
         own_targets = set(by_target)
         for mount in mounts:
             path = volumes.get(mount.volume)
-            if not (path and (extra_mounts.resolve(self._mounts, path) or self._is_private(path))):
+            if path is None:
+                continue
+            if not (extra_mounts.resolve(self._mounts, path) or self._is_private(path)):
                 continue
             parent = path / mount.sub_path
-            for each in self._mounts:
-                if each.node_path != path and each.node_path.is_relative_to(parent):
-                    target = str(mount.target / each.node_path.relative_to(parent))
-                    if target == mount.target or target not in own_targets:
-                        read_only = mount.read_only or each.read_only
-                        by_target[target] = BoundMount(str(each.host_path), target, read_only)
-        return sorted(by_target.values(), key=lambda each: each.target)
+            for extra in self._mounts:
+                if extra.node_path == path or not extra.node_path.is_relative_to(parent):
+                    continue
+                target = str(mount.target / extra.node_path.relative_to(parent))
+                # Another volume of the container at that place takes precedence.
+                if target == mount.target or target not in own_targets:
+                    read_only = mount.read_only or extra.read_only
+                    by_target[target] = BoundMount(str(extra.host_path), target, read_only)
+        return sorted(by_target.values(), key=lambda entry: entry.target)
 
     def _is_private(self, path: Path) -> bool:
         return self._has_private and self._is_absent(path)
 
     def _needs_root(self, content: Host | Local) -> bool:
-        """Whether a rootless node must create a path that only root can, or has done so before."""
+        """Whether a missing path must be private, because only root could create it on the host."""
         path = Path(content.path)
         if not self._lacks_root or not self._is_absent(path) or _can_create(path):
             return False
@@ -117,11 +128,11 @@ class NodePaths:
         """Return a private path, after creating its parent and the mount points below it."""
         private = self._private_path(path)
         public_paths.create_directory(private.parent)
-        for each in self._mounts:
-            if each.node_path.is_relative_to(path):
-                point = private / each.node_path.relative_to(path)
+        for extra in self._mounts:
+            if extra.node_path.is_relative_to(path):
+                point = private / extra.node_path.relative_to(path)
                 if not os.path.lexists(point):
-                    public_paths.create_mount_point(point, source=each.host_path)
+                    public_paths.create_mount_point(point, source=extra.host_path)
         return private
 
 

@@ -1,6 +1,8 @@
-"""Applies a pod's `fsGroup` to the files of a volume, or records it for the tracer.
+"""Applies a pod's `fsGroup` to the files of a volume.
 
-There, a file without a record stays as it is, because it belongs to every user.
+A node that runs containers under the system call tracer (`owners.are_recorded`) cannot change
+owners. There a file's *record* says which owner and mode containers see, and only the record is
+changed. A file without a record stays as it is, because it belongs to every user.
 
 Running containers may modify a volume during the walk, so symlinks are never followed. Source:
 Kubernetes pkg/volume/volume_linux.go.
@@ -51,10 +53,11 @@ def set_group(
 
 def ensure(path: Path, group: int | None, owners: OwnerKeeping, *, policy: str) -> None:
     """Set the group of a volume; OnRootMismatch skips one whose root already matches."""
-    if group is not None and not (
-        policy == ON_ROOT_MISMATCH and _root_matches(path, group, owners)
-    ):
-        set_group(path, group, owners)
+    if group is None:
+        return
+    if policy == ON_ROOT_MISMATCH and _root_matches(path, group, owners):
+        return
+    set_group(path, group, owners)
 
 
 def _root_matches(path: Path, group: int, owners: OwnerKeeping) -> bool:

@@ -1,4 +1,4 @@
-"""hostPath volumes: creates or checks the path according to its type.
+"""Creates or checks the paths of hostPath volumes and local PVs.
 
 Source: Kubernetes pkg/volume/hostpath/host_path.go, pkg/volume/local/local.go.
 """
@@ -19,7 +19,7 @@ CREATING_TYPES: Final = ("", "DirectoryOrCreate", "FileOrCreate")
 """The types of a hostPath that is created if it is missing."""
 
 
-def host(content: Host, data_dir: Path) -> Path:
+def prepare_host_path(content: Host, data_dir: Path) -> Path:
     """Check a hostPath against its type and return it. Raises OSError or ConfigError.
 
     Without a type, a missing path is created as a directory, as container runtimes do.
@@ -51,17 +51,18 @@ def host(content: Host, data_dir: Path) -> Path:
 
 
 def redirect(path: Path, data_dir: Path) -> Path:
-    """Map a hostPath to its location.
+    """Return where a hostPath is on the host, after creating the node's directories for it.
 
-    Differs: nodes share a host, so some paths are redirected to the data directory.
+    Differs: nodes share a host, so each has its own /var/lib/kubelet and /var/log in its data
+    directory.
     """
     if (moved := kubelet_dir.on_host(path, data_dir)) != path:
-        for name, own in kubelet_dir.ENTRIES.items():
+        for name, name_on_host in kubelet_dir.ENTRIES.items():
             public_paths.create_directory(data_dir / kubelet_dir.REST / name)  # a mount point
             if name == "pods":
-                (data_dir / own).mkdir(exist_ok=True, mode=0o700)
+                (data_dir / name_on_host).mkdir(exist_ok=True, mode=0o700)
             else:
-                public_paths.create_directory(data_dir / own)
+                public_paths.create_directory(data_dir / name_on_host)
         return moved
     if path == LOGS or any(path.is_relative_to(LOGS / name) for name in OWN_LOGS):
         for name in OWN_LOGS:
@@ -72,7 +73,9 @@ def redirect(path: Path, data_dir: Path) -> Path:
 
 def host_logs(node_logs: Path) -> Iterator[Path]:
     """Yield the host's /var/log entries, creating a mount point for each in `node_logs`."""
-    for entry in sorted(LOGS.iterdir()) if os.access(LOGS, os.R_OK) else ():
+    if not os.access(LOGS, os.R_OK):
+        return
+    for entry in sorted(LOGS.iterdir()):
         point = node_logs / entry.name
         if entry.name in OWN_LOGS or entry.is_symlink() or point.is_symlink():
             continue
@@ -82,7 +85,7 @@ def host_logs(node_logs: Path) -> Iterator[Path]:
             yield entry
 
 
-def local(content: Local) -> Path:
+def prepare_local_path(content: Local) -> Path:
     """Return the path of a local PV, creating it if allowed. Raises OSError or ConfigError."""
     path = Path(content.path)
     if content.may_create and not path.exists():

@@ -1,7 +1,7 @@
 """Requests and refreshes the certificates of `podCertificate` projections.
 
-A pod's syncs drive its requests: a signer's answer triggers one, and a running pod has one every
-minute.
+There is no timer here. Each sync of a pod checks its certificates: a signer's response triggers a
+sync, and a running pod is synced every minute.
 """
 
 import asyncio
@@ -59,7 +59,8 @@ class PodCertificates:
             if (source := projection.pod_certificate) is None:
                 continue
             states = self._states.setdefault(pod.metadata.uid, {})
-            state = states[id] = self._observe(pod, states.get(id, State()))
+            state = self._update_state(pod, states.get(id, State()))
+            states[id] = state
             contents[id] = state.content
             if not state.needs_request(self._clock.now()):
                 continue
@@ -79,17 +80,20 @@ class PodCertificates:
     def _cache(self) -> Informer[PodCertificateRequest]:
         selector = f"spec.nodeName={self._node_name}"
         cache = self._informers.of(PodCertificateRequest, field_selector=selector)
-        cache.add_handler(self._changed)
+        cache.add_handler(self._on_request_event)
         return cache
 
-    def _changed(
+    def _on_request_event(
         self, old: PodCertificateRequest | None, new: PodCertificateRequest | None
     ) -> None:
-        """A deleted request waits for the pod's next sync, in case its successor is deleted too."""
+        """Wake the pod of a request that its signer has answered.
+
+        A deletion wakes no pod: the next request might be deleted too, without end.
+        """
         if new is not None and new.status.conditions:
             self._on_change(new.spec.pod_uid)
 
-    def _observe(self, pod: Pod, state: State) -> State:
+    def _update_state(self, pod: Pod, state: State) -> State:
         request = self._cache.get(
             pod.metadata.namespace, state.pending.name if state.pending else ""
         )

@@ -1,4 +1,11 @@
-"""The volume manager: sets up, mounts, updates and tears down the volumes of this node's pods."""
+"""The volume manager: sets up, mounts, updates and tears down the volumes of this node's pods.
+
+Before each start of a container, `set_up` makes all volumes of its pod available on the node, and
+`bind` returns that container's mounts. `refresh` updates the volumes of a running pod.
+
+A *content* describes one volume (`core/volumes/kinds.py`). A `Written` volume is one whose files
+the agent writes, such as a ConfigMap's.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -97,10 +104,14 @@ class PodVolumes:
         return bool(pod.spec.volumes) and pod.metadata.uid not in self._mounted_pods
 
     async def set_up(self, pod: Pod, references: References, ip: str) -> ReadyVolumes:
-        """Create, write and mount a pod's volumes on the node. Raises ConfigError."""
+        """Create, write and mount a pod's volumes on the node. Raises ConfigError.
+
+        Kubernetes: `WaitForAttachAndMount`.
+        """
         uid = pod.metadata.uid
-        declared = self._contents(pod, references, ip, is_mounted=uid in self._written)
-        resolved = declared = [await self._located(pod, each, references) for each in declared]
+        declared = self._resolve_contents(pod, references, ip, is_mounted=uid in self._written)
+        declared = [await self._ensure_pv_directory(pod, volume, references) for volume in declared]
+        resolved = declared
         if self._node_paths.applies_to(declared):
             resolved = await in_thread(lambda: [*map(self._node_paths.locate, declared)])
             if self.are_pending(pod):
@@ -109,14 +120,14 @@ class PodVolumes:
         for volume in resolved:
             if isinstance(volume, Csi | Remote):
                 with self.metrics.mounting(uid, volume.name):
-                    volume_paths[volume.name] = await self._mounted(pod, volume)
+                    volume_paths[volume.name] = await self._mount_csi_or_nfs(pod, volume)
         if self.are_pending(pod):
             self._mounted_pods.add(uid)
             self.on_change(uid)  # the status shows the pod IP during the pulls that follow
         for volume in resolved:
             if isinstance(volume, Image):
                 with self.metrics.mounting(uid, volume.name):
-                    volume_paths[volume.name] = await self._image(pod, volume, references)
+                    volume_paths[volume.name] = await self._mount_image(pod, volume, references)
         self.metrics.in_use(uid)
         return ReadyVolumes(declared=declared, resolved=resolved, paths=volume_paths)
 
@@ -136,15 +147,15 @@ class PodVolumes:
         if self._config.runtime == "fake":
             return ContainerVolumes()
         root = self._root(pod)
-        warnings = list[str]()
+        warnings: list[str] = []
         bound = await in_thread(
             files.bind,
             root,
             container.name,
             container_mounts,
             volumes.paths,
-            warnings.append,
-            volumes.resolved,
+            warn=warnings.append,
+            contents=volumes.resolved,
             owners=self._runtime.owners,
         )
         for text in warnings:
@@ -158,20 +169,24 @@ class PodVolumes:
     async def refresh(self, pod: Pod, references: References, ip: str) -> None:
         """Bring the files of ConfigMaps and Secrets up to date. Raises ConfigError."""
         uid = pod.metadata.uid
-        resolved = self._contents(pod, references, ip, is_mounted=True)
+        resolved = self._resolve_contents(pod, references, ip, is_mounted=True)
         self.metrics.in_use(uid)  # its containers are running
-        written = [each for each in resolved if isinstance(each, Written) and not each.error]
+        written = [
+            volume for volume in resolved if isinstance(volume, Written) and not volume.error
+        ]
         if self._written.get(uid) != written:
             await self._prepare(pod, written)
         for volume in resolved:
             if isinstance(volume, Csi):
-                await self._mounted(pod, volume, again=True)
+                await self._mount_csi_or_nfs(pod, volume, again=True)
             elif isinstance(volume, Image) and volume.name not in self._pinned.get(uid, ()):
-                await self._image(pod, volume, references)
+                await self._mount_image(pod, volume, references)
 
     async def clear_memory(self, pod: Pod) -> None:
         """Empty the memory-backed emptyDirs that a rootless node keeps on disk."""
-        for volume in () if is_root() else pod.spec.volumes:
+        if is_root():
+            return
+        for volume in pod.spec.volumes:
             if volume.empty_dir is not None and volume.empty_dir.medium:
                 await in_thread(container_files.remove, self._root(pod) / volume.name)
 
@@ -197,7 +212,7 @@ class PodVolumes:
         self._written.pop(uid, None)
         self._pinned.pop(uid, None)
 
-    def _contents(
+    def _resolve_contents(
         self, pod: Pod, references: References, ip: str, *, is_mounted: bool
     ) -> list[Content]:
         """Resolve each volume of a pod. Raises NotMounted."""
@@ -218,7 +233,9 @@ class PodVolumes:
             self.metrics.resolved(pod, resolved)
         return resolved
 
-    async def _located(self, pod: Pod, content: Content, references: References) -> Content:
+    async def _ensure_pv_directory(
+        self, pod: Pod, content: Content, references: References
+    ) -> Content:
         """Give a provisioned PV its directory, which the first mount creates. Raises NotMounted."""
         if not isinstance(content, Local):
             return content
@@ -230,7 +247,8 @@ class PodVolumes:
         def create(local: Local) -> tuple[Local, bool]:
             path = provisioned.locate(data_dir, volume)
             is_new = not path.exists()
-            paths.local(local := replace(local, path=str(path)))
+            local = replace(local, path=str(path))
+            paths.prepare_local_path(local)
             with suppress(OSError):  # on a full disk; the next mount tries again
                 provisioned.mark_used(data_dir)
             return local, is_new
@@ -239,20 +257,25 @@ class PodVolumes:
             content, is_new = await in_thread(create, content)
         except (ConfigError, OSError) as error:
             raise setup_error(label(content), error) from error
-        if is_new and (volume.metadata.creation_timestamp or self._started) < self._started:
+        created_at = volume.metadata.creation_timestamp
+        predates_agent = created_at is not None and created_at < self._started
+        if is_new and predates_agent:
             text = f'Volume "{label(content)}" starts empty: this node has never had its directory'
             self._recorder.event(pod, "Warning", "EmptyVolume", text)  # as after a restore
         return content
 
     async def _prepare(self, pod: Pod, resolved: Sequence[Content]) -> dict[str, Path]:
+        """Set up the volumes that are directories, files or disks of the host; return their
+        paths.
+        """
         uid = pod.metadata.uid
         group = fs_group(pod)
         policy = (
             ownership.ON_ROOT_MISMATCH if uid in self._fs_group_applied else fs_group_policy(pod)
         )
-        written = [each for each in resolved if isinstance(each, Written)]
+        written = [volume for volume in resolved if isinstance(volume, Written)]
         if self._config.runtime == "fake":  # fake containers read no files
-            resolved = [each for each in resolved if each not in written]
+            resolved = [volume for volume in resolved if volume not in written]
         root = self._root(pod)
         track_mount = partial(self.metrics.mounting, uid)
         volume_paths = await in_thread(
@@ -276,12 +299,12 @@ class PodVolumes:
             self._fs_group_applied.add(uid)
         return volume_paths
 
-    async def _image(self, pod: Pod, volume: Image, references: References) -> Path:
+    async def _mount_image(self, pod: Pod, volume: Image, references: References) -> Path:
         """Mount an image volume and return its path. Raises StartError or NotMounted."""
         uid = pod.metadata.uid
         target = self._root(pod) / volume.name
         is_new = not await in_thread(layers.is_mounted, target, self._runtime.owners)
-        names = [each.name for each in pod.spec.image_pull_secrets]
+        names = [secret.name for secret in pod.spec.image_pull_secrets]
         logins = logins_of(secret_data(references, name, optional=True) for name in names)
         config = ContainerConfig(
             name=volume.name,
@@ -304,7 +327,9 @@ class PodVolumes:
         except OSError as error:
             raise setup_error(volume.name, error) from error
 
-    async def _mounted(self, pod: Pod, volume: Csi | Remote, *, again: bool = False) -> Path:
+    async def _mount_csi_or_nfs(
+        self, pod: Pod, volume: Csi | Remote, *, again: bool = False
+    ) -> Path:
         """Mount a CSI or NFS volume and return its path. Raises NotMounted or ApiError."""
         root = self._root(pod)
         try:

@@ -1,7 +1,11 @@
-"""The directories of provisioned PVs, and the record of those that have existed.
+"""Finds the directories of dynamically provisioned local PVs.
 
-A PV's path is immutable, and names the place that the data directory had when it was provisioned.
-Its directory is always in the current one: the old place may be gone, or another cluster's.
+A PV's path is immutable, but the node's data directory can be moved or copied. So the PV's
+directory is always taken from the current data directory: the old place may be gone, or belong to
+another cluster.
+
+A marker file records that a PV's directory has existed, so that lost data is reported and not
+silently replaced by an empty directory.
 """
 
 import os
@@ -37,20 +41,23 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
     """
     assert volume.spec.local is not None
     path = root_of(data_dir) / volume.metadata.name
-    recorded = Path(volume.spec.local.path)
-    has_old = recorded != path and os.path.exists(recorded)
+    spec_path = Path(volume.spec.local.path)
+    has_old = spec_path != path and os.path.exists(spec_path)
     if not path.exists():
         if has_old or _marker(data_dir, path.name).exists():
-            source = f"move or copy {recorded} there" if has_old else "restore it"
+            source = f"move or copy {spec_path} there" if has_old else "restore it"
             raise ConfigError(
                 f"its directory {path} is missing; {source}, or start with an empty one:"
                 f" mkdir -p -m 777 {path}"
             )
-    elif has_old and not path.samefile(recorded):
-        is_original = any((each / "cluster.json").exists() for each in recorded.parents[3:4])
-        if not is_original and os.listdir(recorded):  # older releases created it again after a move
+    elif has_old and not path.samefile(spec_path):
+        # The old path is CLUSTER/nodes/NODE/local-volumes/PV. If that cluster still exists, this
+        # one is its copy. Otherwise an older release may have created the path again after a move.
+        cluster_dirs = spec_path.parents[3:4]  # empty for a shorter path
+        is_original = any((directory / "cluster.json").exists() for directory in cluster_dirs)
+        if not is_original and os.listdir(spec_path):
             raise ConfigError(
-                f"it has data in both {path} and {recorded}; put the files that you need into the"
+                f"it has data in both {path} and {spec_path}; put the files that you need into the"
                 " first, and remove the second"
             )
     return path
@@ -59,7 +66,7 @@ def locate(data_dir: Path, volume: PersistentVolume) -> Path:
 def mark_used(data_dir: Path) -> None:
     """Record the directories that exist, so that none is created again. Raises OSError."""
     root = root_of(data_dir)
-    names = {each for each in os.listdir(root) if each[0] != "."} if root.exists() else set()
+    names = {name for name in os.listdir(root) if name[0] != "."} if root.exists() else set()
     if names:
         (data_dir / USED).mkdir(exist_ok=True)
         for name in names.difference(os.listdir(data_dir / USED)):

@@ -29,8 +29,12 @@ def is_mounted(target: Path) -> bool:
 
 
 async def _mount(volume: Remote, target: Path) -> None:
-    options = [*volume.options, *(["ro"] if volume.read_only else [])]
-    arguments = ["-t", volume.type, *(["-o", ",".join(options)] if options else [])]
+    options = list(volume.options)
+    if volume.read_only:
+        options.append("ro")
+    arguments = ["-t", volume.type]
+    if options:
+        arguments += ["-o", ",".join(options)]
     arguments += [volume.source, str(target)]
     status, output = await run("mount", *arguments, subject=volume.source)
     if status:

@@ -41,8 +41,10 @@ class Sources:
         """Watch the objects that a pod references, until `forget` is called."""
         for key in keys:
             watch = self._watches.get(key)
+            # A new pod reads an immutable object again, since it may have been deleted and
+            # recreated.
             if watch is None or (watch.constant is not None and uid not in watch.pods):
-                watch = self._follow(key, watch.pods if watch else set())
+                watch = self._start_watch(key, watch.pods if watch else set())
             watch.pods.add(uid)
 
     def get(self, kind: type[Source], namespace: str, name: str) -> tuple[bool, Source | None]:
@@ -62,18 +64,17 @@ class Sources:
                 del self._watches[key]
                 self._informers.drop(watch.informer)
 
-    def _follow(self, key: Key, pods: set[str]) -> _Watch:
-        """Start a watch; an immutable object may have been deleted and recreated."""
+    def _start_watch(self, key: Key, pods: set[str]) -> _Watch:
         kind, namespace, name = key
         selector = f"metadata.name={name}"
         informer: Informer[Any] = self._informers.of(
             kind, namespace=namespace, field_selector=selector
         )
         watch = self._watches[key] = _Watch(informer, pods)
-        informer.add_handler(partial(self._changed, key))
+        informer.add_handler(partial(self._on_object_event, key))
         return watch
 
-    def _changed(self, key: Key, _old: object, new: ConfigMap | Secret | None) -> None:
+    def _on_object_event(self, key: Key, _old: object, new: ConfigMap | Secret | None) -> None:
         watch = self._watches.get(key)
         if watch is None:
             return

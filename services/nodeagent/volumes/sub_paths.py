@@ -86,6 +86,7 @@ def _create_component(directory: int, name: str, mode: int, owners: OwnerKeeping
     fd = _open_component(directory, name)
     if stat.S_ISDIR(os.fstat(fd).st_mode):
         os.chmod(path_of(fd), mode)
+        # Under the system call tracer, containers see a record in place of the owner and mode.
         if parent := record_of(path_of(directory), owners):
             group = parent.gid if parent.mode & stat.S_ISGID else 0
             record = ownership_records.Ownership(0, group, stat.S_IFDIR | mode)

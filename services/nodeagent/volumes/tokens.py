@@ -1,5 +1,9 @@
 """ServiceAccount tokens for projected volumes: requested on demand and refreshed before expiry.
 
+All tokens can also be refreshed on request, by a new value of the Node's annotation REFRESH_TOKENS.
+That value is called the *generation*. The agent confirms it in another annotation once every
+running pod has tokens of that generation.
+
 Source: kubelet, pkg/kubelet/token/token_manager.go.
 """
 

@@ -1,4 +1,4 @@
-"""Watches the ClusterTrustBundles, from the first pod on that projects one."""
+"""Watches ClusterTrustBundles for projected volumes; the first pod with one starts the watch."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -28,10 +28,12 @@ class TrustBundles:
 
     async def of(self, pod: Pod) -> Sequence[ClusterTrustBundle]:
         """Return the bundles from which a pod selects. Raises Unavailable."""
-        sources = [x for _, each in projections(pod) if (x := each.cluster_trust_bundle)]
+        candidates = (projection.cluster_trust_bundle for _, projection in projections(pod))
+        sources = [source for source in candidates if source]
         if not sources:
             return ()
-        try:  # or an optional bundle would be projected as empty
+        # Before the informer has synced, an optional bundle would be projected as empty.
+        try:
             async with asyncio.timeout(SYNC_WAIT_S):
                 await self._cache.synced.wait()
         except TimeoutError:
@@ -46,12 +48,14 @@ class TrustBundles:
     @cached_property
     def _cache(self) -> Informer[ClusterTrustBundle]:
         cache = self._informers.of(ClusterTrustBundle)
-        cache.add_handler(self._changed)
+        cache.add_handler(self._on_bundle_event)
         return cache
 
-    def _changed(self, old: ClusterTrustBundle | None, new: ClusterTrustBundle | None) -> None:
-        versions = [each for each in (old, new) if each is not None]
+    def _on_bundle_event(
+        self, old: ClusterTrustBundle | None, new: ClusterTrustBundle | None
+    ) -> None:
+        versions = [bundle for bundle in (old, new) if bundle is not None]
         for uid, sources in self._sources.items():
             with suppress(ConfigError):  # an invalid selector, which the pod's sync reports
-                if any(select_bundles(each, versions) for each in sources):
+                if any(select_bundles(source, versions) for source in sources):
                     self._on_change(uid)

@@ -59,7 +59,7 @@ async def adapt_owners(
         if is_host_root:
             volumes = set(filter(volume_owners.has_one_owner, volumes))
         else:
-            # A volume that is of neither kind (None) is left as it is.
+            # A volume whose file system cannot tell (None) is left as it is.
             wrong_kind = not wants_real_ids
             volumes = {path for path in volumes if volume_owners.has_real_ids(path) is wrong_kind}
         old = ROOT if wants_real_ids else user

@@ -9,6 +9,7 @@ from pybernetes.component.rpc.channel import dial
 from pybernetes.rpc.csi import v1_pb2 as pb
 from pybernetes.rpc.csi import v1_pb2_grpc as pb_grpc
 
+from ...boundaries import format_rpc_error
 from ...core.pods.environment import ConfigError
 
 CALL_TIMEOUT_S = 120.0
@@ -40,7 +41,8 @@ class Driver:
         if self._features is None:
             request = pb.NodeGetCapabilitiesRequest()
             call = self._stub.NodeGetCapabilities(request, timeout=CALL_TIMEOUT_S)
-            self._features = frozenset(each.rpc.type for each in (await _call(call)).capabilities)
+            response = await _call(call)
+            self._features = frozenset(capability.rpc.type for capability in response.capabilities)
         return self._features
 
     async def stage(self, request: pb.NodeStageVolumeRequest) -> None:
@@ -74,5 +76,4 @@ async def _call(call: Awaitable[T]) -> T:
     try:
         return await call
     except grpc.aio.AioRpcError as error:
-        code = error.code().name.title().replace("_", "")
-        raise ConfigError(f"rpc error: code = {code} desc = {error.details()}") from error
+        raise ConfigError(format_rpc_error(error)) from error

@@ -3,6 +3,9 @@
 - `volumes/UID/..csi/NAME.json`: a pod volume's driver and handle; written before the first call
 - `csi/DRIVER/HASH/globalmount`: the staging path that all pods of a volume share
 
+`root` is a pod's `volumes/UID`. `driver` is the connection to a driver, and `csi_driver` is its
+CSIDriver object, if it has one.
+
 Source: Kubernetes pkg/volume/csi (csi_mounter.go, csi_attacher.go, csi_client.go).
 """
 
@@ -50,7 +53,7 @@ _MODES = {
     "ReadOnlyMany": Mode.MULTI_NODE_READER_ONLY,
     "ReadWriteMany": Mode.MULTI_NODE_MULTI_WRITER,
 }
-_PRECISE = {
+_PRECISE_MODES = {
     "ReadWriteOnce": Mode.SINGLE_NODE_MULTI_WRITER,
     "ReadWriteOncePod": Mode.SINGLE_NODE_SINGLE_WRITER,
 }
@@ -91,16 +94,18 @@ class CsiMounter:
         csi_driver = await self._get(CSIDriver, volume.driver)
         if again and not (csi_driver is not None and csi_driver.spec.requires_republish):
             return target
-        driver = self._driver(volume.driver)
+        driver = self._require_driver(volume.driver)
         if message := csi.lifecycle_mode_error(volume, csi_driver):
             raise ConfigError(f"kubernetes.io/csi: {message}")
         features = await driver.features()
         group = fs_group(pod)
-        secrets = await self._secret(volume.publish_secret)
+        secrets = await self._read_secret(volume.publish_secret)
         context = csi.context(pod, volume, csi_driver)
-        (secrets if csi.has_secret_tokens(csi_driver) else context).update(
-            await self._tokens(pod, csi_driver)
-        )
+        tokens = await self._request_tokens(pod, csi_driver)
+        if csi.has_secret_tokens(csi_driver):
+            secrets.update(tokens)
+        else:
+            context.update(tokens)
         publish_request = pb.NodePublishVolumeRequest(
             volume_id=volume.handle,
             publish_context=await self._publish_context(volume, csi_driver),
@@ -124,7 +129,7 @@ class CsiMounter:
         if Feature.VOLUME_MOUNT_GROUP not in features and csi.applies_fs_group(volume, csi_driver):
             policy = fs_group_policy(pod)
             await in_thread(ownership.ensure, target, group, self._owners, policy=policy)
-        _write_record(target, record())
+        _write_record(target, record(is_complete=True))
         return target
 
     async def grow(self, pod: Pod, volume: Csi, root: Path) -> bool:
@@ -134,11 +139,11 @@ class CsiMounter:
         """
         if not volume.grown_to or volume.read_only:
             return False
-        driver = self._driver(volume.driver)
+        driver = self._require_driver(volume.driver)
         features = await driver.features()
         if Feature.EXPAND_VOLUME not in features:
             return False
-        staging = self._path_for(driver, self._staging(driver, volume.handle))
+        staging = self._path_for(driver, self._staging_path(driver, volume.handle))
         size = pb.CapacityRange(required_bytes=int(quantity.parse(volume.grown_to)))
         expand_request = pb.NodeExpandVolumeRequest(
             volume_id=volume.handle,
@@ -146,7 +151,7 @@ class CsiMounter:
             capacity_range=size,
             staging_target_path=staging if Feature.STAGE_UNSTAGE_VOLUME in features else "",
             volume_capability=capability(volume, features, fs_group(pod)),
-            secrets=await self._secret(volume.expand_secret),
+            secrets=await self._read_secret(volume.expand_secret),
         )
         if not await driver.expand(expand_request):
             return False
@@ -164,44 +169,40 @@ class CsiMounter:
         self, driver: Driver, volume: Csi, published: pb.NodePublishVolumeRequest
     ) -> str:
         """Stage a volume and return its staging path."""
-        staging = self._staging(driver, volume.handle)
+        staging = self._staging_path(driver, volume.handle)
         await in_thread(partial(staging.mkdir, parents=True, exist_ok=True, mode=0o750))
         stage_request = pb.NodeStageVolumeRequest(
             volume_id=volume.handle,
             publish_context=published.publish_context,
             staging_target_path=self._path_for(driver, staging),
             volume_capability=published.volume_capability,
-            secrets=await self._secret(volume.stage_secret),
+            secrets=await self._read_secret(volume.stage_secret),
             volume_context=volume.attributes,
         )
         await driver.stage(stage_request)
         return stage_request.staging_target_path
 
-    async def _tokens(self, pod: Pod, csi_driver: CSIDriver | None) -> dict[str, str]:
+    async def _request_tokens(self, pod: Pod, csi_driver: CSIDriver | None) -> dict[str, str]:
         """Return the service account tokens in the CSIDriver's `tokenRequests`."""
         token_requests = csi_driver.spec.token_requests if csi_driver is not None else ()
-        tokens = {
-            each.audience: await request(
-                self._client,
-                pod,
-                TokenKey(each.audience, each.expiration_seconds or TOKEN_LIFETIME_S),
-            )
-            for each in token_requests
-        }
+        tokens = {}
+        for wanted in token_requests:
+            key = TokenKey(wanted.audience, wanted.expiration_seconds or TOKEN_LIFETIME_S)
+            tokens[wanted.audience] = await request(self._client, pod, key)
         return {csi.TOKENS: json.dumps(tokens)} if tokens else {}
 
     async def unmount_all(self, root: Path) -> None:
         """Unpublish a pod's CSI volumes, and unstage the unused ones. Raises OSError."""
-        records = [*_records(root)]
+        records = [*_read_records(root)]
         if records:
-            # otherwise the drivers would find their volumes busy
+            # The bind mounts go first, or the drivers would find their volumes busy.
             await in_thread(files.unbind, root)
         for path, record in records:
             try:
-                driver = self._driver(record.driver)
+                driver = self._require_driver(record.driver)
                 async with self._lock(record.driver, record.handle):
                     await driver.unpublish(record.handle, self._path_for(driver, root / path.stem))
-                    staging = self._staging(driver, record.handle)
+                    staging = self._staging_path(driver, record.handle)
                     if staging.exists() and not self._is_used(path, record):
                         await driver.unstage(record.handle, self._path_for(driver, staging))
                         mounting.unmount_below(staging)
@@ -212,7 +213,7 @@ class CsiMounter:
                 text = f'UnmountVolume.TearDown failed for volume "{path.stem}" : {error}'
                 raise OSError(errno.EBUSY, text) from error
 
-    def _driver(self, name: str) -> Driver:
+    def _require_driver(self, name: str) -> Driver:
         driver = self._registry.find(name)
         if driver is None:
             message = f"driver name {name} not found in the list of registered CSI drivers"
@@ -243,13 +244,14 @@ class CsiMounter:
         metadata: Mapping[str, str] = attachment.status.attachment_metadata
         return metadata
 
-    async def _secret(self, ref: tuple[str, str] | None) -> dict[str, str]:
+    async def _read_secret(self, ref: tuple[str, str] | None) -> dict[str, str]:
         if ref is None:
             return {}
-        secret = await self._get(Secret, ref[1], ref[0])
+        namespace, name = ref
+        secret = await self._get(Secret, name, namespace)
         if secret is None:
             raise ConfigError(
-                f'failed to get secret {ref[0]}/{ref[1]}: secrets "{ref[1]}" not found'
+                f'failed to get secret {namespace}/{name}: secrets "{name}" not found'
             )
         return {key: base64.b64decode(value).decode() for key, value in secret.data.items()}
 
@@ -262,7 +264,7 @@ class CsiMounter:
     def _lock(self, driver: str, handle: str) -> asyncio.Lock:
         return self._locks.setdefault((driver, handle), asyncio.Lock())
 
-    def _staging(self, driver: Driver, handle: str) -> Path:
+    def _staging_path(self, driver: Driver, handle: str) -> Path:
         digest = hashlib.sha256(handle.encode()).hexdigest()
         top = files.KUBELET_STAGED if driver.uses_kubelet_dir else files.STAGED
         return self._config.data_dir.absolute() / top / driver.name / digest / "globalmount"
@@ -275,10 +277,10 @@ class CsiMounter:
     def _is_used(self, path: Path, record: _VolumeRecord) -> bool:
         """Return whether another pod volume on this node refers to the same CSI volume."""
         volumes = self._config.data_dir / "volumes"
-        others = (each for pod in volumes.iterdir() for each in _records(pod))
+        others = (entry for pod in volumes.iterdir() for entry in _read_records(pod))
         return any(
-            other_path != path and (each.driver, each.handle) == (record.driver, record.handle)
-            for other_path, each in others
+            other_path != path and (other.driver, other.handle) == (record.driver, record.handle)
+            for other_path, other in others
         )
 
 
@@ -290,7 +292,7 @@ def in_use(data_dir: Path) -> list[str]:
     volume_names = {
         f"kubernetes.io/csi/{record.driver}^{record.handle}"
         for path in (data_dir / "volumes").glob(f"*/{RECORDS_DIR}")
-        for _, record in _records(path.parent)
+        for _, record in _read_records(path.parent)
         if record.is_attached
     }
     return sorted(volume_names)
@@ -298,8 +300,8 @@ def in_use(data_dir: Path) -> list[str]:
 
 def _is_ready(target: Path) -> bool:
     """Whether a volume is mounted; a call that timed out may have left half of the work."""
-    records = (each for path, each in _records(target.parent) if path.stem == target.name)
-    return bool(mounting.below(target)) and all(each.is_complete for each in records)
+    records = (record for path, record in _read_records(target.parent) if path.stem == target.name)
+    return bool(mounting.below(target)) and all(record.is_complete for record in records)
 
 
 def _write_record(target: Path, record: _VolumeRecord) -> None:
@@ -308,7 +310,7 @@ def _write_record(target: Path, record: _VolumeRecord) -> None:
     replace_file(path, msgspec.json.encode(record), 0o666, fsync=False)
 
 
-def _records(root: Path) -> Iterator[tuple[Path, _VolumeRecord]]:
+def _read_records(root: Path) -> Iterator[tuple[Path, _VolumeRecord]]:
     for path in sorted((root / RECORDS_DIR).glob("*.json")):
         if content := path.read_bytes().strip(b"\0"):  # a power loss may have emptied it
             yield path, msgspec.json.decode(content, type=_VolumeRecord)
@@ -316,7 +318,7 @@ def _records(root: Path) -> Iterator[tuple[Path, _VolumeRecord]]:
 
 def capability(volume: Csi, features: Collection[int], group: int | None) -> pb.VolumeCapability:
     """Build the capability; it includes the fsGroup if the driver can apply it."""
-    modes = _MODES | (_PRECISE if Feature.SINGLE_NODE_MULTI_WRITER in features else {})
+    modes = _MODES | _PRECISE_MODES if Feature.SINGLE_NODE_MULTI_WRITER in features else _MODES
     mode = Mode(mode=modes.get(volume.access_mode or "ReadWriteOnce", Mode.SINGLE_NODE_WRITER))
     if volume.is_device:
         return pb.VolumeCapability(block=pb.VolumeCapability.BlockVolume(), access_mode=mode)

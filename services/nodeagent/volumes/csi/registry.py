@@ -1,5 +1,7 @@
 """The CSI drivers that have registered themselves on this node.
 
+`node/plugins.py` discovers their sockets, and calls `Registry.connect` and `Registry.changed`.
+
 Source: kubelet, pkg/volume/csi/nodeinfomanager.
 """
 
@@ -52,9 +54,11 @@ class Registry:
         refreshed_s: dict[Driver, float] = {}
         while True:
             self._changed.clear()
-            refreshed_s = {each: refreshed_s.get(each, loop.time()) for each in self._drivers}
-            periods_s = {each: update_period_s(objects.get("", each.name)) for each in refreshed_s}
-            due_s = {each: refreshed_s[each] + s for each, s in periods_s.items() if s}
+            refreshed_s = {driver: refreshed_s.get(driver, loop.time()) for driver in self._drivers}
+            due_s = {}
+            for driver, last_s in refreshed_s.items():
+                if period_s := update_period_s(objects.get("", driver.name)):
+                    due_s[driver] = last_s + period_s
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(min(due_s.values(), default=None)):
                     await self._changed.wait()
@@ -81,14 +85,15 @@ class Registry:
 
     def find(self, name: str) -> Driver | None:
         """Return a driver by name; None if it is not registered."""
-        return next((each for each in self._drivers if each.name == name), None)
+        return next((driver for driver in self._drivers if driver.name == name), None)
 
     async def connect(self, info: pb.PluginInfo, endpoint: str) -> Driver:
         """Connect to a driver and call NodeGetInfo. Raises ConfigError."""
-        versions = [each.lstrip("v").split(".")[0] for each in info.supported_versions]
-        if "1" not in versions:
+        major_versions = [version.lstrip("v").split(".")[0] for version in info.supported_versions]
+        if "1" not in major_versions:
             text = f"none of the versions {list(info.supported_versions)} is supported"
             raise ConfigError(text)
+        # If the endpoint had to be translated, the driver sees the node's own /var/lib/kubelet.
         driver = Driver(info.name, endpoint, uses_kubelet_dir=info.endpoint not in ("", endpoint))
         try:
             self._node_info[driver] = await driver.info()
@@ -99,9 +104,9 @@ class Registry:
 
     async def changed(self, plugins: Sequence[Driver]) -> None:
         """Replace the set of registered drivers. Raises ApiError."""
-        new = [each for each in plugins if each not in self._drivers]
+        new = [driver for driver in plugins if driver not in self._drivers]
         self._drivers = plugins
-        self._node_info = {each: self._node_info[each] for each in plugins}
+        self._node_info = {driver: self._node_info[driver] for driver in plugins}
         for driver in new:
             self.on_driver(driver.name)
             self._changed.set()
@@ -127,7 +132,7 @@ class Registry:
                 info.accessible_topology.segments,
                 info.max_volumes_per_node,
             )
-            for driver, info in sorted(self._node_info.items(), key=lambda each: each[0].name)
+            for driver, info in sorted(self._node_info.items(), key=lambda item: item[0].name)
         )
         spec = {"drivers": msgspec.to_builtins(drivers)}
         owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node.metadata.uid}
@@ -135,7 +140,9 @@ class Registry:
         try:
             old = await self._client.get(CSINode, name)
             # The garbage collector would delete the CSINode of an earlier Node with this name.
-            is_owned = any(each.uid == node.metadata.uid for each in old.metadata.owner_references)
+            is_owned = any(
+                reference.uid == node.metadata.uid for reference in old.metadata.owner_references
+            )
             if old.spec.drivers != drivers or not is_owned:
                 await self._client.patch(CSINode, name, tree)
         except errors.NotFound:

@@ -68,4 +68,6 @@ def test_only_kubelet_host_paths_map_to_the_node_data_directory(tmp_path: Path) 
         "/var/lib/kubelet/device-plugins": tmp_path / "device-plugins",
         "/var": Path("/var"),
     }
-    assert {path: paths.host(Host("v", path, ""), tmp_path) for path in expected} == expected
+    assert {
+        path: paths.prepare_host_path(Host("v", path, ""), tmp_path) for path in expected
+    } == expected
