@@ -1,4 +1,4 @@
-"""The AppArmor profile that allows one installation user namespaces, which Ubuntu restricts.
+"""The AppArmor profile that lets Pybernetes create user namespaces, which Ubuntu restricts.
 
 It attaches to the `pybernetes` script, and child processes inherit it. A virtualenv's interpreter
 will not do: AppArmor resolves symlinks, so the profile would apply to every Python program.
@@ -13,7 +13,7 @@ from typing import Final
 PROFILES: Final = "/etc/apparmor.d"
 """apparmor.service loads these at boot."""
 ABI: Final = "abi/4.0"
-"""The first that has the rule `userns`."""
+"""The first policy version that has the rule `userns`."""
 
 
 def file_for(script: str) -> str:
@@ -33,9 +33,14 @@ def command_for(script: str) -> str:
     """Return the shell command that writes and loads the profile of a script's real path."""
     file = file_for(script)
     # Octal escapes mean nothing to AppArmor's globs and variables, or inside the shell's quotes.
-    path = re.sub(rb"[^\w./-]", lambda x: rb"\%03o" % x[0][0], os.fsencode(script)).decode()
-    # Two profiles for one path cancel each other. With the path as its name, this one replaces
-    # that of the GitHub Action instead; a name cannot have escapes.
+    path = re.sub(rb"[^\w./-]", _octal_escape, os.fsencode(script)).decode()
+    # Two profiles for one path cancel each other. So this one is named after the path, and then
+    # replaces the profile of our GitHub Action. A name cannot have escapes, so a path with escapes
+    # gets the file's name instead.
     head = path if path == script else f"{os.path.basename(file)} {path}"
     profile = f"abi <{ABI}>, profile {head} flags=(unconfined) {{ userns, }}"
     return f"printf '%s\\n' '{profile}' | sudo tee {file} && sudo apparmor_parser -r {file}"
+
+
+def _octal_escape(match: re.Match[bytes]) -> bytes:
+    return rb"\%03o" % ord(match.group())

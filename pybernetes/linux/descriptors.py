@@ -24,8 +24,8 @@ def raise_descriptor_limit(desired: int = sys.maxsize) -> int:
 
 
 def nonblocking_pipe() -> tuple[int, int]:
-    """Return the ends of a pipe; macOS has no `pipe2`."""
+    """Return the read and write ends of a non-blocking pipe; macOS has no `pipe2` for that."""
     ends = os.pipe()
-    for each in ends:
-        os.set_blocking(each, False)
+    for descriptor in ends:
+        os.set_blocking(descriptor, False)
     return ends

@@ -26,6 +26,7 @@ class DirectoryWatcher:
         self._changed = asyncio.Event()
         self._changed.set()
         self._versions: set[tuple[str, int, int, int]] | None = None
+        """The name, inode, size and change time of each file at the last poll."""
         with ExitStack() as resources:
             if IS_LINUX:
                 self._watch(resources)
@@ -33,7 +34,10 @@ class DirectoryWatcher:
 
     async def changed(self) -> set[Path]:
         """Wait for a change and return the entries; the first call returns immediately."""
-        await (self._changed.wait() if IS_LINUX else self._poll())
+        if IS_LINUX:
+            await self._changed.wait()
+        else:
+            await self._poll()
         self._changed.clear()
         return set(self._path.iterdir())
 
@@ -46,7 +50,8 @@ class DirectoryWatcher:
         resources.callback(os.close, descriptor)
         mask = IN_CLOSE_WRITE | IN_CREATE | IN_DELETE | IN_MOVED
         checked(libc.inotify_add_watch(descriptor, bytes(self._path), mask), path=self._path)
-        (loop := asyncio.get_running_loop()).add_reader(descriptor, self._read, descriptor)
+        loop = asyncio.get_running_loop()
+        loop.add_reader(descriptor, self._read, descriptor)
         resources.callback(loop.remove_reader, descriptor)
 
     def _read(self, descriptor: int) -> None:
@@ -56,8 +61,10 @@ class DirectoryWatcher:
     async def _poll(self) -> None:
         while True:
             with suppress(FileNotFoundError):  # just removed; the next listing is without it
-                files = ((each.name, each.lstat()) for each in self._path.iterdir())
-                versions = {(name, x.st_ino, x.st_size, x.st_ctime_ns) for name, x in files}
+                files = ((path.name, path.lstat()) for path in self._path.iterdir())
+                versions = {
+                    (name, info.st_ino, info.st_size, info.st_ctime_ns) for name, info in files
+                }
                 if versions != self._versions:
                     self._versions = versions
                     return

@@ -27,7 +27,8 @@ def sync(descriptor: int, *, data_only: bool = False) -> None:
     On macOS, fsync leaves the data in the drive's cache. Source: Apple's fsync(2).
     """
     if sys.platform == "linux":
-        (os.fdatasync if data_only else os.fsync)(descriptor)
+        flush = os.fdatasync if data_only else os.fsync
+        flush(descriptor)
     else:
         try:
             fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
@@ -85,7 +86,7 @@ def read_if_present(path: str) -> str:
 
 
 def names_in(directory: str | Path) -> list[str]:
-    """List a directory, or that of a process; empty if it is gone."""
+    """List a directory; empty if it is gone, or is in /proc and its process has exited."""
     with suppress(FileNotFoundError, NotADirectoryError, ProcessLookupError):
         return os.listdir(directory)
     return []
@@ -148,11 +149,12 @@ def _short_link(directory: Path) -> str:
 
     links = Path(f"/tmp/pybernetes-{os.geteuid()}")  # $TMPDIR is long on macOS
     links.mkdir(mode=0o700, exist_ok=True)
-    if (info := links.lstat()).st_uid != os.geteuid() or info.st_mode != stat.S_IFDIR | 0o700:
+    info = links.lstat()
+    if info.st_uid != os.geteuid() or info.st_mode != stat.S_IFDIR | 0o700:
         raise OSError(errno.EPERM, "must be a private directory of this user", str(links))
-    for each in links.iterdir():
-        if not os.path.exists(each):
-            each.unlink(missing_ok=True)
+    for old_link in links.iterdir():
+        if not os.path.exists(old_link):
+            old_link.unlink(missing_ok=True)
     link = links / hashlib.sha256(os.fsencode(directory)).hexdigest()[:12]
     with suppress(FileExistsError):
         link.symlink_to(directory)

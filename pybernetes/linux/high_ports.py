@@ -6,7 +6,8 @@ The *nominal* port of a pod or a Service, which its manifest names, can move in 
 2. A TCP port on which the host listens for all addresses cannot be bound either. It is *diverted*
    to a spare port, for the whole cluster and until the cluster stops.
 
-The tracer translates for containers, and `Socket` for the cluster's own services.
+The system call tracer translates the ports for containers, and `Socket` does so for the cluster's
+own services.
 """
 
 import errno

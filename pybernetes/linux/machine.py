@@ -1,4 +1,4 @@
-"""The machine's identity and counters, and this process's share. Without /proc, psutil has them."""
+"""The machine's memory, CPU and PID counters, and its boot ID: from /proc, or else psutil."""
 
 import os
 import sys
@@ -30,14 +30,17 @@ def cpu_stat() -> str:
     import psutil
 
     cpu = psutil.cpu_times()
-    per_s = os.sysconf("SC_CLK_TCK")
-    ticks = " ".join(f"{each * per_s:.0f}" for each in (cpu.user, cpu.nice, cpu.system, cpu.idle))
+    ticks_per_s = os.sysconf("SC_CLK_TCK")
+    ticks = " ".join(
+        f"{seconds * ticks_per_s:.0f}" for seconds in (cpu.user, cpu.nice, cpu.system, cpu.idle)
+    )
     return f"cpu {ticks} 0\nbtime {psutil.boot_time():.0f}\n"
 
 
 def pid_usage() -> tuple[int, int | None]:
     """Return the number of pids in use, and their limit; None if the kernel reports none."""
     if IS_LINUX:
+        # The fourth field of /proc/loadavg is RUNNABLE/TOTAL.
         used = read_kernel_file(Path("/proc/loadavg")).split()[3].partition("/")[2]
         try:
             return int(used), int(read_kernel_file(Path("/proc/sys/kernel/pid_max"))) or None

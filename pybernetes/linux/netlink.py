@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from typing import Final, NamedTuple, Self
 
+# Message types
 NLMSG_ERROR = 2
 NLMSG_DONE = 3
 RTM_NEWLINK = 16
@@ -22,8 +23,11 @@ RTM_GETLINK = 18
 RTM_NEWADDR = 20
 RTM_DELADDR = 21
 RTM_GETADDR = 22
-RTM_NEWROUTE, RTM_DELROUTE, RTM_GETROUTE = 24, 25, 26
-"""Message types."""
+RTM_NEWROUTE = 24
+RTM_DELROUTE = 25
+RTM_GETROUTE = 26
+
+# Request flags
 NLM_F_REQUEST = 1
 NLM_F_ACK = 4
 NLM_F_DUMP = 0x300
@@ -32,6 +36,7 @@ NLM_F_EXCL = 0x200
 NLM_F_CREATE = 0x400
 CREATE_EXCLUSIVE: Final = NLM_F_CREATE | NLM_F_EXCL
 
+# Attributes
 IFLA_ADDRESS = 1
 IFLA_IFNAME = 3
 IFLA_MASTER = 10
@@ -54,14 +59,16 @@ RTA_PRIORITY = 6
 RTA_METRICS = 8
 RTAX_MTU = 2
 RTA_TABLE = 15
-"""Attributes."""
+
+# Values in the headers of links and routes
 IFF_UP = 1
 RTNH_F_ONLINK = 4
 RTPROT_KERNEL = 2
 RT_TABLE_MAIN = 254
 RT_TABLE_LOCAL = 255
-RTPROT_STATIC, RTPROT_OURS = 4, 112
-"""Route protocols; 112 is unassigned in /etc/iproute2/rt_protos."""
+RTPROT_STATIC = 4
+RTPROT_OURS = 112
+"""The protocol that marks our routes; it is unassigned in /etc/iproute2/rt_protos."""
 RT_SCOPE_UNIVERSE = 0
 RT_SCOPE_LINK = 253
 RT_SCOPE_HOST = 254
@@ -126,17 +133,23 @@ class Netlink:
     def index(self, name: str) -> int | None:
         """Return the index of a link; None if it does not exist."""
         link = self._find_link(name)
-        return None if link is None else link[2]
+        if link is None:
+            return None
+        _family, _type, index, _flags, _change = link
+        return index
 
     def is_up(self, name: str) -> bool:
         """Whether a link of this name exists and is up."""
         link = self._find_link(name)
-        return link is not None and bool(link[3] & IFF_UP)
+        if link is None:
+            return False
+        _family, _type, _index, flags, _change = link
+        return bool(flags & IFF_UP)
 
     def _find_link(self, name: str) -> tuple[int, ...] | None:
         """Return a link's IFINFOMSG fields from one request, as it may be deleted at any time."""
         try:
-            (response,) = self._request(RTM_GETLINK, 0, _link() + _text(IFLA_IFNAME, name))
+            (response,) = self._request(RTM_GETLINK, 0, _link_header() + _text(IFLA_IFNAME, name))
         except OSError as error:
             if error.errno != errno.ENODEV:
                 raise
@@ -151,7 +164,7 @@ class Netlink:
         return int.from_bytes(self._link_attributes(index)[IFLA_MTU], sys.byteorder)
 
     def set_mtu(self, index: int, mtu_bytes: int) -> None:
-        self.change(RTM_NEWLINK, 0, _link(index) + number_attribute(IFLA_MTU, mtu_bytes))
+        self.change(RTM_NEWLINK, 0, _link_header(index) + number_attribute(IFLA_MTU, mtu_bytes))
 
     def link_settings(self, index: int) -> Mapping[int, bytes]:
         """Return the attributes that are specific to a link's kind."""
@@ -159,12 +172,12 @@ class Netlink:
         return attributes_in(info.get(IFLA_INFO_DATA, b""))
 
     def _link_attributes(self, index: int) -> Mapping[int, bytes]:
-        (response,) = self._request(RTM_GETLINK, 0, _link(index))
+        (response,) = self._request(RTM_GETLINK, 0, _link_header(index))
         return attributes_in(response[IFINFOMSG.size :])
 
     def set_hardware_address(self, index: int, address: bytes) -> None:
         """Set a link's MAC address; a bridge keeps one that is set explicitly."""
-        self.change(RTM_NEWLINK, 0, _link(index) + attribute(IFLA_ADDRESS, address))
+        self.change(RTM_NEWLINK, 0, _link_header(index) + attribute(IFLA_ADDRESS, address))
 
     def add_bridge(self, name: str, hardware_address: bytes) -> None:
         """Create a bridge. Raises FileExistsError."""
@@ -175,13 +188,13 @@ class Netlink:
     ) -> None:
         """Create a link of any kind, with its `link_settings`. Raises FileExistsError."""
         body = _text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
-        data = b"".join(attribute(*each) for each in settings.items())
-        self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, _link() + body + _kind(kind, data))
+        data = b"".join(attribute(number, value) for number, value in settings.items())
+        self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, _link_header() + body + _link_info(kind, data))
 
     def filter_bridge(self, index: int) -> None:
         """Pass a bridge's IPv4 packets through netfilter, if the kernel has br_netfilter."""
         option = attribute(IFLA_BR_NF_CALL_IPTABLES, b"\1")
-        self.change(RTM_NEWLINK, 0, _link(index) + _kind("bridge", option))
+        self.change(RTM_NEWLINK, 0, _link_header(index) + _link_info("bridge", option))
 
     def add_pair(
         self, name: str, bridge: int, peer: str, hardware_address: bytes, namespace: int
@@ -191,16 +204,18 @@ class Netlink:
         `name` is the interface on the bridge, `peer` the one inside; neither is up yet. Raises
         FileExistsError.
         """
-        inside = _link() + _text(IFLA_IFNAME, peer) + attribute(IFLA_ADDRESS, hardware_address)
+        inside = (
+            _link_header() + _text(IFLA_IFNAME, peer) + attribute(IFLA_ADDRESS, hardware_address)
+        )
         inside += number_attribute(IFLA_NET_NS_FD, namespace)
-        outside = _link() + _text(IFLA_IFNAME, name) + number_attribute(IFLA_MASTER, bridge)
-        veth = _kind("veth", attribute(VETH_INFO_PEER, inside))
+        outside = _link_header() + _text(IFLA_IFNAME, name) + number_attribute(IFLA_MASTER, bridge)
+        veth = _link_info("veth", attribute(VETH_INFO_PEER, inside))
         self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, outside + veth)
 
     def omit_ipv6_address(self, index: int) -> None:
         """Keep a link from getting an IPv6 link-local address when it comes up."""
         mode = attribute(IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE)
-        body = _link(index) + attribute(IFLA_AF_SPEC, attribute(socket.AF_INET6, mode))
+        body = _link_header(index) + attribute(IFLA_AF_SPEC, attribute(socket.AF_INET6, mode))
         try:
             self.change(RTM_NEWLINK, 0, body)
         except OSError as error:
@@ -209,11 +224,11 @@ class Netlink:
 
     def set_up(self, index: int) -> None:
         """Bring a link up."""
-        self.change(RTM_NEWLINK, 0, _link(index, is_up=True))
+        self.change(RTM_NEWLINK, 0, _link_header(index, is_up=True))
 
     def remove_link(self, index: int) -> None:
         """Delete a link, and its veth peer if it has one."""
-        self.change(RTM_DELLINK, 0, _link(index))
+        self.change(RTM_DELLINK, 0, _link_header(index))
 
     def addresses(self, index: int) -> list[IPv4Interface]:
         """Return the addresses of a link."""
@@ -222,7 +237,7 @@ class Netlink:
     def all_addresses(self) -> list[tuple[int, IPv4Interface]]:
         """Return (link index, address) for every address of every link."""
         addresses = []
-        for response in self._request(RTM_GETADDR, NLM_F_DUMP, _address()):
+        for response in self._request(RTM_GETADDR, NLM_F_DUMP, _address_body()):
             family, prefix, _, _, index = IFADDRMSG.unpack_from(response)
             if family == socket.AF_INET:  # gVisor sends all families
                 raw = attributes_in(response[IFADDRMSG.size :])[IFA_LOCAL]
@@ -231,31 +246,26 @@ class Netlink:
 
     def add_address(self, index: int, address: IPv4Interface) -> None:
         """Add an address to a link. Raises FileExistsError."""
-        self.change(RTM_NEWADDR, CREATE_EXCLUSIVE, _address(index, address))
+        self.change(RTM_NEWADDR, CREATE_EXCLUSIVE, _address_body(index, address))
 
     def remove_address(self, index: int, address: IPv4Interface) -> None:
         """Remove an address from a link; EADDRNOTAVAIL if the link does not have it."""
-        self.change(RTM_DELADDR, 0, _address(index, address))
+        self.change(RTM_DELADDR, 0, _address_body(index, address))
 
     def add_default_route(self, gateway: IPv4Address, mtu_bytes: int = 0) -> None:
         """Add a default route through a gateway. Raises FileExistsError."""
-        route_fields = (RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST)
-        body = RTMSG.pack(socket.AF_INET, 0, 0, 0, *route_fields, 0) + _route_mtu(mtu_bytes)
+        body = _route_header(prefix_bits=0, protocol=RTPROT_STATIC) + _route_mtu(mtu_bytes)
         self.change(RTM_NEWROUTE, CREATE_EXCLUSIVE, body + attribute(RTA_GATEWAY, gateway.packed))
 
     def limit_network_mtu(self, index: int, network: IPv4Network, mtu_bytes: int) -> None:
-        """Lower the MTU of the route to a link's own network; the link still receives large
-        packets.
-        """
-        route_fields = (RT_TABLE_MAIN, RTPROT_KERNEL, RT_SCOPE_LINK, RTN_UNICAST)
-        body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *route_fields, 0)
+        """Lower the MTU of the route to a link's own network, but not that of the link."""
+        body = _route_header(network.prefixlen, protocol=RTPROT_KERNEL, scope=RT_SCOPE_LINK)
         body += attribute(RTA_DST, network.network_address.packed) + _route_mtu(mtu_bytes)
         self.change(RTM_NEWROUTE, NLM_F_REPLACE, body + number_attribute(RTA_OIF, index))
 
     def add_link_route(self, index: int, network: IPv4Network) -> None:
         """Route a network to a link that has no address in it. Idempotent."""
-        route_fields = (RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_LINK, RTN_UNICAST)
-        body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *route_fields, 0)
+        body = _route_header(network.prefixlen, protocol=RTPROT_STATIC, scope=RT_SCOPE_LINK)
         body += attribute(RTA_DST, network.network_address.packed)
         flags = NLM_F_CREATE | NLM_F_REPLACE
         self.change(RTM_NEWROUTE, flags, body + number_attribute(RTA_OIF, index))
@@ -266,13 +276,13 @@ class Netlink:
         With an `owner`, as for `own_network`, it goes into the local table and overrides a local
         network.
         """
-        body = _route(network, owner, RTNH_F_ONLINK if hop.link else 0)
+        body = _route_body(network, owner, RTNH_F_ONLINK if hop.link else 0)
         body += attribute(RTA_GATEWAY, hop.gateway.packed) + number_attribute(RTA_OIF, hop.link)
         self.change(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, body)
 
     def remove_route(self, network: IPv4Network, owner: int = 0) -> None:
         """Undo `add_route`; ESRCH if the route does not exist."""
-        self.change(RTM_DELROUTE, 0, _route(network, owner))
+        self.change(RTM_DELROUTE, 0, _route_body(network, owner))
 
     def routes(self, owner: int = 0) -> dict[IPv4Network, NextHop]:
         """Return all routes that `add_route` created for an owner, in any process."""
@@ -283,9 +293,9 @@ class Netlink:
                 attributes = attributes_in(response[RTMSG.size :])
                 if number_in(attributes, RTA_PRIORITY) == owner:
                     link = attributes[RTA_OIF] if flags & RTNH_F_ONLINK else b""
-                    route_table[IPv4Network((attributes[RTA_DST], prefix))] = NextHop(
-                        IPv4Address(attributes[RTA_GATEWAY]), int.from_bytes(link, sys.byteorder)
-                    )
+                    network = IPv4Network((attributes[RTA_DST], prefix))
+                    gateway = IPv4Address(attributes[RTA_GATEWAY])
+                    route_table[network] = NextHop(gateway, int.from_bytes(link, sys.byteorder))
         return route_table
 
     def own_network(self, network: IPv4Network, owner: int = 0) -> None:
@@ -327,25 +337,26 @@ class Netlink:
 
     def link_to(self, address: IPv4Address) -> int:
         """Return the link that the rules and routes choose for an address. Raises OSError."""
-        body = RTMSG.pack(socket.AF_INET, 32, *[0] * 7) + attribute(RTA_DST, address.packed)
+        body = _query_header(socket.AF_INET, prefix_bits=32) + attribute(RTA_DST, address.packed)
         (response,) = self._request(RTM_GETROUTE, 0, body)
         return number_in(attributes_in(response[RTMSG.size :]), RTA_OIF)
 
     def dump(self, kind: int, family: int = socket.AF_INET) -> list[bytes]:
         """Return all routes, rules or neighbors. Each starts with a header of RTMSG's size."""
-        responses = self._request(kind, NLM_F_DUMP, RTMSG.pack(family, *[0] * 8))
-        return [each for each in responses if each[0] == family]  # gVisor sends all families
+        responses = self._request(kind, NLM_F_DUMP, _query_header(family))
+        # The first byte is the family. gVisor sends the entries of all families.
+        return [response for response in responses if response[0] == family]
 
     def _local_route(self, network: IPv4Network, owner: int) -> bytes:
         loopback = self.index("lo")
         assert loopback is not None, "every network has a loopback interface"
-        route_fields = (
-            RT_TABLE_LOCAL,
-            RTPROT_OURS if owner else RTPROT_STATIC,
-            RT_SCOPE_HOST,
-            RTN_LOCAL,
+        body = _route_header(
+            network.prefixlen,
+            protocol=RTPROT_OURS if owner else RTPROT_STATIC,
+            table=RT_TABLE_LOCAL,
+            scope=RT_SCOPE_HOST,
+            kind=RTN_LOCAL,
         )
-        body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *route_fields, 0)
         body += attribute(RTA_DST, network.network_address.packed)
         return body + number_attribute(RTA_OIF, loopback) + number_attribute(RTA_PRIORITY, owner)
 
@@ -376,7 +387,7 @@ def messages_in(data: bytes) -> Iterator[tuple[int, bytes]]:
     while data:
         size, kind, _, _, _ = NLMSGHDR.unpack_from(data)
         yield kind, data[NLMSGHDR.size : size]
-        data = data[_aligned(size) :]
+        data = data[_align_up(size) :]
 
 
 def attributes_in(data: bytes) -> Mapping[int, bytes]:
@@ -385,7 +396,7 @@ def attributes_in(data: bytes) -> Mapping[int, bytes]:
     while data:
         size, kind = RTATTR.unpack_from(data)
         attributes[kind] = data[RTATTR.size : size]
-        data = data[_aligned(size) :]
+        data = data[_align_up(size) :]
     return attributes
 
 
@@ -394,14 +405,14 @@ def number_in(attributes: Mapping[int, bytes], kind: int) -> int:
     return int.from_bytes(attributes.get(kind, b""), sys.byteorder)
 
 
-def _aligned(size: int) -> int:
+def _align_up(size: int) -> int:
     return -(-size // ALIGNMENT) * ALIGNMENT
 
 
 def attribute(kind: int, value: bytes) -> bytes:
     """Return one attribute of a message, padded."""
     size = RTATTR.size + len(value)
-    return RTATTR.pack(size, kind) + value + bytes(_aligned(size) - size)
+    return RTATTR.pack(size, kind) + value + bytes(_align_up(size) - size)
 
 
 def _text(kind: int, value: str) -> bytes:
@@ -413,12 +424,12 @@ def number_attribute(kind: int, value: int) -> bytes:
     return attribute(kind, struct.pack("=I", value))
 
 
-def _link(index: int = 0, *, is_up: bool = False) -> bytes:
+def _link_header(index: int = 0, *, is_up: bool = False) -> bytes:
     flags = IFF_UP if is_up else 0
     return IFINFOMSG.pack(socket.AF_UNSPEC, 0, index, flags, flags)
 
 
-def _kind(name: str, data: bytes = b"") -> bytes:
+def _link_info(name: str, data: bytes = b"") -> bytes:
     info_data = attribute(IFLA_INFO_DATA, data) if data else b""
     return attribute(IFLA_LINKINFO, _text(IFLA_INFO_KIND, name) + info_data)
 
@@ -427,9 +438,26 @@ def _table(owner: int) -> int:
     return RT_TABLE_LOCAL if owner else RT_TABLE_MAIN
 
 
-def _route(network: IPv4Network, owner: int, flags: int = 0) -> bytes:
-    route_fields = (_table(owner), RTPROT_OURS, RT_SCOPE_UNIVERSE, RTN_UNICAST)
-    body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *route_fields, flags)
+def _route_header(
+    prefix_bits: int,
+    *,
+    protocol: int,
+    table: int = RT_TABLE_MAIN,
+    scope: int = RT_SCOPE_UNIVERSE,
+    kind: int = RTN_UNICAST,
+    flags: int = 0,
+) -> bytes:
+    """Return the RTMSG of an IPv4 route for any source and TOS."""
+    return RTMSG.pack(socket.AF_INET, prefix_bits, 0, 0, table, protocol, scope, kind, flags)
+
+
+def _query_header(family: int, prefix_bits: int = 0) -> bytes:
+    """Return the RTMSG of a query, in which all other fields are zero."""
+    return RTMSG.pack(family, prefix_bits, 0, 0, 0, 0, 0, 0, 0)
+
+
+def _route_body(network: IPv4Network, owner: int, flags: int = 0) -> bytes:
+    body = _route_header(network.prefixlen, protocol=RTPROT_OURS, table=_table(owner), flags=flags)
     body += attribute(RTA_DST, network.network_address.packed)
     return body + number_attribute(RTA_PRIORITY, owner)
 
@@ -438,7 +466,7 @@ def _route_mtu(mtu_bytes: int) -> bytes:
     return attribute(RTA_METRICS, number_attribute(RTAX_MTU, mtu_bytes)) if mtu_bytes else b""
 
 
-def _address(index: int = 0, address: IPv4Interface | None = None) -> bytes:
+def _address_body(index: int = 0, address: IPv4Interface | None = None) -> bytes:
     if address is None:
         return IFADDRMSG.pack(socket.AF_INET, 0, 0, 0, index)
     raw = address.ip.packed

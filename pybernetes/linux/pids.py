@@ -17,6 +17,8 @@ PIDFD_OPEN: Final = 434
 """The syscall number, which is the same on every architecture."""
 POLL_INTERVAL_MS_MAX: Final = 200
 """Without pidfds, how late the exit of a process that is not a child may be noticed."""
+_START_TIME: Final = 18
+"""The index of `starttime` among the fields of /proc/PID/stat that follow the state."""
 
 
 def read_proc_file(pid: int, name: str) -> str | None:
@@ -37,18 +39,20 @@ def start_time(pid: int) -> str | None:
     Pid and start time together identify a process until the next reboot.
     """
     if not IS_LINUX:
-        return _identity_and_state(pid)[0]
+        identity, _ = _identity_and_state(pid)
+        return identity
     stat = read_proc_file(pid, "stat")
     if stat is None:
         return None
     state, *rest = stat.rpartition(")")[2].split()
-    return None if state == "Z" else rest[18]
+    return None if state == "Z" else rest[_START_TIME]
 
 
 def thread_states(pid: int) -> set[str]:
     """Return the states of a process's threads as in proc(5): R, S, D, T, t or Z."""
     if not IS_LINUX:
-        return {*_identity_and_state(pid)[1]}
+        _, state = _identity_and_state(pid)
+        return {state} if state else set()
     try:
         threads = os.listdir(f"/proc/{pid}/task")
     except (FileNotFoundError, ProcessLookupError):
@@ -58,7 +62,11 @@ def thread_states(pid: int) -> set[str]:
 
 
 def _identity_and_state(pid: int) -> tuple[str | None, str]:
-    """Without /proc. macOS does not tell a sleeping process from a running one."""
+    """Return a stand-in for a process's start time, and its state letter, without /proc.
+
+    The first is None after its exit, and the second is empty once it is reaped. macOS does not tell
+    a sleeping process from a running one.
+    """
     import psutil
 
     try:
@@ -78,7 +86,8 @@ def command_lines() -> Iterator[str]:
     else:
         import psutil
 
-        yield from (" ".join(x.info["cmdline"] or ()) for x in psutil.process_iter(["cmdline"]))
+        for process in psutil.process_iter(["cmdline"]):
+            yield " ".join(process.info["cmdline"] or ())
 
 
 def tree_cpu_ticks(pid: int) -> int:
@@ -86,8 +95,10 @@ def tree_cpu_ticks(pid: int) -> int:
     import psutil
 
     try:
-        tree = [root := psutil.Process(pid), *root.children(recursive=True)]
-        return round(sum(sum(each.cpu_times()[:2]) for each in tree) * os.sysconf("SC_CLK_TCK"))
+        root = psutil.Process(pid)
+        tree = [root, *root.children(recursive=True)]
+        cpu_s = sum(sum(process.cpu_times()[:2]) for process in tree)  # user and system time
+        return round(cpu_s * os.sysconf("SC_CLK_TCK"))
     except (psutil.NoSuchProcess, psutil.AccessDenied):
         return 0
 
@@ -106,7 +117,7 @@ def exit_descriptor(pid: int) -> int:
 
 
 def _pidfd_open(pid: int) -> int:
-    """Pythons that were built for old systems, such as uv's and conda's, lack os.pidfd_open."""
+    """Call pidfd_open(2), also in Pythons that lack `os.pidfd_open`, such as uv's and conda's."""
     if sys.platform != "linux":
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
     if hasattr(os, "pidfd_open"):
@@ -135,6 +146,7 @@ def _watch_in_thread(pid: int) -> int:
 
     def watch() -> None:
         if not _wait_for_child(pid):
+            # Poll the process until it exits, or until the caller closes its end of the pipe.
             closed = select.poll()
             wait_ms = 1
             closed.register(write_end, select.POLLERR)

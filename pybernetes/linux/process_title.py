@@ -9,8 +9,10 @@ from . import IS_LINUX
 from .libc import libc
 from .prctl import set_name
 
-_ARG_START, _ARG_END, _ENV_END = 45, 46, 48
-"""Indices of /proc/PID/stat fields, counted after the command name. Source: proc(5)."""
+# Indices of /proc/PID/stat fields, counted after the command name. Source: proc(5).
+_ARG_START = 45
+_ARG_END = 46
+_ENV_END = 48
 
 
 def set_process_title(name: str, command: str) -> None:
@@ -29,9 +31,9 @@ def set_process_title(name: str, command: str) -> None:
     set_name(name)
     if (memory := _argument_memory()) is None:
         return
-    start, end, last = memory
-    text = command.encode()[: last - start - 1]
-    size = max(len(text) + 1, end - start)
+    start, args_end, env_end = memory
+    text = command.encode()[: env_end - start - 1]
+    size = max(len(text) + 1, args_end - start)
     ctypes.memmove(start, text.ljust(size, b"\0"), size)
 
 
@@ -39,16 +41,19 @@ def set_process_title(name: str, command: str) -> None:
 def _argument_memory() -> tuple[int, int, int] | None:
     """Return where the arguments start and end, and where the environment ends; None if unknown."""
     fields = _read("stat").rpartition(b")")[2].split()
-    start, end, last = (int(fields[at]) for at in (_ARG_START, _ARG_END, _ENV_END))
+    start = int(fields[_ARG_START])
+    args_end = int(fields[_ARG_END])
+    env_end = int(fields[_ENV_END])
     if not start:  # gVisor reports zeros; the C library points to the first argument
         start = ctypes.c_size_t.in_dll(libc, "program_invocation_name").value
-        end = start + len(_read("cmdline"))
-        last = end + len(_read("environ"))
+        args_end = start + len(_read("cmdline"))
+        env_end = args_end + len(_read("environ"))
+    # The addresses are trusted only if they are on the stack, since they will be written to.
     for line in _read("maps").splitlines():
         if line.endswith(b" [stack]"):
-            low, high = (int(each, 16) for each in line.split()[0].split(b"-"))
-            if low <= start < end <= last <= high:
-                return start, end, last
+            low, high = (int(address, 16) for address in line.split()[0].split(b"-"))
+            if low <= start < args_end <= env_end <= high:
+                return start, args_end, env_end
     return None
 
 

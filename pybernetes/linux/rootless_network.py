@@ -1,4 +1,4 @@
-"""Client of the process that holds a rootless cluster's user and network namespaces.
+"""Client of the *holder*: the process that holds a rootless cluster's namespaces.
 
 The services stay on the host's network. A socket keeps the namespace in which it was created, so
 they get their sockets for the pod network from that process (`network_holder.py` of the node
@@ -27,9 +27,7 @@ from .high_ports import OFFSET, UNPRIVILEGED_PORT_START
 
 SOCKET: Final = "network.sock"
 FAILURE: Final = "network.failure"
-"""The file that records why the kernel refused to create the namespaces; written instead of
-starting a holder.
-"""
+"""The file that says why the kernel refused the namespaces. If it exists, there is no holder."""
 SETTINGS: Final = "network.json"
 """The file with the holder's `pods` and `has_agents`. Holders of version 0.2.0 have none."""
 MESSAGE_BYTES_MAX: Final = 1 << 14
@@ -104,7 +102,8 @@ class RootlessNetwork:
     ) -> list[socket.socket]:
         """Return new non-blocking sockets in the bridge's network namespace. Raises OSError."""
         arguments = {"family": family, "kind": kind, "protocol": protocol, "count": count}
-        return self.call("sockets", **arguments)[1]
+        _, sockets = self.call("sockets", **arguments)
+        return sockets
 
     def call(self, verb: str, **arguments: object) -> tuple[dict[str, Any], list[socket.socket]]:
         """Return the holder's response and the sockets that came with it. Raises OSError."""
@@ -114,10 +113,10 @@ class RootlessNetwork:
                 holder.connect(path)
             holder.send(orjson.dumps({"verb": verb, **arguments}))
             message, descriptors, flags, _ = socket.recv_fds(holder, MESSAGE_BYTES_MAX, SOCKETS_MAX)
-        received = [socket.socket(fileno=each) for each in descriptors]
-        for each in received:
-            each.set_inheritable(False)
-            each.setblocking(False)
+        received = [socket.socket(fileno=descriptor) for descriptor in descriptors]
+        for sock in received:
+            sock.set_inheritable(False)
+            sock.setblocking(False)
         if not message:
             raise ConnectionResetError(errno.ECONNRESET, "the pod network's process has exited")
         if flags & socket.MSG_CTRUNC and not received:

@@ -21,7 +21,7 @@ class Underlay(NamedTuple):
 def underlay_of(links: Netlink, address: IPv4Address) -> Underlay:
     """Return the link of an address; one on `lo`, or on no interface, has no neighbors. Blocks."""
     loopback = links.index("lo")
-    for index, each in links.all_addresses():
-        if each.ip == address and index != loopback:
-            return Underlay(each.network, links.mtu_bytes(index))
+    for index, interface in links.all_addresses():
+        if interface.ip == address and index != loopback:
+            return Underlay(interface.network, links.mtu_bytes(index))
     return Underlay(IPv4Network(address), ETHERNET_MTU_BYTES)

@@ -57,14 +57,14 @@ def _drop_pages() -> None:
     """
     with open("/proc/self/smaps") as smaps:  # read line by line, because the file is large
         addresses = ""
-        is_constant = False
+        is_read_only_file = False
         for line in smaps:
             name, value, *rest = line.split(maxsplit=5)
-            if not name.endswith(":"):
+            if not name.endswith(":"):  # a mapping's first line: ADDRESSES PERMISSIONS ... PATH
                 addresses = name
-                is_constant = "w" not in value and rest[-1].startswith("/")
-            elif name == "Anonymous:" and value == "0" and is_constant:
-                start, end = (int(each, 16) for each in addresses.split("-"))
+                is_read_only_file = "w" not in value and rest[-1].startswith("/")
+            elif name == "Anonymous:" and value == "0" and is_read_only_file:
+                start, end = (int(address, 16) for address in addresses.split("-"))
                 libc.madvise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), _MADV_DONTNEED)
 
 

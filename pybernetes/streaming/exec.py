@@ -1,4 +1,8 @@
-"""kubectl exec and attach: a client's streams on one side, one gRPC stream on the other."""
+"""Relays kubectl exec and attach between a client's connection and a node agent's gRPC call.
+
+An `Opening` is the client's request to upgrade to WebSocket or SPDY, and a `Console` is the
+upgraded connection.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -89,18 +93,18 @@ class Session:
         """Forward all of the client's input, then ask the agent to end the call."""
         start = self._start
         async with aclosing(console.inputs()) as inputs:
-            async for each in inputs:
+            async for message in inputs:
                 self._idle.touch()
-                if each.channel == RESIZE:
-                    size = channels.terminal_size(each.data)
+                if message.channel == RESIZE:
+                    size = channels.terminal_size(message.data)
                     if size is not None and start.tty:
                         width, height = size
                         terminal_size = pb.TerminalSize(width=width, height=height)
                         await send_input(call, pb.ExecInput(resize=terminal_size))
                 elif not start.stdin:
                     continue
-                elif each.channel == STDIN:
-                    await send_input(call, pb.ExecInput(stdin=each.data))
+                elif message.channel == STDIN:
+                    await send_input(call, pb.ExecInput(stdin=message.data))
                 else:
                     await send_input(call, pb.ExecInput(stdin_closed=True))
         await send_input(call, pb.ExecInput(detach=True))
@@ -129,7 +133,8 @@ class Session:
 async def start_session(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart) -> Any:
     """Start a session at a node agent and return its call. Raises ApiError, AioRpcError."""
     is_exec = bool(start.command)
-    call: Any = (agent.Exec if is_exec else agent.Attach)(timeout=CALL_S)
+    method = agent.Exec if is_exec else agent.Attach
+    call: Any = method(timeout=CALL_S)
     has_started = False
     try:
         await call.write(pb.ExecInput(start=start))
@@ -156,7 +161,7 @@ async def send_input(call: Any, message: pb.ExecInput) -> None:
 
 def _primary_error(group: ExceptionGroup) -> Exception:
     """Return the first RPC or disconnect error in a group, or else the group."""
-    for each in group.exceptions:
-        if isinstance(each, grpc.aio.AioRpcError | Disconnected):
-            return each
+    for error in group.exceptions:
+        if isinstance(error, grpc.aio.AioRpcError | Disconnected):
+            return error
     return group

@@ -93,7 +93,7 @@ class PortForward:
         """Serve until the client disconnects. Raises ApiError if the session cannot start."""
         async with self._idle.limited():
             if opening.upgrade != "websocket":
-                await self._run_spdy(agent, self._raw(opening))
+                await self._run_spdy(agent, self._upgrade_to_spdy(opening))
                 return
             if not self._ports and TUNNELLED not in sockets.protocols(opening.request):
                 raise BadRequest("at least one port is required")
@@ -106,7 +106,7 @@ class PortForward:
                 opening.reply.keep_handler()  # clients disconnect right after their last write
                 await self._run_channels(agent, socket)
 
-    def _raw(self, opening: Opening) -> Pipe:
+    def _upgrade_to_spdy(self, opening: Opening) -> Pipe:
         if self._protocols and PROTOCOL not in self._protocols:
             raise Forbidden(f"unable to upgrade: none of {', '.join(self._protocols)} is supported")
         return opening.raw([(PROTOCOL_HEADER, PROTOCOL)])
@@ -118,7 +118,7 @@ class PortForward:
             async with TaskGroup() as tasks, aclosing(session.opened()) as streams:
                 async for stream in streams:
                     kind = stream.headers.get("streamtype", "")
-                    port = _port(stream.headers.get("port", ""))
+                    port = _parse_port(stream.headers.get("port", ""))
                     if kind not in ("data", "error") or port is None:
                         await stream.reset(frames.PROTOCOL_ERROR)
                         continue
@@ -126,7 +126,7 @@ class PortForward:
                     pair = pairs.get(key)
                     if pair is None:
                         pair = pairs[key] = _Pair(port)
-                        serving = self._serve(agent, pair)
+                        serving = self._serve_pair(agent, pair)
                         pair.task = tasks.create_task(serving, name="port-forward")
                         pair.task.add_done_callback(partial(_remove_pair, pairs, key))
                     pair.add(kind, stream)
@@ -136,25 +136,25 @@ class PortForward:
         except* Disconnected as group:
             log.debug("session aborted", why=str(group.exceptions[0]))
 
-    async def _serve(self, agent: "Agent", pair: "_Pair") -> None:
+    async def _serve_pair(self, agent: "Agent", pair: "_Pair") -> None:
         """Forward one connection, once both of its streams are open."""
         try:
             try:
                 async with asyncio.timeout(PAIR_TIMEOUT_S):
-                    data, error = await pair.complete()
+                    data_stream, error_stream = await pair.complete()
             except TimeoutError:
                 for stream in pair.streams.values():
                     await stream.reset(frames.PROTOCOL_ERROR)
                 return
-            message = await self._forward(agent, pair.port, _StreamWire(data))
+            message = await self._forward(agent, pair.port, _StreamWire(data_stream))
             if message:
-                await error.write(message.encode())
-            await data.end()
-            await error.end()
-            while await data.read():  # the rest of an upload would block the whole session
+                await error_stream.write(message.encode())
+            await data_stream.end()
+            await error_stream.end()
+            while await data_stream.read():  # the rest of an upload would block the whole session
                 continue
-        except Disconnected as error_:
-            log.debug("connection aborted", why=str(error_))
+        except Disconnected as error:
+            log.debug("connection aborted", why=str(error))
 
     async def _forward(self, agent: "Agent", port: int, wire: Wire) -> str:
         """Forward one connection until it ends; return an error message, or ""."""
@@ -173,7 +173,8 @@ class PortForward:
     async def _run_channels(self, agent: "Agent", socket: Socket) -> None:
         """Serve one connection per requested port, until the last one ends."""
         framing = channels.framing(socket.protocol)
-        wires = [_ChannelWire(socket, framing, 2 * at) for at in range(len(self._ports))]
+        # Each port has a data channel, and after it an error channel. Both start with the port.
+        wires = [_ChannelWire(socket, framing, 2 * index) for index in range(len(self._ports))]
         for wire, port in zip(wires, self._ports, strict=True):
             for channel in (wire.channel, wire.channel + 1):
                 await socket.send(framing.encode(channel, port.to_bytes(2, "little")))
@@ -334,9 +335,11 @@ async def _raise_on_abort(wire: Wire) -> None:
 
 def ports_of(texts: Sequence[str]) -> list[int]:
     """Parse the comma-separated ports of a query. Raises BadRequest."""
+    if not texts:
+        return []
     port_numbers = []
-    for text in ",".join(texts).split(",") if texts else ():
-        port = _port(text)
+    for text in ",".join(texts).split(","):
+        port = _parse_port(text)
         if port is None:
             raise BadRequest(f'unable to parse "{text}" as a port')
         port_numbers.append(port)
@@ -345,9 +348,11 @@ def ports_of(texts: Sequence[str]) -> list[int]:
     return port_numbers
 
 
-def _port(text: str) -> int | None:
-    port = int(text) if text.isascii() and text.isdigit() and len(text) < 6 else 0
-    return port if 0 < port < 1 << 16 else None
+def _parse_port(text: str) -> int | None:
+    if not (text.isascii() and text.isdigit() and len(text) <= len("65535")):
+        return None
+    port = int(text)
+    return port if 0 < port <= 65535 else None
 
 
 def _request_id(stream: SpdyStream, kind: str) -> str:

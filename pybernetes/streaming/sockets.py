@@ -1,4 +1,7 @@
-"""Websocket subprotocols, browsers' bearer tokens, channel input, and send-only websockets.
+"""Server-side helpers for Kubernetes' WebSocket endpoints.
+
+A browser cannot set an Authorization header on a WebSocket, so it offers its bearer token as one of
+the subprotocols. Exec and port-forward multiplex numbered *channels* over one WebSocket.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/request/websocket/protocol.go.
 """
@@ -36,23 +39,25 @@ def is_websocket_request(request: Request) -> bool:
 
 def bearer(request: Request) -> str:
     """Return the bearer token in the subprotocols, or "". Raises Unauthorized."""
-    offered = _offered(request)
-    tokens = [each.removeprefix(BEARER) for each in offered if each.startswith(BEARER)]
+    offered = _offered_protocols(request)
+    tokens = [name.removeprefix(BEARER) for name in offered if name.startswith(BEARER)]
     if not tokens:
         return ""
     if len(tokens) > 1:
         raise Unauthorized("multiple base64.bearer.authorization tokens specified")
     if len(offered) == 1:
         raise Unauthorized("missing additional subprotocol")
+    (token,) = tokens
+    padding = "=" * (-len(token) % 4)
     try:
-        return base64.urlsafe_b64decode(tokens[0] + "=" * (-len(tokens[0]) % 4)).decode()
+        return base64.urlsafe_b64decode(token + padding).decode()
     except (binascii.Error, ValueError):
         raise Unauthorized("invalid base64.bearer.authorization token encoding") from None
 
 
 def protocols(request: Request) -> list[str]:
     """Return the subprotocols that the client offers, in its order, without the token."""
-    return [each for each in _offered(request) if not each.startswith(BEARER)]
+    return [name for name in _offered_protocols(request) if not name.startswith(BEARER)]
 
 
 async def channel_input(
@@ -90,6 +95,6 @@ async def _discard_until_closed(socket: Socket) -> None:
         continue
 
 
-def _offered(request: Request) -> list[str]:
+def _offered_protocols(request: Request) -> list[str]:
     names = request.header(PROTOCOLS).split(",")
-    return [each.strip() for each in names if each.strip()]
+    return [name.strip() for name in names if name.strip()]

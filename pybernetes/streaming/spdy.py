@@ -72,8 +72,8 @@ class SpdyStream:
         """Send bytes. Raises Disconnected."""
         if self.broken.is_set():
             raise Disconnected("the client reset the stream")
-        for at in range(0, len(data), CHUNK_BYTES):
-            self._owner.connection.send(self.number, data[at : at + CHUNK_BYTES])
+        for start in range(0, len(data), CHUNK_BYTES):
+            self._owner.connection.send(self.number, data[start : start + CHUNK_BYTES])
             await self._owner.flush()
 
     async def end(self) -> None:
@@ -142,9 +142,9 @@ class SpdySession:
 
     async def flush(self) -> None:
         """Write the pending frames. Raises Disconnected."""
-        sent = self.connection.take()
-        if sent:
-            await self._pipe.write(sent)
+        pending = self.connection.take()
+        if pending:
+            await self._pipe.write(pending)
 
     def remove_if_closed(self, number: int) -> None:
         """Remove a stream that is closed in both directions."""

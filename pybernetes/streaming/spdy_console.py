@@ -27,7 +27,11 @@ from pybernetes.transport.spdy import frames
 from .console import PROTOCOL_HEADER, Input
 from .spdy import SpdySession, SpdyStream
 
-PROTOCOLS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")
+V4 = "v4.channel.k8s.io"
+"""The first protocol that reports the outcome as a Status object."""
+V3 = "v3.channel.k8s.io"
+"""The first protocol that can resize a terminal."""
+PROTOCOLS = (V4, V3, "v2.channel.k8s.io", "channel.k8s.io")
 STREAMS_MAX = 8
 STREAM_CREATION_TIMEOUT_S = 30.0
 """Timeout for the client to open all of its streams."""
@@ -49,19 +53,19 @@ class SpdyConsole:
 
     def __init__(self, opening: Opening, start: pb.ExecStart, offered: Sequence[str]) -> None:
         """Accept the upgrade. Raises Forbidden if there is no common protocol."""
-        protocol = next((each for each in PROTOCOLS if each in offered), "")
+        protocol = next((name for name in PROTOCOLS if name in offered), "")
         if offered and not protocol:
             raise Forbidden(
                 f"unable to upgrade: unable to negotiate protocol: client supports "
                 f"[{' '.join(offered)}], server accepts [{' '.join(PROTOCOLS)}]"
             )
-        self._has_status = protocol == PROTOCOLS[0]
+        self._has_status = protocol == V4
         self._expected = {OUTCOME}
         for channel, is_requested in (
             (STDIN, start.stdin),
             (STDOUT, start.stdout),
             (STDERR, start.stderr),
-            (RESIZE, start.tty and protocol in PROTOCOLS[:2]),
+            (RESIZE, start.tty and protocol in (V3, V4)),
         ):
             if is_requested:
                 self._expected.add(channel)
