@@ -68,7 +68,7 @@ class Session:
         spdy_console = SpdyConsole(opening, self._start, self._protocols)
         async with TaskGroup() as tasks:
             receiving = tasks.create_task(spdy_console.run(), name="exec-receive")
-            await spdy_console.complete()
+            await spdy_console.wait_for_streams()
             await self._relay(call, spdy_console)
             receiving.cancel()
 

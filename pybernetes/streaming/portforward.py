@@ -141,7 +141,7 @@ class PortForward:
         try:
             try:
                 async with asyncio.timeout(PAIR_TIMEOUT_S):
-                    data_stream, error_stream = await pair.complete()
+                    data_stream, error_stream = await pair.wait_for_streams()
             except TimeoutError:
                 for stream in pair.streams.values():
                     await stream.reset(frames.PROTOCOL_ERROR)
@@ -208,7 +208,7 @@ class _Pair:
         self.streams[kind] = stream
         self._changed.set()
 
-    async def complete(self) -> tuple[SpdyStream, SpdyStream]:
+    async def wait_for_streams(self) -> tuple[SpdyStream, SpdyStream]:
         """Wait for both streams and return (data, error)."""
         while len(self.streams) < 2:
             self._changed.clear()

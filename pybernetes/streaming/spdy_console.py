@@ -92,7 +92,7 @@ class SpdyConsole:
             self._changed.set()
         await self._inputs.put(None)
 
-    async def complete(self) -> None:
+    async def wait_for_streams(self) -> None:
         """Wait until the client has opened all required streams. Raises Disconnected."""
         try:
             async with asyncio.timeout(STREAM_CREATION_TIMEOUT_S):

@@ -166,7 +166,7 @@ async def _open_shared(
     private_dirs.protect(config)
 
     credentials = await credentials_of(config, real_clock)
-    config = credentials.applied(config)
+    config = credentials.apply_to(config)
     channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
 

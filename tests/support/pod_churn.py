@@ -29,7 +29,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.operations import faults
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.config import Config
-from pybernetes.services.nodeagent.node.heartbeat import LEASE_NAMESPACE
+from pybernetes.services.nodeagent.core.node.lease import LEASE_NAMESPACE
 
 from . import one_node
 from .live_pods import CHANGED_S, NAMESPACE, Pods, is_ready, pods_of

@@ -113,7 +113,7 @@ class PodGroups:
         return f"{' and '.join(ignored)} limits are not enforced: {reason}" if ignored else ""
 
     def unenforced(self, resources: list[str]) -> tuple[list[str], str]:
-        """Return those of the resources that this node's cgroups cannot limit, and why."""
+        """Return which of `resources` this node's cgroups cannot limit, and why."""
         if not resources or self._hierarchy is None or self.disabled_reason:
             return resources, self.disabled_reason
         missing = sorted(self._hierarchy.missing_controllers().intersection(resources))

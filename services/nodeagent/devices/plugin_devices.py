@@ -125,7 +125,7 @@ class PluginDevices:
                 raise StartError("FailedCreatePodSandBox", str(error)) from error
         await self._save()
 
-    async def edits(self, uid: str, container: str, edits: cdi.Edits) -> None:
+    async def add_edits(self, uid: str, container: str, edits: cdi.Edits) -> None:
         """Prepare a container's devices for its start, and add them. Raises ConfigError."""
         for assigned in self._pods.get(uid, ()):
             if assigned.container != container:

@@ -154,16 +154,14 @@ class PodDevices:
         ApiError.
         """
         by_claim = await self.prepare(pod)
-        names = [
-            name
-            for claim, request in requests(pod, container)
-            for device in by_claim.get(claim, ())
-            if not request or not device.request_names or request in device.request_names
-            for name in device.cdi_device_ids
-        ]
+        names: list[str] = []
+        for claim, request in requests(pod, container):
+            for device in by_claim.get(claim, ()):
+                if not request or not device.request_names or request in device.request_names:
+                    names.extend(device.cdi_device_ids)
         edits = cdi.Edits(names=names)
         if self.plugins.devices:
-            await self.plugins.devices.edits(pod.metadata.uid, container.name, edits)
+            await self.plugins.devices.add_edits(pod.metadata.uid, container.name, edits)
         if not edits.names or self._runtime_resolves_cdi:
             return [*dict.fromkeys(edits.names)], edits
         specs = await in_thread(lambda: list(_cdi_specs()))

@@ -96,7 +96,16 @@ async def serve(
         relay=Relay(metrics_targets.parse(config.metrics_targets), tls.ca),
     )
     callers = Callers(client, clock, _websocket_token)
-    server = KubeletServer(config.node_name, rpc, tls, callers, api.routes, requests, tasks, clock)
+    server = KubeletServer(
+        node_name=config.node_name,
+        rpc=rpc,
+        tls=tls,
+        callers=callers,
+        routes=api.routes,
+        requests=requests,
+        tasks=tasks,
+        clock=clock,
+    )
     await server.start()
     return server.drain
 

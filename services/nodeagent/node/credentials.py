@@ -45,7 +45,7 @@ class Credentials:
         first = certificates_in(self.client.ca.read_bytes())[0].decode()
         return {node_agents.CA: names_of(ssl.PEM_cert_to_DER_cert(first)).common_name}
 
-    def applied(self, config: Config) -> Config:
+    def apply_to(self, config: Config) -> Config:
         """Return the config updated to use these credentials."""
         if self.directory is None or self.serving is None:
             return config

@@ -13,7 +13,7 @@ from pybernetes.logs import get_logger
 from pybernetes.uninterrupted import in_thread
 
 from ..config import Config
-from ..core.images.garbage import Disk, Policy, removable, surplus_bytes
+from ..core.images.garbage import Disk, Policy, removable_images, surplus_bytes
 from ..core.node.settings import Settings
 from ..core.pods.observed import Image
 from ..host import log_links
@@ -92,7 +92,7 @@ class ImageGarbageCollector:
         images = await self._runtime.images()
         now = self._clock.now()
         self._first_seen = {image.id: self._first_seen.get(image.id, now) for image in images}
-        return removable(
+        return removable_images(
             images, in_use=(), first_seen=self._first_seen, policy=self._policy, now=now
         )
 

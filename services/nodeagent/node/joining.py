@@ -109,7 +109,13 @@ async def renew(
             files = KeyFiles(directory, purpose)
             on_error = partial(errors.update, [purpose.file_name])
             work = _keep_renewed(
-                purpose, config, clock, files, ByClient(client), on_rotated, on_error
+                purpose,
+                config,
+                clock,
+                files,
+                csr_client=ByClient(client),
+                on_rotated=on_rotated,
+                on_error=on_error,
             )
             tasks.create_task(work, name=f"renew-{purpose.file_name}")
 

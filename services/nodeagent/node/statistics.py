@@ -185,6 +185,7 @@ class Statistics:
         runtime_dir = self._runtime.image_folder or self._runtime.folder
         size_bytes = self._groups.size.memory_bytes
         is_summed = size_bytes or not self._runtime.uses_pod_cgroups
+        summed_usage = containers if is_summed else None
         return Node(
             name=self._config.node_name,
             booted_at=self._booted_at,
@@ -193,7 +194,7 @@ class Statistics:
             pids_max=pids_max,
             disk=disk_of(data_dir),
             image_disk=disk_of(runtime_dir) if runtime_dir else None,
-            pods=self.meter.cgroup_usage() or (containers if is_summed else None),
+            pods=self.meter.cgroup_usage() or summed_usage,
             size_bytes=size_bytes,
             pods_memory_bytes=self._groups.memory_bytes,
         )

@@ -84,7 +84,7 @@ class Counts:
         self._user_namespaced: Counter[str] = Counter()
 
     @contextmanager
-    def sandbox(self, pod: Pod) -> Iterator[None]:
+    def track_sandbox(self, pod: Pod) -> Iterator[None]:
         """Count the creation of a sandbox with a user namespace, and its error."""
         has_user_namespace = pod.spec.host_users is False
         if has_user_namespace:
@@ -97,7 +97,7 @@ class Counts:
             raise
 
     @contextmanager
-    def operation(self, name: str) -> Iterator[None]:
+    def track_operation(self, name: str) -> Iterator[None]:
         """Time a runtime operation, named as in CRI, and count its errors."""
         with self._operations.timed(name):
             try:

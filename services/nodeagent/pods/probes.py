@@ -19,7 +19,7 @@ from pybernetes.rules.pod_resources import is_sidecar
 
 from ..boundaries import contain_errors
 from ..core.pods.observed import ContainerRun, Observed
-from ..core.pods.probes import Health, Kind, Verdict, health, initial, probes_of
+from ..core.pods.probes import Health, Kind, Verdict, health, initial_verdict, probes_of
 from .prober import Prober, probe_loop
 from .startup import wait_until_started
 
@@ -123,7 +123,7 @@ class PodProbes:
             return state  # as in the kubelet, a terminating pod is not probed
 
         def on_result(kind: Kind, verdict: Verdict, output: str | None) -> None:
-            changed = verdict.passing != state.verdicts.get(kind, initial(kind)).passing
+            changed = verdict.passing != state.verdicts.get(kind, initial_verdict(kind)).passing
             state.verdicts[kind] = verdict
             probe = probes_of(container)[kind]
             if output is not None:
@@ -157,10 +157,10 @@ class PodProbes:
         if kind is not Kind.STARTUP and container.startup_probe is not None:
             startups = (task for task in state.tasks if task.get_name().startswith("Startup"))
             startup = next(startups, None)
-            has_started = state.verdicts.get(Kind.STARTUP, initial(Kind.STARTUP)).passing
+            has_started = state.verdicts.get(Kind.STARTUP, initial_verdict(Kind.STARTUP)).passing
             if startup is not None and not has_started:
                 await asyncio.wait([startup])
-        verdict = state.verdicts.get(kind, initial(kind))
+        verdict = state.verdicts.get(kind, initial_verdict(kind))
         if kind is Kind.STARTUP and verdict.passing:
             return
         await probe_loop(
@@ -183,7 +183,7 @@ def _needs_startup_check(
     if container in pod.spec.init_containers and not is_sidecar(container):
         return False
     has_probe = container.readiness_probe is not None or container.startup_probe is not None
-    was_ready = state.verdicts.get(Kind.READINESS, initial(Kind.READINESS)).passing
+    was_ready = state.verdicts.get(Kind.READINESS, initial_verdict(Kind.READINESS)).passing
     return bool(run.pid or run.is_exiting) and not (has_probe or was_ready)
 
 

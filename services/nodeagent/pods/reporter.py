@@ -150,7 +150,9 @@ def users(
     reported.update(cached)
     by_run: dict[str, ContainerUser] = {}
     for run in runs:
-        user = reported.get(run.id) or (_read_user(run.pid) if run.pid else None)
+        user = reported.get(run.id)
+        if user is None and run.pid:
+            user = _read_user(run.pid)
         if user is not None:
             by_run[run.id] = user
     return by_run

@@ -73,12 +73,12 @@ class StepRunner:
         stops = [step for step in plan.steps if isinstance(step, StopContainer)]
         if stops:
             self._log(*stops)
-            with self._counts.operation(OPERATIONS[StopContainer]):
+            with self._counts.track_operation(OPERATIONS[StopContainer]):
                 await self._actions.stop_containers(self._pod, stops, sandbox_ip(observed))
         for step in plan.steps:
             if not isinstance(step, StopContainer):
                 self._log(step)
-                with self._counts.operation(OPERATIONS[type(step)]):
+                with self._counts.track_operation(OPERATIONS[type(step)]):
                     await self._perform_step(step, observed)
 
     async def release_network(self) -> None:
@@ -108,7 +108,10 @@ class StepRunner:
             text = "Pod sandbox changed, it will be killed and re-created."
             self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
         try:
-            with self._convert_errors("FailedCreatePodSandBox"), self._counts.sandbox(self._pod):
+            with (
+                self._convert_errors("FailedCreatePodSandBox"),
+                self._counts.track_sandbox(self._pod),
+            ):
                 await self._actions.create_sandbox(self._pod)
         except StartError as error:
             self._record_failure(step, SANDBOX, error)

@@ -105,7 +105,9 @@ class PodWorker:
 
     def left(self) -> str:
         """Describe the pending work; empty once the pod is running or has terminated."""
-        return self._pending or ("changed" if self._poked.is_set() else "")
+        if self._pending:
+            return self._pending
+        return "changed" if self._poked.is_set() else ""
 
     @property
     def is_blocked(self) -> bool:

@@ -33,7 +33,15 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     progress = Progress()
     client = ObjectsClient(channel, field_manager="simulated-nodes", progress=progress)
     informers = Informers(client, tasks, managed_fields=False)
-    nodes = Nodes(client, informers, settings, config.listen, clock, rng, config.release)
+    nodes = Nodes(
+        client,
+        informers,
+        settings,
+        agent=config.listen,
+        clock=clock,
+        rng=rng,
+        release=config.release,
+    )
     pods = Pods(client, nodes, settings.pods, clock, rng)
     volumes = Volumes(client, informers, nodes)
     rpc = RpcServer(config.listen, tls)

@@ -114,7 +114,9 @@ class Nodes:
     async def _create_nodes(self, missing: Iterator[tuple[Group, int]]) -> None:
         for group, index in missing:
             block = self._blocks.take(nodes.name_of(group, index))
-            tree = nodes.new(group, index, self._addresses(block), self._clock.now(), self._release)
+            tree = nodes.new_node(
+                group, index, self._addresses(block), self._clock.now(), self._release
+            )
             try:
                 node = await self._client.create(Node, tree)
             except AlreadyExists:

@@ -46,7 +46,7 @@ class SimulatedNodes:
                 group.min,
                 group.max,
                 frozenset(self._members.get(group.name, ())).union(range(1, group.min + 1)),
-                partial(nodes.requested, group, release=self._release),
+                partial(nodes.autoscaled_node, group, release=self._release),
                 zones=len(group.zones) or 1,
             )
             for group in self._settings.nodes
@@ -56,7 +56,7 @@ class SimulatedNodes:
     async def add(self, group: str, number: int) -> None:
         """Create a Node. Raises ApiError."""
         if settings := self._settings.group(group):
-            await self._client.create(Node, nodes.requested(settings, number, self._release))
+            await self._client.create(Node, nodes.autoscaled_node(settings, number, self._release))
             self._members.setdefault(group, set()).add(number)
 
     async def remove(self, group: str, number: int) -> None:

@@ -51,7 +51,7 @@ class VolumeMetrics:
         """Plugin names by pod and volume. A PVC's plugin is known only once its PV is."""
         self._mounted: dict[str, set[str]] = {}
 
-    def resolved(self, pod: Pod, contents: Sequence[Content]) -> None:
+    def record_resolved(self, pod: Pod, contents: Sequence[Content]) -> None:
         """Record the plugins of a pod's resolved volumes, which may be only the first few."""
         if contents:
             self._plugins.setdefault(pod.metadata.uid, {}).update(
@@ -59,13 +59,13 @@ class VolumeMetrics:
                 for volume, content in zip(used_volumes(pod), contents, strict=False)
             )
 
-    def unresolved(self, pod: Pod, index: int) -> None:
+    def record_unresolved(self, pod: Pod, index: int) -> None:
         """Count a mount that fails at once, such as that of a missing ConfigMap."""
         if plugin := plugin_of(used_volumes(pod)[index]):
             self._count(plugin, FAILURE, 0.0)
 
     @contextmanager
-    def mounting(self, uid: str, volume: str) -> Iterator[None]:
+    def track_mount(self, uid: str, volume: str) -> Iterator[None]:
         """Measure the enclosed mount of a resolved volume, unless it is already set up."""
         plugin = self._plugins[uid][volume]
         started_s = perf_counter()
@@ -79,7 +79,7 @@ class VolumeMetrics:
             mounted.add(volume)
             self._count(plugin, SUCCESS, perf_counter() - started_s)
 
-    def in_use(self, uid: str) -> None:
+    def record_in_use(self, uid: str) -> None:
         """Record that all resolved volumes of a pod are set up."""
         if uid in self._plugins:
             self._mounted[uid] = set(self._plugins[uid])

@@ -61,7 +61,7 @@ class NodePaths:
             raise setup_error(label(content), error) from error
         return content
 
-    def hidden(self, contents: Iterable[Content]) -> list[str]:
+    def forbidden_paths(self, contents: Iterable[Content]) -> list[str]:
         """Return the paths that become private only because this user may not look them up."""
         if self._has_private:  # every path is then the node's own, unless the host shows it
             return []

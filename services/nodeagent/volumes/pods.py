@@ -119,20 +119,20 @@ class PodVolumes:
         volume_paths = await self._prepare(pod, resolved)
         for volume in resolved:
             if isinstance(volume, Csi | Remote):
-                with self.metrics.mounting(uid, volume.name):
+                with self.metrics.track_mount(uid, volume.name):
                     volume_paths[volume.name] = await self._mount_csi_or_nfs(pod, volume)
         if self.are_pending(pod):
             self._mounted_pods.add(uid)
             self.on_change(uid)  # the status shows the pod IP during the pulls that follow
         for volume in resolved:
             if isinstance(volume, Image):
-                with self.metrics.mounting(uid, volume.name):
+                with self.metrics.track_mount(uid, volume.name):
                     volume_paths[volume.name] = await self._mount_image(pod, volume, references)
-        self.metrics.in_use(uid)
+        self.metrics.record_in_use(uid)
         return ReadyVolumes(declared=declared, resolved=resolved, paths=volume_paths)
 
     async def _warn_of_hidden_paths(self, pod: Pod, declared: Sequence[Content]) -> None:
-        for path in await in_thread(self._node_paths.hidden, declared):
+        for path in await in_thread(self._node_paths.forbidden_paths, declared):
             text = (
                 f"The node's user may not look up {path} on the host, so the pod gets the node's"
                 " own path instead"
@@ -170,7 +170,7 @@ class PodVolumes:
         """Bring the files of ConfigMaps and Secrets up to date. Raises ConfigError."""
         uid = pod.metadata.uid
         resolved = self._resolve_contents(pod, references, ip, is_mounted=True)
-        self.metrics.in_use(uid)  # its containers are running
+        self.metrics.record_in_use(uid)  # its containers are running
         written = [
             volume for volume in resolved if isinstance(volume, Written) and not volume.error
         ]
@@ -222,15 +222,15 @@ class PodVolumes:
                 pod, references, self._config.node_ip, ip, is_mounted=is_mounted
             ):
                 if isinstance(content, Written) and content.error:
-                    self.metrics.unresolved(pod, len(resolved))
+                    self.metrics.record_unresolved(pod, len(resolved))
                     text = str(setup_error(content.name, ConfigError(content.error)))
                     self._recorder.event(pod, "Warning", "FailedMount", text)
                 resolved.append(content)
         except NotMounted:
-            self.metrics.unresolved(pod, len(resolved))
+            self.metrics.record_unresolved(pod, len(resolved))
             raise
         finally:
-            self.metrics.resolved(pod, resolved)
+            self.metrics.record_resolved(pod, resolved)
         return resolved
 
     async def _ensure_pv_directory(
@@ -277,7 +277,7 @@ class PodVolumes:
         if self._config.runtime == "fake":  # fake containers read no files
             resolved = [volume for volume in resolved if volume not in written]
         root = self._root(pod)
-        track_mount = partial(self.metrics.mounting, uid)
+        track_mount = partial(self.metrics.track_mount, uid)
         volume_paths = await in_thread(
             files.prepare,
             root,

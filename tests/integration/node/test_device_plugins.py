@@ -177,7 +177,7 @@ class Agent:
         await self.socket.devices.allocate(pod)
         edits_by_container = {each["name"]: Edits() for each in (*inits, *mains)}
         for name, edits in edits_by_container.items():
-            await self.socket.devices.edits(uid, name, edits)
+            await self.socket.devices.add_edits(uid, name, edits)
         return {name: edits.default_env["GPUS"] for name, edits in edits_by_container.items()}
 
 

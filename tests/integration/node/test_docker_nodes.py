@@ -24,7 +24,7 @@ from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
 from pybernetes.services.nodeagent.runtime.process.network import (
     ensure_bridge,
     remove_bridge,
-    within,
+    with_prefix_of,
 )
 from pybernetes.services.nodeagent.runtime.protocol import (
     ContainerConfig,
@@ -213,7 +213,7 @@ async def test_docker_network_gateway_mode_is_set_once_the_network_is_unused(nod
     config = replace(
         nodes[0][0], bridge=f"{nodes[0][0].bridge}g", cluster_cidr=f"{OTHER_NETWORK}.0.0/16"
     )
-    node = within(f"{OTHER_NETWORK}.1.1", config.cluster_cidr)
+    node = with_prefix_of(f"{OTHER_NETWORK}.1.1", config.cluster_cidr)
     async with connect() as engine:
 
         async def has_mode():

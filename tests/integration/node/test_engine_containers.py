@@ -13,7 +13,7 @@ from pybernetes.engine.core.logins import Login
 from pybernetes.engine.core.references import parse
 from pybernetes.engine.host.owner_keeping import REAL_OWNERS
 from pybernetes.linux import mounting
-from pybernetes.services.nodeagent.core.images.garbage import Policy, removable
+from pybernetes.services.nodeagent.core.images.garbage import Policy, removable_images
 from pybernetes.services.nodeagent.core.pods.observed import Limits
 from pybernetes.services.nodeagent.core.pods.security import Security
 from pybernetes.services.nodeagent.runtime.docker import loaded
@@ -229,7 +229,7 @@ async def test_cri_runtime_pins_the_sandbox_image_and_reports_its_imagefs(bench:
     images = await bench.runtime.images()
     now = datetime.now(UTC)
     first_seen = {each.id: now - timedelta(days=1) for each in images}
-    collected = removable(images, (), first_seen, Policy(), now)
+    collected = removable_images(images, (), first_seen, Policy(), now)
     loaded = "docker.io/library/python:3.11-slim"
     assert {each.names[0] for each in images if each not in collected} == {PAUSE, loaded}
     assert bench.runtime.folder.name == "io.containerd.snapshotter.v1.overlayfs"

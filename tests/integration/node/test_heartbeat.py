@@ -20,9 +20,10 @@ from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups
 from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.node.lease import LEASE_NAMESPACE
 from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.node.evictions import Evictions
-from pybernetes.services.nodeagent.node.heartbeat import LEASE_NAMESPACE, Heartbeat
+from pybernetes.services.nodeagent.node.heartbeat import Heartbeat
 from pybernetes.services.nodeagent.node.host_ports import HostPorts
 from pybernetes.services.nodeagent.node.image_gc import ImageGarbageCollector
 from pybernetes.services.nodeagent.node.statistics import Statistics

@@ -194,7 +194,7 @@ def _could_run(api: Api, history: History) -> list[str]:
     for group in settings_of({"nodes": history.groups}, None).nodes if pending else ():
         size = sum(each.labels[nodes.LABEL] == group.name for each in cluster.snapshot())
         for number in range(100, 100 + len(group.zones)) if size < (group.max or 0) else ():
-            cluster.set_node(msgspec.convert(nodes.requested(group, number), Node))
+            cluster.set_node(msgspec.convert(nodes.autoscaled_node(group, number), Node))
             check()
             cluster.remove_node(nodes.name_of(group, number))
     return found

@@ -118,7 +118,7 @@ def groups_of(
             yield Group(
                 labels=(container.name, f"{path}/{id_}", image, id_, meta.namespace, meta.name),
                 usage=usage[container.name],
-                started_at=(running.started_at if running else None) or now,
+                started_at=running.started_at if running and running.started_at else now,
                 limits=limits_of(pod, specs[container.name]),
             )
     if pod_usage is not None:

@@ -43,7 +43,7 @@ def surplus_bytes(disk: Disk, policy: Policy) -> int:
     return max(0, disk.size_bytes * (100 - policy.low_percent) // 100 - disk.free_bytes)
 
 
-def removable(
+def removable_images(
     images: Iterable[Image],
     in_use: Iterable[str],
     first_seen: Mapping[str, datetime],

@@ -136,11 +136,12 @@ def _state(report: Report, run: ContainerRun) -> ContainerState:
     container_count = (
         len(spec.containers) + len(spec.init_containers) + len(spec.ephemeral_containers)
     )
+    default_reason = "Error" if run.exit_code else "Completed"
     message = ": ".join(filter(None, (run.message, report.messages.get(run.id))))
     return ContainerState(
         terminated=ContainerStateTerminated(
             exit_code=run.exit_code,
-            reason=run.reason or ("Error" if run.exit_code else "Completed"),
+            reason=run.reason or default_reason,
             message=message.encode()[: MESSAGES_BYTES_MAX // container_count].decode(
                 errors="ignore"
             ),

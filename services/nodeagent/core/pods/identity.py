@@ -47,7 +47,8 @@ def fs_group(pod: Pod) -> int | None:
 def fs_group_policy(pod: Pod) -> str:
     """Return the pod's fsGroupChangePolicy: Always or OnRootMismatch."""
     context = pod.spec.security_context
-    return (context.fs_group_change_policy if context else None) or "Always"
+    policy = context.fs_group_change_policy if context else None
+    return policy or "Always"
 
 
 def fs_user(pod: Pod) -> int | None:

@@ -45,7 +45,7 @@ class Verdict:
         return self.failures >= max(1, probe.failure_threshold)
 
 
-def initial(kind: Kind) -> Verdict:
+def initial_verdict(kind: Kind) -> Verdict:
     """Return the verdict before any result."""
     return Verdict(passing=kind is Kind.LIVENESS)
 
@@ -78,7 +78,7 @@ def health(container: Container, verdicts: dict[Kind, Verdict]) -> Health:
     probes = probes_of(container)
 
     def verdict(kind: Kind) -> Verdict:
-        return verdicts.get(kind, initial(kind))
+        return verdicts.get(kind, initial_verdict(kind))
 
     startup = probes.get(Kind.STARTUP)
     started = startup is None or verdict(Kind.STARTUP).passing

@@ -52,9 +52,10 @@ def security_of(pod: Pod, container: Container, *, seccomp_default: bool = False
     non_root = [
         context.run_as_non_root for context in contexts if context.run_as_non_root is not None
     ]
+    default_seccomp = RUNTIME_DEFAULT if seccomp_default else UNCONFINED
     base = Security(
         must_not_be_root=bool(non_root and non_root[0]),
-        seccomp=_profile_name(seccomp) or (RUNTIME_DEFAULT if seccomp_default else UNCONFINED),
+        seccomp=_profile_name(seccomp) or default_seccomp,
         apparmor=_profile_name(apparmor),
     )
     if container_context is None:

@@ -73,7 +73,8 @@ def status(report: Report) -> PodStatus:
     ip = inputs.shown_sandbox.ip if inputs.shown_sandbox else pod.status.pod_ip
     is_resizing = report.resize.pending or report.resize.changes or report.resize.error
     # The last reason and message stay for as long as the phase does.
-    cause = plan.ending or (pod.status if phase == pod.status.phase else PodStatus())
+    last_cause = pod.status if phase == pod.status.phase else PodStatus()
+    cause = plan.ending or last_cause
     return PodStatus(
         observed_generation=pod.metadata.generation,
         phase=phase,

@@ -68,12 +68,12 @@ def name_of(group: Group, index: int) -> str:
     return f"{group.name}-{index}"
 
 
-def new(
+def new_node(
     group: Group, index: int, addresses: NodeAddresses, now: datetime, release: Release = DEFAULT
 ) -> Json:
     """Return the Node to create, including its status, so that one write suffices."""
     name = name_of(group, index)
-    tree = requested(group, index)
+    tree = autoscaled_node(group, index)
     tree["metadata"]["annotations"] = _annotations(addresses)
     tree["spec"] |= {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
     node_status, node_conditions = _status(
@@ -82,7 +82,7 @@ def new(
     return {**tree, "status": {**node_status, "conditions": node_conditions}}
 
 
-def requested(group: Group, index: int, release: Release = DEFAULT) -> Json:
+def autoscaled_node(group: Group, index: int, release: Release = DEFAULT) -> Json:
     """Return a Node as the autoscaler creates it; the agent adds addresses and conditions."""
     name = name_of(group, index)
     zone = {well_known.ZONE: group.zones[(index - 1) % len(group.zones)]} if group.zones else {}

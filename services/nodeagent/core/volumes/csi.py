@@ -54,7 +54,7 @@ def has_secret_tokens(driver: CSIDriver | None) -> bool:
 
 def applies_fs_group(volume: Csi, driver: CSIDriver | None) -> bool:
     """Return whether the agent applies the pod's `fsGroup`, unless the driver does so itself."""
-    policy = (driver.spec.fs_group_policy if driver else None) or "ReadWriteOnceWithFSType"
+    policy = driver.spec.fs_group_policy if driver else None  # None is ReadWriteOnceWithFSType
     if volume.read_only or volume.is_device or policy == "None":
         return False
     modes = {volume.access_mode, *volume.other_access_modes}
@@ -71,7 +71,9 @@ def requires_attach(volume: Csi, driver: CSIDriver | None) -> bool:
 
 def update_period_s(driver: CSIDriver | None) -> int:
     """Return the interval for refreshing the node's volume limit; 0 means never."""
-    return (driver.spec.node_allocatable_update_period_seconds if driver else 0) or 0
+    if driver is None:
+        return 0
+    return driver.spec.node_allocatable_update_period_seconds or 0
 
 
 def is_limit_exceeded(error: VolumeError, driver: CSIDriver | None) -> bool:

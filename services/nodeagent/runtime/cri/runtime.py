@@ -142,7 +142,7 @@ class CriRuntime(ContainerRuntime):
         refuse_apparmor(config)
         image = await self._pulls.ensure(self._images, config, emit)
         refuse_root(pod, config, image.user)
-        sandbox = await self._sandboxes.ready(uid)
+        sandbox = await self._sandboxes.find_ready(uid)
         if sandbox is None:
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
         await self._remove_old_runs(uid, config)
@@ -300,5 +300,5 @@ async def cleanup(config: Config, clock: Clock, end_pods: EndPods = remove_pods)
     finally:
         await runtime.close()
     if not config.keep_address:
-        node = bridges.within(config.node_ip, config.cluster_cidr)
+        node = bridges.with_prefix_of(config.node_ip, config.cluster_cidr)
         await in_thread(bridges.remove_bridge, config.bridge, node)

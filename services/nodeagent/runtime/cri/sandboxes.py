@@ -58,7 +58,7 @@ class CriSandboxes:
             await in_thread(network.install, dirs)
         # Also needed with another CNI plugin, such as Podman's: the agent listens on the node's IP.
         if self.uses_bridge or not await in_thread(_is_local, self._config.node_ip):
-            node = bridges.within(self._config.node_ip, self._config.cluster_cidr)
+            node = bridges.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
             await in_thread(bridges.ensure_bridge, self._config.bridge, node)
 
     async def _wait_for_network(self) -> None:
@@ -72,14 +72,14 @@ class CriSandboxes:
         ]
         raise OSError(f"{self._client.runtime} has no network for pods: {', '.join(messages)}")
 
-    async def ready(self, uid: str) -> pb.PodSandbox | None:
+    async def find_ready(self, uid: str) -> pb.PodSandbox | None:
         """Return the pod's ready sandbox, if any."""
         sandboxes = await self._client.sandboxes(uid)
         return next((sandbox for sandbox in sandboxes if sandbox.state == pb.SANDBOX_READY), None)
 
     async def observe(self, uid: str) -> Sandbox | None:
         """Return the ready sandbox, unless its network setup never finished."""
-        sandbox = await self.ready(uid)
+        sandbox = await self.find_ready(uid)
         if sandbox is None:
             return None
         pod = self._files.load(uid)
@@ -121,7 +121,7 @@ class CriSandboxes:
             for id in {sandbox.id for sandbox in dead} - used:
                 await self._remove(pb.RemovePodSandboxRequest(pod_sandbox_id=id))
         self._files.save(pod)
-        address = bridges.within(pod.ip, self._config.cluster_cidr)
+        address = bridges.with_prefix_of(pod.ip, self._config.cluster_cidr)
         if self.uses_bridge:
             await in_thread(network.record_address, pod.uid, address)
         cri_config = self.describe(pod, 1 + max(attempts, default=-1))
@@ -149,7 +149,7 @@ class CriSandboxes:
 
     async def dial(self, uid: str, port: int) -> socket.socket:
         """Connect to a TCP port at a pod's localhost. Raises OSError."""
-        if (sandbox := await self.ready(uid)) is None:
+        if (sandbox := await self.find_ready(uid)) is None:
             raise ConnectionRefusedError("the pod sandbox no longer exists")
         with network_namespace(await self._pid(sandbox.id), sandbox.id) as namespace:
             return await localhost.dial(namespace, port)

@@ -129,7 +129,7 @@ class DockerRuntime(ContainerRuntime):
         # the engine may be on another host
         self.folder = directory if await in_thread(directory.is_dir) else None
         await ensure_network(self._docker, self._config, major)
-        node = network.within(self._config.node_ip, self._config.cluster_cidr)
+        node = network.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
         await in_thread(network.ensure_bridge, self._config.bridge, node)
         await self._images.ensure_pause()
 

@@ -79,7 +79,7 @@ class DockerSandboxes:
             await in_thread(
                 network.join_namespace,
                 namespace,
-                network.within(pod.ip, self._config.cluster_cidr),
+                network.with_prefix_of(pod.ip, self._config.cluster_cidr),
                 gateway=self._config.node_ip,
                 bridge=self._config.bridge,
                 interface=network.interface_of(pod.uid),

@@ -37,7 +37,7 @@ BRIDGE_FILTER = Path("/proc/sys/net/bridge")
 """The sysctl directory of br_netfilter; if it exists, pod traffic passes the host's firewall."""
 
 
-def within(address: str, cidr: str) -> IPv4Interface:
+def with_prefix_of(address: str, cidr: str) -> IPv4Interface:
     """Combine an address with the prefix length of its network."""
     return IPv4Interface((address, IPv4Network(cidr).prefixlen))
 

@@ -84,7 +84,7 @@ class PodNamespaces:
                 await in_thread(
                     connect,
                     files.netns,
-                    network.within(pod.ip, self._config.cluster_cidr),
+                    network.with_prefix_of(pod.ip, self._config.cluster_cidr),
                     gateway=self._config.node_ip,
                     bridge=self._config.bridge,
                     interface=interface,

@@ -17,7 +17,7 @@ from pybernetes.machinery.host_restrictions import USE_FULL
 from ...config import Config
 from ..protocol import ContainerConfig
 from .files import PodFiles, SandboxRecord
-from .network import interface_of, within
+from .network import interface_of, with_prefix_of
 
 LOG_TAIL_BYTES: Final = 4096
 PORT_CONFLICT: Final = b"address already in use"
@@ -30,7 +30,7 @@ SHARED: Final = (
 
 def add_node(holder: RootlessNetwork, node: Config) -> None:
     """Give the bridge this node's address. Raises OSError."""
-    holder.call("add_node", address=str(within(node.node_ip, node.cluster_cidr)))
+    holder.call("add_node", address=str(with_prefix_of(node.node_ip, node.cluster_cidr)))
 
 
 def add_pod(holder: RootlessNetwork, node: Config, files: PodFiles, ip: str) -> dict[str, object]:
@@ -39,7 +39,7 @@ def add_pod(holder: RootlessNetwork, node: Config, files: PodFiles, ip: str) -> 
     response, _ = holder.call(
         "add_pod",
         path=path,
-        address=str(within(ip, node.cluster_cidr)),
+        address=str(with_prefix_of(ip, node.cluster_cidr)),
         gateway=node.node_ip,
         interface=interface_of(files.path.name),
     )

@@ -125,7 +125,7 @@ class ProcessRuntime(ContainerRuntime):
         is_first_start = not self._root.exists()
         self._root.mkdir(parents=True, exist_ok=True, mode=0o700)
         if self._privileged:
-            node = network.within(self._config.node_ip, self._config.cluster_cidr)
+            node = network.with_prefix_of(self._config.node_ip, self._config.cluster_cidr)
             await in_thread(network.ensure_bridge, self._config.bridge, node)
         elif self._holder is not None:
             await in_thread(rootless.add_node, self._holder, self._config)
@@ -449,5 +449,5 @@ async def cleanup(config: Config, clock: Clock, end_pods: EndPods = remove_pods)
     await kill_unfinished(config.data_dir.absolute() / "pods", _pause_pids)
     await end_pods(ProcessRuntime(config, clock))
     if not config.is_rootless and not config.keep_address:
-        node = network.within(config.node_ip, config.cluster_cidr)
+        node = network.with_prefix_of(config.node_ip, config.cluster_cidr)
         await in_thread(network.remove_bridge, config.bridge, node)

@@ -11,9 +11,9 @@ def test_only_pods_with_a_user_namespace_and_their_errors_are_counted():
     counts = Counts()
     for host_users in (False, True, None):
         pod = msgspec.convert(pod_tree(hostUsers=host_users), Pod)
-        with counts.sandbox(pod):
+        with counts.track_sandbox(pod):
             pass
-        with suppress(OSError), counts.sandbox(pod):
+        with suppress(OSError), counts.track_sandbox(pod):
             raise OSError("no namespace")
     values = {each.name: each.value for metric in counts.metrics() for each in metric.samples}
     assert values["kubelet_started_user_namespaced_pods_total"] == 2

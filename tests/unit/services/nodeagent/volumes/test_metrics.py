@@ -111,7 +111,7 @@ async def test_a_restarted_agent_counts_the_volumes_of_running_pods(new_agent: N
 def test_only_registered_csi_drivers_get_a_series() -> None:
     metrics = VolumeMetrics(has_driver="real".__eq__)
     for driver in ("real", "invented-1", "invented-2"):
-        metrics.unresolved(pod_with({"csi": {"driver": driver}}), 0)
+        metrics.record_unresolved(pod_with({"csi": {"driver": driver}}), 0)
     plugins = scrape(metrics).values(MOUNTS, "volume_plugin")
     assert plugins == {"kubernetes.io/csi:real", "kubernetes.io/csi"}
 

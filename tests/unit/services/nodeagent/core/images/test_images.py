@@ -14,7 +14,7 @@ from pybernetes.engine.core.references import alias_for, is_loaded, parse
 from pybernetes.services.nodeagent.core.images.garbage import (
     Disk,
     Policy,
-    removable,
+    removable_images,
     surplus_bytes,
 )
 from pybernetes.services.nodeagent.core.images.pull_secrets import logins_of, may_use
@@ -272,5 +272,5 @@ def test_image_gc_uses_thresholds_and_removes_least_recently_used_first() -> Non
     images.append(Image("never-used", (), 1))
     first_seen = {each.id: NOW - timedelta(hours=4) for each in images}
     first_seen["young"] = NOW - timedelta(minutes=1)
-    removed = removable([*images, Image("new", (), 1)], ["used"], first_seen, policy, NOW)
+    removed = removable_images([*images, Image("new", (), 1)], ["used"], first_seen, policy, NOW)
     assert [each.id for each in removed] == ["older", "never-used", "old"]

@@ -31,7 +31,7 @@ def test_node_declares_the_features_whose_gates_are_on():
 
 
 def test_autoscaler_template_declares_features():
-    template = nodes.requested(Group(name="a"), 1, release=NEWEST)
+    template = nodes.autoscaled_node(Group(name="a"), 1, release=NEWEST)
     assert RESTART_ALL in template["status"]["declaredFeatures"]
 
 

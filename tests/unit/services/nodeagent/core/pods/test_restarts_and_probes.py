@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import (
     Probe,
 )
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Phase
-from pybernetes.services.nodeagent.core.pods.probes import Kind, Verdict, health, initial
+from pybernetes.services.nodeagent.core.pods.probes import Kind, Verdict, health, initial_verdict
 from pybernetes.services.nodeagent.core.pods.restarts import Backoff, should_restart
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -87,7 +87,7 @@ def test_probe_verdict_changes_only_at_its_threshold() -> None:
 def test_a_container_is_unready_until_its_probe_has_passed() -> None:
     container = Container(name="main", readiness_probe=Probe(failure_threshold=1))
     assert not health(container, {}).ready
-    good = initial(Kind.READINESS).with_result(Probe(), success=True)
+    good = initial_verdict(Kind.READINESS).with_result(Probe(), success=True)
     assert health(container, {Kind.READINESS: good}).ready
 
 

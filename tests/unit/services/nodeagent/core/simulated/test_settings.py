@@ -128,7 +128,7 @@ def test_pods_share_the_load_of_their_rule() -> None:
 
 
 def new_node(group: Group, index: int, **metadata: Any) -> Node:
-    tree = nodes.new(group, index, ADDRESSES, NOW)
+    tree = nodes.new_node(group, index, ADDRESSES, NOW)
     return msgspec.convert({**tree, "metadata": {**tree["metadata"], **metadata}}, Node)
 
 
