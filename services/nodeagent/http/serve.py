@@ -54,18 +54,7 @@ async def serve(
     config = actions.config
     runtime = actions.runtime
     counts = actions.prober.counts
-    agent = NodeAgent(
-        runtime=runtime,
-        pods=pods,
-        tasks=tasks,
-        node_ip=config.node_ip,
-        clock=clock,
-        meter=statistics.meter,
-        extension=pods.extension,
-        freezer=actions.prober.freezer,
-    )
-    v1_pb2_grpc.add_NodeAgentServicer_to_server(agent, rpc.server)
-    rpc.add(v1_pb2.DESCRIPTOR.services_by_name["NodeAgent"].full_name)
+    agent = _add_grpc_service(rpc, actions, pods, statistics, clock, tasks)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     if tls is None:
         await rpc.start()
@@ -108,6 +97,30 @@ async def serve(
     )
     await server.start()
     return server.drain
+
+
+def _add_grpc_service(
+    rpc: RpcServer,
+    actions: PodActions,
+    pods: PodManager,
+    statistics: Statistics,
+    clock: Clock,
+    tasks: asyncio.TaskGroup,
+) -> NodeAgent:
+    """Add the NodeAgent service to a server, and return it for the HTTPS handlers to call."""
+    agent = NodeAgent(
+        runtime=actions.runtime,
+        pods=pods,
+        tasks=tasks,
+        node_ip=actions.config.node_ip,
+        clock=clock,
+        meter=statistics.meter,
+        extension=pods.extension,
+        freezer=actions.prober.freezer,
+    )
+    v1_pb2_grpc.add_NodeAgentServicer_to_server(agent, rpc.server)
+    rpc.add(v1_pb2.DESCRIPTOR.services_by_name["NodeAgent"].full_name)
+    return agent
 
 
 def _websocket_token(request: Request) -> str:

@@ -265,9 +265,7 @@ class PodVolumes:
         return content
 
     async def _prepare(self, pod: Pod, resolved: Sequence[Content]) -> dict[str, Path]:
-        """Set up the volumes that are directories, files or disks of the host; return their
-        paths.
-        """
+        """Set up the volumes that are the host's directories, files or disks; return the paths."""
         uid = pod.metadata.uid
         group = fs_group(pod)
         policy = (

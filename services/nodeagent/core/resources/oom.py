@@ -32,9 +32,8 @@ def oom_score(pod: Pod, container: Container, memory_bytes: int) -> int:
     request = _memory_request(container) + _pod_level_share(pod)
     if container in pod.spec.init_containers and is_sidecar(container):
         # A sidecar's score must not exceed that of the smallest regular container.
-        request = max(
-            request, min(map(_memory_request, pod.spec.containers)) + _pod_level_share(pod)
-        )
+        smallest = min(map(_memory_request, pod.spec.containers))
+        request = max(request, smallest + _pod_level_share(pod))
     score = SCALE - SCALE * request // memory_bytes
     # Burstable pods stay between the other classes, even if a Guaranteed pod uses all memory.
     return min(max(score, SCALE + KILLED_LAST), KILLED_FIRST - 1)

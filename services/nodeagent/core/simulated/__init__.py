@@ -1,3 +1,1 @@
-"""Pure logic of simulated nodes, which run nothing: their Node objects and their pods'
-lifecycle.
-"""
+"""Pure logic of simulated nodes, which run nothing: their Nodes and their pods' lifecycle."""
