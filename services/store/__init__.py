@@ -1,8 +1,8 @@
 """The store: a replicated, revisioned key space that serves the etcd v3 API.
 
-Owns all durable state: the Raft log on disk, snapshots, and the key space derived from them.
-Connects only to its own peers. Never interprets a value, and never acknowledges a write before a
-quorum of members has it on disk.
+The store owns all durable state: the Raft log on disk, snapshots, and the key space derived from
+them. A cluster has one or more store processes, its members, which connect only to each other. The
+store never interprets a value, and never acknowledges a write before a quorum has it on disk.
 
 Below `__main__` and `app`, which wires the parts together, the layers are, from the top:
 
@@ -15,9 +15,9 @@ Below `__main__` and `app`, which wires the parts together, the layers are, from
     storage                the WAL and snapshot files
     config, core           flags; the pure state machine
 
-pysyncobj runs elections, and appends, matches and commits every entry, with any number of members.
-Our guards add fsync, PreVote and flow control, and the log and snapshots are ours (docs/store.md).
-Reads use ReadIndex. Membership is replicated state (ADR 14).
+The pysyncobj library runs elections, and appends, matches and commits every entry, with any number
+of members. `raft/engine.py` adds fsync, PreVote and flow control, and the log and snapshots are
+ours (docs/store.md). Reads use ReadIndex. Membership is replicated state (ADR 14).
 
 Every member applies the same commands to the same state machine (`core/mvcc.py`). It keeps records
 in wire format, so that a response only joins bytes (ADR 13). Snapshots are written in the

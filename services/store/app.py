@@ -1,4 +1,4 @@
-"""The composition root of pybernetes-store."""
+"""Creates the parts of pybernetes-store, connects them and starts their tasks."""
 
 import asyncio
 import random
@@ -37,42 +37,58 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     directory = resources.enter_context(locked_directory(config.data_dir))
     rng = random.SystemRandom()
-    reserve = Reserve(directory)
-    resources.callback(reserve.close)
-    disk = NoFsyncDisk(reserve) if config.unsafe_no_fsync else SystemDisk(reserve)
-    replica = await open_replica(config, directory, disk, tls, SystemClock(), rng, space=reserve)
+    disk_reserve = Reserve(directory)
+    resources.callback(disk_reserve.close)
+    disk = NoFsyncDisk(disk_reserve) if config.unsafe_no_fsync else SystemDisk(disk_reserve)
+    replica = await open_replica(
+        config, directory, disk, tls, SystemClock(), rng, space=disk_reserve
+    )
     store = replica.store
     hub = replica.hub
+
     rpc = RpcServer(config.listen, tls, send_max=RESPONSE_BYTES_MAX)
     tokens = Tokens(store, rng, config.auth_token_ttl)
     candidates = Candidates(store, hub, rng)
-    register(rpc, store, hub, replica.peers, replica.transfers, tokens, candidates, rng)
-    metrics = Metrics(StoreMetrics(store, hub, replica.journal, rpc).collect)
-    shares_port = config.metrics_listen == config.listen and tls is None
-    grpc = rpc.accept if shares_port else None
-    front = Front(StatusPages(store, metrics).serve, tasks, SystemClock(), grpc=grpc)
-    if config.metrics_listen and not shares_port:
-        await front.start(config.metrics_listen)
+    register(
+        rpc,
+        store,
+        hub,
+        peers=replica.peers,
+        transfers=replica.transfers,
+        tokens=tokens,
+        candidates=candidates,
+        rng=rng,
+    )
 
-    resources.callback(await replica.start(tasks))
-    tasks.create_task(reserve.run(replica.hand_over))
+    metrics = Metrics(StoreMetrics(store, hub, replica.journal, rpc).collect)
+    # On a shared port, the HTTP server listens and hands gRPC connections to the RPC server.
+    shares_port = config.metrics_listen == config.listen and tls is None
+    accept_grpc = rpc.accept if shares_port else None
+    http_server = Front(StatusPages(store, metrics).serve, tasks, SystemClock(), grpc=accept_grpc)
+    if config.metrics_listen and not shares_port:
+        await http_server.start(config.metrics_listen)
+
+    close_peer_listener = await replica.start(tasks)
+    resources.callback(close_peer_listener)
+    tasks.create_task(disk_reserve.run(replica.hand_over))
     tasks.create_task(candidates.run())
     tasks.create_task(tokens.run())
     tasks.create_task(_notify_progress(hub, config.progress_s()))
     await rpc.start(is_serving=False, binds=not shares_port)
     if shares_port:
-        await front.start(config.listen)
+        await http_server.start(config.listen)
     tasks.create_task(_report_health(store.node, rpc))
 
     async def drain() -> None:
         await replica.step_down()
         await rpc.drain(DRAIN_GRACE_S)
-        await front.drain(0)
+        await http_server.drain(0)
 
     return Service(drain=drain)
 
 
 async def _notify_progress(hub: Hub, interval_s: float) -> None:
+    """Periodically send progress notifications to idle watches, until cancelled."""
     while True:
         await asyncio.sleep(interval_s)
         hub.notify_progress()

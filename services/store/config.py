@@ -115,7 +115,7 @@ class Config:
 
 
 def members(initial_cluster: Iterable[str]) -> dict[str, str]:
-    """Return every member's peer address, by name, in order of the names."""
+    """Parse the name=host:port items of --initial-cluster into addresses by name, sorted."""
     addresses: dict[str, str] = {}
     for text in initial_cluster:
         name, separator, address = text.partition("=")

@@ -29,14 +29,14 @@ class StoreMetrics:
 
     def collect(self) -> "Iterator[Metric]":
         """Yield every metric."""
-        yield from self._server()
-        yield from self._proposals()
-        yield from self._storage()
-        yield from self._keys()
-        yield from self._watches()
+        yield from self._server_metrics()
+        yield from self._proposal_metrics()
+        yield from self._storage_metrics()
+        yield from self._key_metrics()
+        yield from self._watch_metrics()
         yield from call_metrics(self._rpc.methods())
 
-    def _server(self) -> "Iterator[Metric]":
+    def _server_metrics(self) -> "Iterator[Metric]":
         store = self._store
         engine = self._store.node.engine
         yield gauge(
@@ -58,7 +58,7 @@ class StoreMetrics:
             store.node.leader_changes,
         )
         yield labelled(
-            "etcd_server_id", "The ID of this member.", ("server_id",), [((self._member(),), 1)]
+            "etcd_server_id", "The ID of this member.", ("server_id",), [((self._member_id(),), 1)]
         )
         for name in ("etcd_server_version", "etcd_cluster_version"):
             label = name.removeprefix("etcd_")
@@ -69,13 +69,13 @@ class StoreMetrics:
             "etcd_debugging_server_alarms",
             "Alarms that are raised.",
             ("server_id", "alarm_type"),
-            [(_alarm(active), 1) for active in store.machine.state.alarms.all()],
+            [(_alarm_labels(active), 1) for active in store.machine.state.alarms.all()],
         )
 
-    def _member(self) -> str:
+    def _member_id(self) -> str:
         return f"{self._store.header(0).member_id:x}"
 
-    def _proposals(self) -> "Iterator[Metric]":
+    def _proposal_metrics(self) -> "Iterator[Metric]":
         store = self._store
         engine = self._store.node.engine
         yield gauge(
@@ -99,7 +99,7 @@ class StoreMetrics:
             store.proposals_failed,
         )
 
-    def _storage(self) -> "Iterator[Metric]":
+    def _storage_metrics(self) -> "Iterator[Metric]":
         store = self._store
         size = store.machine.state.mvcc.size_bytes
         quota = store.limits.stored_bytes_max
@@ -125,7 +125,7 @@ class StoreMetrics:
         )
         yield gauge("pybernetes_store_disk_bytes", "Log and snapshots on disk.", store.disk_bytes())
 
-    def _keys(self) -> "Iterator[Metric]":
+    def _key_metrics(self) -> "Iterator[Metric]":
         state = self._store.machine.state
         mvcc = state.mvcc
         totals = {
@@ -146,7 +146,7 @@ class StoreMetrics:
             yield gauge(f"etcd_debugging_mvcc_{name}", help, number)
         yield gauge("etcd_debugging_lease_granted", "Active leases.", len(state.leases.all()))
 
-    def _watches(self) -> "Iterator[Metric]":
+    def _watch_metrics(self) -> "Iterator[Metric]":
         hub = self._hub
         gauges = {
             "watch_stream_total": (hub.streams, "Watch streams."),
@@ -161,5 +161,5 @@ class StoreMetrics:
         yield counter("etcd_debugging_mvcc_events_total", "Events sent to watchers.", hub.events)
 
 
-def _alarm(active: RaisedAlarm) -> tuple[str, str]:
+def _alarm_labels(active: RaisedAlarm) -> tuple[str, str]:
     return f"{active.member:x}", active.alarm.name

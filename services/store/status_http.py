@@ -39,27 +39,30 @@ class StatusPages:
 
     async def serve(self, request: Request, reply: Reply) -> None:
         """Handle one request."""
-        kind, _, rest = request.path.strip("/").partition("/")
+        endpoint, _, subpath = request.path.strip("/").partition("/")
         if request.method not in ("GET", "HEAD"):
             await _respond(reply, 405, b"Method Not Allowed\n", ("Allow", "GET"))
-        elif kind == "metrics" and not rest:
+        elif endpoint == "metrics" and not subpath:
             await _respond(reply, 200, self._metrics.text(), ("Content-Type", CONTENT_TYPE))
-        elif kind == "version" and not rest:
+        elif endpoint == "version" and not subpath:
             versions = {"etcdserver": ETCD_VERSION, "etcdcluster": ETCD_VERSION}
             await _respond_json(reply, 200, versions)
-        elif kind == "health" and not rest:
+        elif endpoint == "health" and not subpath:
             await self._health(request, reply)
-        elif kind in self._checks and (not rest or rest in self._checks[kind]):
-            await self._probe(request, reply, self._selected_checks(kind, rest, request.query))
+        elif endpoint in self._checks and (not subpath or subpath in self._checks[endpoint]):
+            await self._probe(
+                request, reply, self._selected_checks(endpoint, subpath, request.query)
+            )
         else:
             await _respond(reply, 404, b"404 page not found\n")
 
     def _selected_checks(
-        self, kind: str, only: str, query: list[tuple[str, str]]
+        self, endpoint: str, check_name: str, query: list[tuple[str, str]]
     ) -> dict[str, Check]:
-        checks = self._checks[kind]
-        if only:
-            return {only: checks[only]}
+        """Return the named check, or without a name, all that the query does not exclude."""
+        checks = self._checks[endpoint]
+        if check_name:
+            return {check_name: checks[check_name]}
         return {name: check for name, check in checks.items() if ("exclude", name) not in query}
 
     async def _health(self, request: Request, reply: Reply) -> None:
@@ -73,6 +76,7 @@ class StatusPages:
         await _respond_json(reply, 503 if reason else 200, health)
 
     async def _unhealthy_reason(self, excluded: list[str], *, is_serializable: bool) -> str:
+        """Return why /health fails, or "" if the member is healthy."""
         for raised in self._store.machine.state.alarms.all():
             if raised.alarm.name not in excluded:
                 return f"ALARM {raised.alarm.name}"
@@ -84,6 +88,7 @@ class StatusPages:
         return f"QGET ERROR:{error}" if error else ""
 
     async def _probe(self, request: Request, reply: Reply, checks: dict[str, Check]) -> None:
+        """Serve /livez or /readyz. The checks are listed if one fails, or with `?verbose`."""
         lines = []
         is_healthy = True
         for name, check in checks.items():
@@ -92,7 +97,9 @@ class StatusPages:
             lines.append(f"[-]{name} failed: {error}" if error else f"[+]{name} ok")
         is_verbose = any(name == "verbose" for name, _ in request.query)
         if is_healthy:
-            lines = [*(lines if is_verbose else ()), "ok"]
+            if not is_verbose:
+                lines.clear()
+            lines.append("ok")
         await _respond(reply, 200 if is_healthy else 503, "\n".join((*lines, "")).encode())
 
     async def _serializable_read(self) -> str:

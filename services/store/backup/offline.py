@@ -14,7 +14,6 @@ from ..core.state import State
 from ..raft import membership
 from ..raft.journal import FIRST_INDEX, Journal
 from ..raft.membership import Batch
-from ..raft.node import REGULAR
 from ..storage.directory import WrongDirectory, read_owner
 from ..storage.disk import NoFsyncDisk
 from ..storage.snapshots import BrokenSnapshot, SnapshotFiles

@@ -74,8 +74,8 @@ class Store:
         self.space = space or Space()
         self.proposals_failed = 0
         self._proposed_bytes = 0
-        node.validate_change = self._validate_change
-        node.is_self_removal = self._is_self_removal
+        node.queue.validate_change = self._validate_change
+        node.queue.is_self_removal = self._is_self_removal
         self._directory = directory
         self._stored_bytes_max = limits.stored_bytes_max
         self._headers = Headers(identity.cluster_id, identity.member_id)

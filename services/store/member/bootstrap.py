@@ -40,6 +40,8 @@ class Origin:
     """The local member's identity, as determined at startup."""
 
     owner: Owner
+    """The cluster and member that the data directory belongs to."""
+
     known_members: tuple[Member, ...] = ()
     """For a joining member: the member list that it received from the cluster."""
 
@@ -49,8 +51,10 @@ class Origin:
 
 def cluster_id(members: Mapping[str, str], token: str) -> int:
     """Return a new cluster's ID: unique to the cluster, and the same on all its members."""
-    texts = [f"{name}={at}" for name, at in sorted(members.items())]
-    return _hash_id("cluster", *texts, *filter(None, (token,)))
+    texts = [f"{name}={peer_address}" for name, peer_address in sorted(members.items())]
+    if token:
+        texts.append(token)
+    return _hash_id("cluster", *texts)
 
 
 def initial_members(
@@ -59,12 +63,13 @@ def initial_members(
     """Return the initial members of a new cluster."""
     scheme = _scheme(is_tls=is_tls)
     return tuple(
-        Member(_hash_id("member", f"{cluster:x}", name), name, (f"{scheme}://{at}",))
-        for name, at in sorted(addresses.items())
+        Member(_hash_id("member", f"{cluster:x}", name), name, (f"{scheme}://{peer_address}",))
+        for name, peer_address in sorted(addresses.items())
     )
 
 
 def _hash_id(*parts: str) -> int:
+    """Derive a non-zero 63-bit ID from strings."""
     digest = sha256("\n".join(parts).encode()).digest()
     return int.from_bytes(digest[:8], "big") >> 1 or 1
 
@@ -78,8 +83,9 @@ async def identify(
     if owner is not None:
         if files.newest is not None:
             return Origin(owner)
-        # no snapshot received yet
-        return Origin(owner, (await _fetch_members(config, tls)).members)
+        # The member has joined, but stopped before it received its first snapshot.
+        response = await _fetch_members(config, tls)
+        return Origin(owner, response.members)
     is_used = files.newest is not None and files.newest.index > FIRST_INDEX
     if is_used or disk.files(directory / "wal", ""):
         raise WrongDirectory(f"{directory}: it has data, but member.json is missing")
@@ -113,7 +119,9 @@ async def _is_confirmed_new(
     """
     is_confirmed = False
     for name, peer_address in config.members().items():
-        response = None if name == config.name else await fetch_members((peer_address,), tls)
+        if name == config.name:
+            continue
+        response = await fetch_members((peer_address,), tls)
         if response is None or response.cluster != cluster:
             continue
         for member in response.members:
@@ -132,11 +140,12 @@ async def _join(config: Config, tls: TlsFiles | None) -> Origin:
         (member for member in response.members if address(member) == peer_address), None
     )
     if local_member is None:
+        peer_url = f"{_scheme(is_tls=tls is not None)}://{peer_address}"
         raise CannotJoin(
             f"the cluster has no member at {peer_address}: add it first, with"
-            f" etcdctl member add {config.name} --peer-urls={_scheme(is_tls=tls is not None)}://{peer_address}"
+            f" etcdctl member add {config.name} --peer-urls={peer_url}"
         )
-    if local_member.name:
+    if local_member.name:  # an added member has no name until its first start
         raise _data_lost_error(local_member)
     log.info("joining", cluster=f"{response.cluster:x}", member=f"{local_member.id:x}")
     return Origin(_owner(response.cluster, local_member, config), response.members)
@@ -158,7 +167,10 @@ def _data_lost_error(member: Member) -> CannotJoin:
 
 
 async def _fetch_members(config: Config, tls: TlsFiles | None) -> MembersResponse:
-    others = [at for name, at in config.members().items() if name != config.name]
+    """Ask the other members for the member list until one responds, or raise CannotJoin."""
+    others = [
+        peer_address for name, peer_address in config.members().items() if name != config.name
+    ]
     for _ in range(FETCH_ATTEMPTS):
         response = await fetch_members(others, tls)
         if response is not None:

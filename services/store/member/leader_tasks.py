@@ -41,6 +41,7 @@ class LeaderTasks:
                     continue  # no longer the leader, or overloaded: retry in the next round
 
     def _is_at_rest(self) -> bool:
+        """Return whether nothing can become due within REST_S, so that `run` may sleep as long."""
         node = self._store.node
         leases = self._store.machine.state.leases
         return (
@@ -50,16 +51,18 @@ class LeaderTasks:
         )
 
     async def _round(self) -> None:
+        """Propose the lease expiries and the compaction that are due."""
         node = self._store.node
         state = self._store.machine.state
         term = node.engine.term
         if self._lease_restart_term != term:
+            # Deadlines are on the leader's monotonic clock, so a new leader restarts them all.
             await self._store.write(LeaseRestart(), leader_only=True)
             self._lease_restart_term = term
             return
-        ids = state.leases.due(node.now_ms(), EXPIRE_MAX)
-        if ids:
-            await self._store.write(LeaseExpire(ids), leader_only=True)
+        expired_ids = state.leases.due(node.now_ms(), EXPIRE_MAX)
+        if expired_ids:
+            await self._store.write(LeaseExpire(expired_ids), leader_only=True)
         revision = self._compaction.due(node.now_ms() / 1_000)
         if revision > state.mvcc.compact_revision:
             await self._store.write(Compact(revision))

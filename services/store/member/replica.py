@@ -71,9 +71,10 @@ class Replica:
         self._directory = directory
         self._files = files
         self._space = space = space or Space()
-        cluster = int(owner.cluster, 16)
-        member = int(owner.id, 16)
-        identity = Identity(cluster, member, config.name, config.client_urls())
+        cluster_id = int(owner.cluster, 16)
+        member_id = int(owner.id, 16)
+        identity = Identity(cluster_id, member_id, config.name, config.client_urls())
+        # A joining member has no snapshot until the leader sends one.
         head, state = files.load() or (Head(0, 0, 0, 0, ()), State())
         first_index = min(head.index, FIRST_INDEX)
         self.journal = Journal(files.disk, directory / "wal", limits, first_index=first_index)
@@ -96,10 +97,10 @@ class Replica:
             self.journal,
             self.machine,
             files,
-            peers.send,
-            self._on_installed,
-            limits,
-            space,
+            send=peers.send,
+            on_installed=self._on_installed,
+            limits=limits,
+            space=space,
         )
         self.node.snapshots = self.transfers
         self.store = Store(identity, self.node, self.machine, directory, config.limits(), space)
@@ -114,8 +115,8 @@ class Replica:
         """Return whether a peer's message can be stored. Dropping one is always safe in Raft."""
         match message:
             case Append(entries=entries) if entries:
-                size = sum([len(entry[0]) for entry in entries])
-                if size == len(entries):  # a new leader's no-op: reads wait for it
+                size = sum([len(payload) for payload, _, _ in entries])
+                if size == len(entries):  # a new leader's one-byte no-op: reads wait for it
                     return True
             case Propose(command=command):
                 size = len(command)
@@ -126,8 +127,9 @@ class Replica:
         return self._space.admits(self.journal.unwritten_bytes + size)
 
     def hand_over(self) -> None:
-        """Start a leadership transfer if this is the leader: another member's disk may have
-        space.
+        """Start a leadership transfer if this is the leader.
+
+        This is called when the disk is full, because another member's disk may have space.
         """
         engine = self.node.engine
         if engine.is_leader and (successor := engine.successor()) is not None:
@@ -158,7 +160,7 @@ class Replica:
             self.machine.run(),
             self.node.run(),
             self.node.run_clock(),
-            self.node.run_commit_notices(),
+            self.node.commit_notices.run(),
             self.transfers.run(),
             LeaderTasks(self.store, self._config.compaction()).run(),
             self._publish(),
@@ -218,4 +220,14 @@ async def open_replica(
     origin = await identify(config, directory, files, tls)
     owner = origin.owner
     peer_connections = peers(owner.id, config.name, int(owner.cluster, 16), tls)
-    return Replica(config, origin, directory, files, peer_connections, clock, rng, limits, space)
+    return Replica(
+        config,
+        origin,
+        directory,
+        files,
+        peers=peer_connections,
+        clock=clock,
+        rng=rng,
+        limits=limits,
+        space=space,
+    )

@@ -1,13 +1,27 @@
-"""The guards around pysyncobj's Raft, and what it lacks: PreVote, learners, ReadIndex rounds.
+"""The Raft protocol of one member: pysyncobj's, with corrections and additions.
 
-Every message passes a guard here on its way to or from pysyncobj (`library`). docs/store.md has
-the table of guards; each has a test in which the stock library fails. There is no I/O here:
-messages, connections, syncs and the clock come in through methods.
+pysyncobj elects leaders and matches and commits entries. `Engine` inherits it through `Library`,
+the adapter, and sees every message on its way in or out:
+
+    peer -> on_message -> Library._receive -> pysyncobj -> _on_outgoing -> peer
+
+On the way it drops, delays or rewrites the messages that pysyncobj would get wrong. docs/store.md
+lists these guards; each has a test in which the stock library fails. The engine also adds:
+
+- PreVote: a member asks whether it could win before it raises its term.
+- Durable acknowledgements: a follower holds its Ack until the entries are on disk.
+- Flow control: the leader *probes* a follower with one message at a time until their logs match,
+  and then *pipelines* messages without waiting for responses.
+- ReadIndex rounds: numbered heartbeats by which a quorum confirms that the leader still leads.
+- Learners: members that receive the log but do not vote.
+
+There is no I/O here: `Node` passes in messages, connections, syncs and clock ticks.
 """
 
 import math
 import random
 from collections.abc import Callable, Iterable
+from typing import Literal
 
 from msgspec.structs import replace
 
@@ -21,7 +35,9 @@ IDLE_S = 1.0
 """Tick interval of a learner or a single-member cluster."""
 
 TICK_MIN_S = 0.001
-"""pysyncobj acts after a deadline, not at it."""
+"""The shortest wait for a tick. It is not 0, as pysyncobj acts after a deadline, not at it."""
+
+_ElectionReason = Literal["PreVote", "transfer"]
 
 
 class Engine(Library):
@@ -38,47 +54,62 @@ class Engine(Library):
         now_s: Callable[[], float],
         rng: random.Random,
     ) -> None:
-        self.transferee: str | None = None
-        self.may_have_lost_data = False
-        self.is_voter = self.is_alone = False
+        self.may_have_lost_data = False  # whether the data directory may have been wiped
         self._send = send
+
+        # Membership.
+        self.is_voter = False
+        self.is_alone = False  # whether this member is the only voter
         self._voters: tuple[str, ...] = ()
-        self._peers: tuple[str, ...] = ()
-        self._announced: tuple[str, int] | None = None  # the last announced leader and its term
+        self._peers: tuple[str, ...] = ()  # all other members, learners included
+
+        # Elections.
+        self._announced_leader: tuple[str, int] | None = (
+            None  # the leader and term that the host knows
+        )
         self._votes: set[str] = set()
-        # whether we deferred to another member's PreVote; reset by our next PreVote
-        self._has_yielded = False
-        # the reason for the election being started: "PreVote" or "transfer"
-        self._campaign: str | None = None
+        self._has_yielded = False  # to another member's PreVote; reset by our next PreVote
+        self._election_reason: _ElectionReason | None = None  # set during `_start_election`
         self._leader_contact_s = -math.inf
-        self._leader_round = self._echoed_round = (0, 0)  # a term, and a ReadIndex round in it
-        self._pending_ack: tuple[str, Ack] | None = None  # an acknowledgement waiting for fsync
+
+        # As a follower. A round is a pair here: a term, and a ReadIndex round in it.
+        self._leader_round = (0, 0)  # the last round received from the leader
+        self._echoed_round = (0, 0)  # the last round confirmed to the leader
+        self._pending_ack: tuple[str, Ack] | None = None  # a leader, and its Ack awaiting fsync
         self._last_ack: Ack | None = None
-        # followers in pipeline mode; the others are probed one message at a time
-        self._pipelined: set[str] = set()
-        self._sent_commit: dict[str, int] = {}
-        self._round = self._confirmed_round = 0  # the leader's ReadIndex rounds; monotonic
+
+        # As the leader.
+        self._pipelined: set[str] = set()  # the followers that are not being probed
+        self._sent_commit: dict[str, int] = {}  # the commit index last sent, by follower
+        self._round = 0  # the newest ReadIndex round; it never decreases
+        self._confirmed_round = 0
         self._round_by_peer: dict[str, int] = {}
+        self.transferee: str | None = None  # the target of a running leadership transfer
         self._transfer_until_s = 0.0
+
         super().__init__(name, journal, host, applied, now_s, rng)
         self.configure((name, *peers), ())
 
     def configure(self, voters: Iterable[str], learners: Iterable[str]) -> None:
         """Set the voters and the learners; this member may be in either set, or neither."""
-        before, self._voters, learners = self._voters, tuple(voters), tuple(learners)
+        old_voters = self._voters
+        self._voters = tuple(voters)
+        learners = tuple(learners)
         self._peers = tuple(member for member in (*self._voters, *learners) if member != self.name)
-        self.is_voter, self.is_alone = self.name in self._voters, self._voters == (self.name,)
+        self.is_voter = self.name in self._voters
+        self.is_alone = self._voters == (self.name,)
         self._pipelined.intersection_update(self._peers)
         self._set_members(self._voters, learners)
         if self.is_leader and not self.is_voter:
-            self._heartbeat()  # the followers may not yet know that the change is committed
+            self._send_heartbeats()  # the followers may not yet know that the change is committed
             self._step_down(self.term)
         elif self.is_leader:
             self._tick()  # the quorum may be smaller now
-        elif before != self._voters:
+        elif old_voters != self._voters:
             if self.is_candidate:
                 self._step_down(self.term)  # pysyncobj counts votes without tracking who cast them
-            if self.is_alone or before in ((), (self.name,)):
+            had_no_other_voters = old_voters in ((), (self.name,))
+            if self.is_alone or had_no_other_voters:
                 self._reset_election_timer(is_due=self.is_alone)
 
     @property
@@ -93,7 +124,7 @@ class Engine(Library):
 
     def lag_of(self, peer: str) -> int:
         """Return how many entries a follower lacks, as far as the leader knows."""
-        return self._journal.last_index - self._progress(peer)[0]
+        return self._journal.last_index - self._match_index(peer)
 
     # Inputs.
 
@@ -116,7 +147,7 @@ class Engine(Library):
             case Ack():
                 self._on_ack(peer, message)
             case HeartbeatAck(term, read_round):
-                self._on_ack(peer, Ack(term, 0, False, read_round))
+                self._on_ack(peer, Ack(term, next_index=0, is_success=False, read_round=read_round))
             case RequestVote():
                 self._on_request_vote(peer, message)
             case Vote():
@@ -131,7 +162,7 @@ class Engine(Library):
         self._last_ack = None
         if self.is_leader and peer in self._peers:
             self._pipelined.discard(peer)
-            self._set_progress(peer, self._progress(peer)[0], self._journal.last_index + 1)
+            self._set_progress(peer, self._match_index(peer), self._journal.last_index + 1)
             self._replicate(peer, is_heartbeat=True)
 
     def on_synced(self) -> None:
@@ -139,7 +170,7 @@ class Engine(Library):
         if not self.is_leader:
             self._release_ack()
         elif self.is_alone or any(
-            self._progress(member)[0] > self.commit_index for member in self._peers
+            self._match_index(peer) > self.commit_index for peer in self._peers
         ):
             self._tick()  # our copy may complete a quorum
 
@@ -152,16 +183,18 @@ class Engine(Library):
         self._announce_leader()
 
     def _announce_leader(self) -> None:
+        """Tell the host if the leader or its term has changed since the last call."""
         leader = self.leader
         current = None if leader is None else (leader, self.term)
-        if current != self._announced:
-            self._announced = current
+        if current != self._announced_leader:
+            self._announced_leader = current
             self.transferee = None
             self._pipelined.clear()
             self._confirmed_round = self._round  # rounds of an earlier term are void
             self._host.on_leader()
 
     def _on_outgoing(self, peer: str, message: Message) -> None:
+        """Complete a message from pysyncobj and send it, or hold it for `_release_ack`."""
         match message:
             case Append():
                 self._sent_commit[peer] = message.commit_index
@@ -171,57 +204,69 @@ class Engine(Library):
                 return
             case Ack():
                 hint = conflict_hint(self._journal, message.next_index, self.commit_index)
-                message = Ack(message.term, hint, False, self._leader_round[1])
+                _, read_round = self._leader_round
+                message = Ack(message.term, hint, is_success=False, read_round=read_round)
             case RequestVote():
-                message = replace(message, is_transfer=self._campaign == "transfer")
+                message = replace(message, is_transfer=self._election_reason == "transfer")
         self._send(peer, message)
 
     def _reject_stale(self, peer: str) -> None:
         """Reject a message from an earlier term, replying with the current term."""
-        self._send(peer, Ack(self.term, 0, is_success=False, read_round=0))
+        self._send(peer, Ack(self.term, next_index=0, is_success=False, read_round=0))
 
     # Elections. PreVote comes first, so that a member that cannot win does not raise the term.
 
-    def _may_campaign(self) -> bool:
+    def _on_election_timeout(self) -> bool:
+        """Return whether pysyncobj may start an election; if it may not, start a PreVote."""
         self._votes = {self.name}
         self._has_yielded = False
-        if self._campaign or self.is_alone:
+        if self._election_reason or self.is_alone:
             return True
         self._step_down(self.term)
-        _, index, term = self._journal[-1]
+        _, last_index, last_term = self._journal[-1]
         for voter in self._voters:
             if voter != self.name:
-                self._send(voter, RequestVote(self.term + 1, index, term, is_pre_vote=True))
+                self._send(
+                    voter, RequestVote(self.term + 1, last_index, last_term, is_pre_vote=True)
+                )
         return False
 
-    def _start_election(self, reason: str) -> None:
-        self._campaign = reason
+    def _start_election(self, reason: _ElectionReason) -> None:
+        """Make pysyncobj start a real election at once, by letting its timer expire."""
+        self._election_reason = reason
         self._reset_election_timer(is_due=True)
         self._tick()
-        self._campaign = None
+        self._election_reason = None
 
     def _on_request_vote(self, peer: str, request: RequestVote) -> None:
+        """Handle a request for a vote or a PreVote. While a leader is alive, it is ignored."""
         has_leader = self.is_leader or self._leader_contact_s > self._now_s() - ELECTION_MIN_S
         if has_leader and not request.is_transfer:
             return
-        _, index, term = self._journal[-1]
-        if request.term < self.term + request.is_pre_vote:
+        _, last_index, last_term = self._journal[-1]
+        # A PreVote carries the term that its sender would start, one above its current term.
+        senders_term = request.term - 1 if request.is_pre_vote else request.term
+        if senders_term < self.term:
             self._reject_stale(peer)
-        elif self.may_have_lost_data and index == FIRST_INDEX and request.last_term > 0:
+        elif self.may_have_lost_data and last_index == FIRST_INDEX and request.last_term > 0:
             return  # our log may have been wiped: do not vote until a leader has refilled it
         elif not request.is_pre_vote:
             self._receive(peer, request)
-        elif (request.last_term, request.last_index) >= (term, index):
-            # If both won their PreVote, they would split the vote and wait another timeout.
-            self._has_yielded |= peer > self.name
+        elif (request.last_term, request.last_index) >= (last_term, last_index):
+            # If two members won their PreVote, they would split the vote and wait another timeout.
+            # So the one with the lower name gives up.
+            if peer > self.name:
+                self._has_yielded = True
             self._send(peer, Vote(request.term, is_pre_vote=True))
 
     def _on_vote(self, peer: str, vote: Vote) -> None:
-        is_in_pre_vote = self.is_voter and self.leader is None and not self.is_candidate
-        is_expected = (
-            is_in_pre_vote and not self._has_yielded if vote.is_pre_vote else self.is_candidate
-        )
-        if not is_expected or vote.term != self.term + vote.is_pre_vote:
+        """Count a vote or a PreVote, unless it is stale, a duplicate or not from a voter."""
+        if vote.is_pre_vote:
+            is_in_pre_vote = self.is_voter and self.leader is None and not self.is_candidate
+            is_expected = is_in_pre_vote and not self._has_yielded and vote.term == self.term + 1
+        else:
+            is_expected = self.is_candidate and vote.term == self.term
+        if not is_expected:
             return
         if peer in self._votes or peer not in self._voters:
             return
@@ -234,16 +279,19 @@ class Engine(Library):
     # The follower's side of the log.
 
     def _on_append(self, peer: str, append: Append) -> None:
+        """Store the entries of an AppendEntries, and respond as far as fsync allows."""
         if append.term < self.term:
             self._reject_stale(peer)
             return
         is_commit_update = not append.entries and self.commit_index < append.commit_index
-        repeated = Ack(append.term, append.previous_index + 1, True, append.read_round)
+        expected_ack = Ack(
+            append.term, append.previous_index + 1, is_success=True, read_round=append.read_round
+        )
         self._follow(peer, append)
         if (
             is_commit_update
             and self.commit_index == append.commit_index
-            and repeated == self._last_ack
+            and expected_ack == self._last_ack
         ):
             self._pending_ack = None  # only a commit index update: the leader needs no response
         self._release_ack()
@@ -252,6 +300,7 @@ class Engine(Library):
             self._send(peer, HeartbeatAck(append.term, append.read_round))
 
     def _follow(self, peer: str, append: Append) -> None:
+        """Accept a peer as the leader, and pass pysyncobj the entries that our log lacks."""
         assert not (self.is_leader and append.term == self.term), f"{peer} leads our term"
         self._leader_contact_s = self._now_s()
         self._leader_round = append.term, append.read_round
@@ -259,19 +308,22 @@ class Engine(Library):
 
     def _release_ack(self) -> None:
         """Send the held acknowledgement once its entries are durable, unless its term has ended."""
-        if (
-            self._pending_ack is None
-            or self._pending_ack[1].next_index > self._journal.synced_index + 1
-        ):
+        if self._pending_ack is None:
             return
         leader, ack = self._pending_ack
+        if ack.next_index > self._journal.synced_index + 1:
+            return
         self._pending_ack = None
         if ack.term == self.term:
             self._acknowledge(leader, ack.next_index - 1)
 
     def _acknowledge(self, leader: str, index: int) -> None:
-        term, round = self._echoed_round = self._leader_round
-        self._last_ack = Ack(self.term, index + 1, True, round if term == self.term else 0)
+        """Tell the leader that our log is durable up to `index`, and echo its ReadIndex round."""
+        self._echoed_round = self._leader_round
+        round_term, read_round = self._leader_round
+        if round_term != self.term:
+            read_round = 0
+        self._last_ack = Ack(self.term, index + 1, is_success=True, read_round=read_round)
         self._send(leader, self._last_ack)
 
     # The leader's side of the log.
@@ -290,48 +342,52 @@ class Engine(Library):
             if peer in self._pipelined and self._sent_commit.get(peer, 0) < self.commit_index:
                 self._replicate(peer, is_heartbeat=True)
 
-    def _heartbeat(self) -> None:
+    def _send_heartbeats(self) -> None:
         for peer in self._peers:
             self._replicate(peer, is_heartbeat=True)
 
     def _replicate(self, peer: str, *, is_heartbeat: bool) -> None:
         """Send a follower the entries that fit its window; a heartbeat is sent even if empty."""
         journal = self._journal
-        matched, next_index = self._progress(peer)
-        sent = next_index - 1
-        if sent < journal.first_index:
+        match_index, next_index = self._progress(peer)
+        last_sent = next_index - 1
+        if last_sent < journal.first_index:
             self._host.on_snapshot_needed(peer)
             if is_heartbeat:
-                self._on_outgoing(peer, Append(self.term, 0, 0, [], self.commit_index, 0))
+                self._on_outgoing(peer, _bare_heartbeat(self.term, self.commit_index))
         elif peer in self._pipelined:
-            while (end := batch_end(journal, matched, sent)) > sent or is_heartbeat:
-                self._send_entries(peer, sent, end)
-                sent = end
+            while (end := batch_end(journal, match_index, last_sent)) > last_sent or is_heartbeat:
+                self._send_entries(peer, last_sent, end)
+                last_sent = end
                 is_heartbeat = False
         elif is_heartbeat:
-            self._send_entries(peer, sent, batch_end(journal, sent, sent))
-            self._set_progress(peer, matched, next_index)  # a probe is repeated until acknowledged
+            self._send_entries(peer, last_sent, batch_end(journal, last_sent, last_sent))
+            self._set_progress(
+                peer, match_index, next_index
+            )  # a probe is repeated until acknowledged
 
     def _on_ack(self, peer: str, ack: Ack) -> None:
+        """Handle a follower's response: an acknowledgement, a rejection or a sign of life."""
         if ack.term > self.term:
             self._step_down(ack.term)
         if not self.is_leader or ack.term != self.term or peer not in self._peers:
             return
-        matched, next_index = self._progress(peer)
+        match_index, next_index = self._progress(peer)
         if ack.is_success:
             self._pipelined.add(peer)
             self._receive(peer, ack)
             # pysyncobj goes back to the acknowledged entry, and would resend all that is in flight.
-            now_matched = self._progress(peer)[0]
-            self._set_progress(peer, now_matched, max(next_index, now_matched + 1))
+            new_match_index = self._match_index(peer)
+            self._set_progress(peer, new_match_index, max(next_index, new_match_index + 1))
             self._replicate(peer, is_heartbeat=False)
             if peer == self.transferee:
                 self._send_timeout_now(peer)
-            if now_matched > max(matched, self.commit_index):
-                self._tick()
+            if new_match_index > max(match_index, self.commit_index):
+                self._tick()  # more entries may be committed now
         elif ack.next_index and (peer in self._pipelined or ack.next_index < next_index):
+            # The logs do not match: probe from the index that the follower suggests.
             self._pipelined.discard(peer)
-            if ack.next_index <= matched:
+            if ack.next_index <= match_index:
                 self._set_progress(peer, 0, next_index)  # the follower has lost its data
             self._receive(peer, ack)
             self._replicate(peer, is_heartbeat=True)
@@ -345,15 +401,14 @@ class Engine(Library):
     def start_round(self) -> int:
         """Start a ReadIndex round; `on_round` is called when a quorum confirms the leadership."""
         self._round = self._round_by_peer[self.name] = self._round + 1
-        self._heartbeat()
+        self._send_heartbeats()
         return self._round
 
     def _count_round(self, peer: str, round: int) -> None:
+        """Record that a peer has echoed a round, and tell the host once a quorum has."""
         self._round_by_peer[peer] = round
-        if (
-            sum(self._round_by_peer.get(member, 0) >= round for member in self._voters)
-            >= self._quorum
-        ):
+        confirmations = sum(self._round_by_peer.get(voter, 0) >= round for voter in self._voters)
+        if confirmations >= self._quorum:
             self._confirmed_round = round
             self._host.on_round(round)
 
@@ -361,7 +416,9 @@ class Engine(Library):
 
     def successor(self) -> str | None:
         """Return the reachable voter with the longest log, if there is one."""
-        others = [member for member in self._voters if member != self.name and self.reaches(member)]
+        others = [
+            member for member in self._voters if member != self.name and self.is_reachable(member)
+        ]
         return min(others, key=self.lag_of, default=None)
 
     def transfer(self, peer: str) -> None:
@@ -382,7 +439,7 @@ class Engine(Library):
 
     def follow_leader(self, peer: str, term: int) -> None:
         """Become a follower of the leader that is sending a snapshot."""
-        self._follow(peer, Append(term, 0, 0, [], 0, 0))
+        self._follow(peer, _bare_heartbeat(term, commit_index=0))
         self._pending_ack = None
         self._announce_leader()
 
@@ -402,3 +459,10 @@ class Engine(Library):
     def acknowledge_committed(self, peer: str) -> None:
         """Acknowledge the committed entries, so that the leader stops offering its snapshot."""
         self._acknowledge(peer, min(self.commit_index, self._journal.synced_index))
+
+
+def _bare_heartbeat(term: int, commit_index: int) -> Append:
+    """Return an AppendEntries that asserts leadership but names no position in the log."""
+    return Append(
+        term, previous_index=0, previous_term=0, entries=[], commit_index=commit_index, read_round=0
+    )

@@ -1,4 +1,7 @@
-"""The interfaces around a Raft member: its host, its peers, its state machine, its snapshots."""
+"""The interfaces through which the Raft engine and node call their surroundings.
+
+`Node` is the engine's `Host`. The others are implemented in `peers`, `machine` and `transfer`.
+"""
 
 from typing import Protocol, TypeVar
 
@@ -45,7 +48,7 @@ class Machine(Protocol[ResultT]):
     def apply(self, command: bytes, now_ms: int) -> ResultT:
         """Apply a committed command; never raises for a bad request."""
 
-    def settle(self) -> None:
+    def notify_watchers(self) -> None:
         """Notify watchers after a batch of commands has been applied."""
 
     def members(self) -> tuple[Member, ...]:
@@ -56,10 +59,10 @@ class Machine(Protocol[ResultT]):
 class Snapshots(Protocol):
     """Takes snapshots and transfers them between members."""
 
-    def applied(self, size_bytes: int) -> None:
+    def on_applied(self, size_bytes: int) -> None:
         """Record the size of newly applied entries."""
 
-    def needed(self, peer: str) -> None:
+    def start_sending(self, peer: str) -> None:
         """Start a transfer to a peer that is too far behind for the log."""
 
     def on_message(self, peer: str, message: SnapshotChunk | SnapshotRequest) -> None:

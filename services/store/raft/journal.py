@@ -1,4 +1,4 @@
-"""The Raft log: in memory for the protocol, and on disk in the WAL for durability.
+"""The Raft log: in memory for the protocol, and on disk in the write-ahead log (WAL).
 
 Entries are readable at once and durable later: everything added while the disk is busy is written
 in one batch. Terms and votes are durable on return. The first entry in memory is a sentinel with an
@@ -18,7 +18,10 @@ from ..storage.limits import LOG_LIMITS, LogLimits
 from ..storage.wal import CorruptLog, Kind, Record, Wal
 
 Entry = tuple[bytes, int, int]
-"""A log entry: (command, index, term), in pysyncobj's order."""
+"""A log entry: (command, index, term). It is a plain tuple, as pysyncobj defines it."""
+
+_COMMAND, _INDEX, _TERM = range(3)
+"""The positions in an `Entry`."""
 
 FSYNC_BUCKETS_S = tuple(0.001 * 2**power for power in range(14))
 """The fsync latency histogram buckets, as in etcd."""
@@ -30,8 +33,9 @@ ONLY_CLIENT_SYNC_S = 0.01
 """The same limit while one client writes, and no other has requests that a sync would delay."""
 
 INLINE_BYTES_MAX = 128 << 10
-"""Maximum batch written on the event loop; larger ones take longer than a thread handoff on any
-disk.
+"""The largest batch that is written on the event loop.
+
+On any disk, a larger one takes longer than the handoff to a thread.
 """
 
 FIRST_INDEX = 1
@@ -53,11 +57,11 @@ class Journal:
         first_index: int = FIRST_INDEX,
     ) -> None:
         disk.make_directory(directory)
-        self.synced_index = 0
-        self.committed_index = 0
-        self.bytes = 0
+        self.synced_index = 0  # entries up to here are durable
+        self.committed_index = 0  # as last saved by `persist_commit`; Raft's may be higher
+        self.bytes = 0  # the size of all commands in memory
         self.fsync_s = Histogram(FSYNC_BUCKETS_S)
-        self.is_busy = False
+        self.is_busy = False  # whether the WAL thread is writing a batch
         self.on_synced: Callable[[], None] = lambda: None
         self._wal = Wal(disk, directory, limits.reserve_bytes)
         self._thread = disk.thread("wal")
@@ -65,29 +69,33 @@ class Journal:
         self._entries: list[Entry] = []
         self._term = 0
         self._vote = ""
-        self._vote_written = Record(Kind.VOTE, 0, 0)
+        self._vote_written = Record(Kind.VOTE, 0, 0)  # repeated at the start of each WAL segment
         self._unwritten: list[Record] = []
         self._unwritten_bytes = 0
         self._wake = asyncio.Event()
-        self._truncations = 0
+        self._truncations = 0  # counted for `_mark_synced`
         if not self._wal.replay(self._replay):
             self._entries = [(b"", first_index, 0)]
             self._wal.begin(first_index, 0, self._vote_written)
         self.synced_index = self.last_index
 
     def _replay(self, record: Record) -> None:
+        """Apply one WAL record to the log in memory, at startup."""
         entries = self._entries
         match record.kind:
             case Kind.ENTRY:
-                if entries and record.index != entries[-1][1] + 1:
-                    raise CorruptLog(f"the log jumps from entry {entries[-1][1]} to {record.index}")
+                if entries and record.index != self.last_index + 1:
+                    raise CorruptLog(
+                        f"the log jumps from entry {self.last_index} to {record.index}"
+                    )
                 entries.append((record.payload, record.index, record.term))
                 self.bytes += len(record.payload)
             case Kind.TRUNCATE:
-                while entries and entries[-1][1] >= record.index:
-                    self.bytes -= len(entries.pop()[0])
+                while entries and self.last_index >= record.index:
+                    self.bytes -= len(entries.pop()[_COMMAND])
             case Kind.VOTE:
-                self._term, self._vote = record.term, record.payload.decode()
+                self._term = record.term
+                self._vote = record.payload.decode()
                 self._vote_written = record
             case Kind.COMMIT:
                 self.committed_index = record.index
@@ -135,18 +143,18 @@ class Journal:
 
     # Reading.
 
-    def __getitem__(self, at: int) -> Entry:
-        return self._entries[at]
+    def __getitem__(self, position: int) -> Entry:
+        return self._entries[position]
 
     @property
     def first_index(self) -> int:
         """The index of the sentinel; earlier entries are only in the snapshot."""
-        return self._entries[0][1]
+        return self._entries[0][_INDEX]
 
     @property
     def last_index(self) -> int:
         """The index of the newest entry."""
-        return self._entries[-1][1]
+        return self._entries[-1][_INDEX]
 
     @property
     def unwritten_bytes(self) -> int:
@@ -155,26 +163,27 @@ class Journal:
 
     def term_at(self, index: int) -> int | None:
         """Return the term of an entry; None if it is not in memory."""
-        at = index - self.first_index
-        return self._entries[at][2] if 0 <= at < len(self._entries) else None
+        position = index - self.first_index
+        return self._entries[position][_TERM] if 0 <= position < len(self._entries) else None
 
     def span(self, first: int, last: int) -> list[Entry]:
         """Return the entries from `first` to `last` inclusive; `first` may be the sentinel."""
-        start = self._entries[0][1]
+        start = self._entries[0][_INDEX]
         assert start <= first <= last, (start, first, last)
         return self._entries[first - start : last - start + 1]
 
     def entries(self, start: int, count: int) -> list[Entry]:
         """Return up to `count` entries from `start`, which must be after the sentinel."""
-        at = start - self.first_index
-        assert at > 0, (start, self.first_index)
-        return self._entries[at : at + count]
+        position = start - self.first_index
+        assert position > 0, (start, self.first_index)
+        return self._entries[position : position + count]
 
     def first_of_term(self, index: int) -> int:
         """Return the index of the first entry with the same term as the entry at `index`."""
         term = self.term_at(index)
         assert term is not None
-        return self._entries[bisect_left(self._entries, term, key=lambda entry: entry[2])][1]
+        position = bisect_left(self._entries, term, key=lambda entry: entry[_TERM])
+        return self._entries[position][_INDEX]
 
     # Writing.
 
@@ -187,11 +196,11 @@ class Journal:
 
     def truncate(self, index: int) -> None:
         """Drop the entries from an index on, because they conflict with the leader's."""
-        at = index - self.first_index
-        assert at > 0, (index, self.first_index)
-        for command, _, _ in self._entries[at:]:
+        position = index - self.first_index
+        assert position > 0, (index, self.first_index)
+        for command, _, _ in self._entries[position:]:
             self.bytes -= len(command)
-        del self._entries[at:]
+        del self._entries[position:]
         self.synced_index = min(self.synced_index, index - 1)
         self._truncations += 1
         self._record(Record(Kind.TRUNCATE, index, 0))
@@ -206,17 +215,17 @@ class Journal:
 
     async def forget(self, index: int, keep_entries: int, keep_bytes: int) -> None:
         """Drop the entries up to an index that a durable snapshot covers, except the last few."""
-        at = index - self.first_index
+        last_dropped = index - self.first_index  # a position in the list; it becomes the sentinel
         retained_bytes = 0
-        for back in range(at, max(0, at - keep_entries), -1):
-            retained_bytes += len(self._entries[back][0])
+        for position in range(last_dropped, max(0, last_dropped - keep_entries), -1):
+            retained_bytes += len(self._entries[position][_COMMAND])
             if retained_bytes > keep_bytes:
                 break
-            at = back - 1
-        if at > 0:
-            self.bytes -= sum(len(command) for command, _, _ in self._entries[: at + 1])
-            _, sentinel, term = self._entries[at]
-            self._entries[: at + 1] = [(b"", sentinel, term)]
+            last_dropped = position - 1
+        if last_dropped > 0:
+            self.bytes -= sum(len(command) for command, _, _ in self._entries[: last_dropped + 1])
+            _, sentinel_index, term = self._entries[last_dropped]
+            self._entries[: last_dropped + 1] = [(b"", sentinel_index, term)]
         await self._thread.run(self._wal.delete_before, self.first_index)
 
     def align_with_snapshot(self, index: int, term: int) -> None:
@@ -259,11 +268,13 @@ class Journal:
     # Writing to the WAL.
 
     def _record(self, record: Record) -> None:
+        """Queue a record for the next write to the WAL."""
         self._unwritten.append(record)
         self._unwritten_bytes += len(record.payload)
         self._wake.set()
 
     def _take_batch(self) -> tuple[list[Record], int, int]:
+        """Remove the unwritten records; return them with the two arguments for `_mark_synced`."""
         batch = self._unwritten
         self._unwritten = []
         self._unwritten_bytes = 0
@@ -271,11 +282,17 @@ class Journal:
         return batch, self._truncations, self.last_index
 
     def _mark_synced(self, truncations: int, last: int) -> None:
+        """Advance `synced_index` to `last`, the log's last index when the batch was taken.
+
+        If the log was truncated during the write, that index may belong to another entry by now,
+        which is not durable yet.
+        """
         if truncations == self._truncations and last > self.synced_index:
             self.synced_index = last
         self.on_synced()
 
     def _sync_now(self) -> None:
+        """Write and sync all pending records, blocking the event loop until they are durable."""
         batch, truncations, last = self._take_batch()
         self._thread.wait(self._write, batch)
         if truncations == self._truncations:

@@ -1,4 +1,4 @@
-"""Requests that wait for a new leader."""
+"""Lets requests wait, with a deadline, until their member learns of a new Raft leader."""
 
 import asyncio
 
@@ -6,11 +6,11 @@ from pybernetes.component.clock import Clock
 
 
 class LeaderChanges:
-    """The waiters of one member; its length is their number."""
+    """The requests that wait for a new leader; `len()` counts them."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._waiters: dict[asyncio.Future[bool], None] = {}
+        self._waiters: dict[asyncio.Future[bool], None] = {}  # used as an ordered set
 
     def __len__(self) -> int:
         return len(self._waiters)

@@ -1,8 +1,16 @@
 """The adapter for pysyncobj 0.3.17: the only module that imports it or names its private members.
 
-pysyncobj runs elections, grants votes, appends commands, builds and matches AppendEntries, advances
-the commit index and deposes a leader without a quorum. This module connects it to our journal,
-messages and clock. `engine` filters its input. docs/store.md lists every guard.
+pysyncobj is a Raft library. It runs elections, grants votes, appends commands, builds and matches
+AppendEntries, advances the commit index and deposes a leader without a quorum. It expects to own
+its log, sockets and clock, and this module substitutes ours:
+
+- The log: before each call, `_expose` copies a slice of our journal into the list that pysyncobj
+  takes for its whole log. The choice of that slice limits what it can send, delete or commit.
+- Messages: `_receive` turns ours into its dictionaries, and `_translate` does the reverse.
+- The clock and randomness: its module globals are redirected to `caller`.
+
+`engine.Engine` subclasses `Library`, calls its underscored methods and filters its messages.
+docs/store.md lists every defect of pysyncobj that the two work around.
 """
 
 import math
@@ -23,7 +31,10 @@ from .journal import Entry, Journal
 from .messages import Ack, Append, Message, RequestVote, TimeoutNow, Vote
 
 HEARTBEAT_S = 0.1
-ELECTION_S = (ELECTION_MIN_S, ELECTION_MAX_S) = (0.5, 1.0)
+ELECTION_MIN_S = 0.5
+ELECTION_MAX_S = 1.0
+ELECTION_S = (ELECTION_MIN_S, ELECTION_MAX_S)
+"""The range from which each election timeout is drawn."""
 
 _STATE = syncobj._RAFT_STATE
 
@@ -44,7 +55,11 @@ syncobj.random = caller
 
 
 class _Node(int, Node):  # type: ignore[misc]
-    """A member. Hashed as an int, so that the order of messages is the same in every process."""
+    """A member as pysyncobj knows it.
+
+    It is also an int, its ID. The hash of a string differs between processes, and with it would the
+    order of pysyncobj's sets, and so of its messages.
+    """
 
     def __new__(cls, name: str) -> "_Node":
         return super().__new__(cls, name, 16)
@@ -59,7 +74,7 @@ class _NoPoller(Poller):  # type: ignore[misc]
 
 
 class _Log(list[Entry]):
-    """The journal adapter: the slice of our journal that pysyncobj sees in one call."""
+    """The slice of our journal that pysyncobj sees in one call. Writes go on to the journal."""
 
     def __init__(self, journal: Journal, host: Host, on_commit: Callable[[int], None]) -> None:
         self._journal = journal
@@ -73,7 +88,8 @@ class _Log(list[Entry]):
         self._host.on_stored(self[-1:])
 
     def deleteEntriesFrom(self, position: int) -> None:
-        self._journal.truncate(self[position][1])
+        _, index, _ = self[position]
+        self._journal.truncate(index)
         del self[position:]
 
     def onOneSecondTimer(self) -> None:
@@ -81,14 +97,15 @@ class _Log(list[Entry]):
 
 
 class _SyncObj(SyncObj):  # type: ignore[misc]
-    """The SyncObj subclass for one member.
+    """One member's instance of pysyncobj, exported as `Library`.
 
-    Its name makes `self.__x` resolve to pysyncobj's private `__x`.
+    Python rewrites `self.__x` to `self._SyncObj__x` both in this class and in `SyncObj`, as it
+    ignores leading underscores of a class name. That is how we reach pysyncobj's private members.
     """
 
     # The subclass supplies these.
-    _may_campaign: Callable[[], bool]  # the election timeout has passed: start an election?
-    _heartbeat: Callable[[], None]  # calls `_send_entries` for every follower
+    _on_election_timeout: Callable[[], bool]  # returns whether to start an election
+    _send_heartbeats: Callable[[], None]  # calls `_send_entries` for every follower
     _on_outgoing: Callable[[str, Message], None]  # sends or defers a pysyncobj message
 
     def __init__(
@@ -107,13 +124,15 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self._rng = rng
         self.applied_index = applied
         self.commit_index = max(applied, journal.committed_index)
-        self.is_leader = self.is_candidate = False
+        self.is_leader = False
+        self.is_candidate = False
+        election_min_s, election_max_s = ELECTION_S
         settings = SyncObjConf(
             autoTick=False,
             pollerType="select",
             appendEntriesPeriod=HEARTBEAT_S,
-            raftMinTimeout=ELECTION_S[0],
-            raftMaxTimeout=ELECTION_S[1],
+            raftMinTimeout=election_min_s,
+            raftMaxTimeout=election_max_s,
             leaderFallbackTimeout=ELECTION_MIN_S,
             appendEntriesBatchSizeBytes=sys.maxsize,  # a larger entry would be pickled
             logCompactionMinEntries=sys.maxsize,  # the store takes its own snapshots
@@ -123,7 +142,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         transport = Transport(self, _node(name), ())
         transport.send = self._translate
         self._log = _Log(journal, host, self._on_commit)
-        self._show(journal.last_index, journal.last_index)
+        self._expose(journal.last_index, journal.last_index)
         super().__init__(_node(name), (), settings, transport=transport)
         self._poller = _NoPoller()
         self.__raftLog = self._log
@@ -134,12 +153,14 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
     # The three overridden methods.
 
     def __connectedToAnyone(self) -> bool:
-        return self._may_campaign()
+        # pysyncobj asks this just before it starts an election, which makes it the hook for
+        # PreVote.
+        return self._on_election_timeout()
 
     def __sendAppendEntries(self) -> None:
         self.__newAppendEntriesTime = self._now_s() + HEARTBEAT_S
-        self._heartbeat()
-        self._show_durable()  # the tick that called us may go on to commit
+        self._send_heartbeats()
+        self._expose_durable()  # the tick that called us may go on to commit
 
     def __applyLogEntries(self) -> bool:
         return False  # pysyncobj would unpickle the commands; `Node` applies them
@@ -166,6 +187,11 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         """Whether this member is the leader and has applied an entry of its own term."""
         return self.is_leader and self.applied_index >= self.__noopIDx
 
+    def _match_index(self, peer: str) -> int:
+        """Return the last index that a follower is known to have."""
+        index: int = self.__raftMatchIndex.get(_node(peer), 0)
+        return index
+
     def _progress(self, peer: str) -> tuple[int, int]:
         """Return a follower's match index and next index."""
         node = _node(peer)
@@ -176,7 +202,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self.__raftMatchIndex[node] = match_index
         self.__raftNextIndex[node] = next_index
 
-    def reaches(self, peer: str) -> bool:
+    def is_reachable(self, peer: str) -> bool:
         """Return whether a follower has responded recently."""
         responded_s: float = self.__lastResponseTime.get(_node(peer), -math.inf)
         return responded_s > self._now_s() - ELECTION_MAX_S
@@ -192,9 +218,11 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
             self.__lastResponseTime[node] = self._now_s()
 
     def _election_in_s(self) -> float:
+        """Return the seconds until the election timer expires."""
         return self.__raftElectionDeadline - self._now_s()
 
     def _reset_election_timer(self, *, is_due: bool = False) -> None:
+        """Restart the election timer with a random timeout, or with `is_due` let it expire."""
         wait_s = -math.inf if is_due else self._rng.uniform(*ELECTION_S)
         self.__raftElectionDeadline = self._now_s() + wait_s
 
@@ -205,13 +233,14 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self.__raftLeader: Any = None
         self._reset_election_timer()
 
-    def _on_state(self, before: int, state: int) -> None:
+    def _on_state(self, old_state: int, state: int) -> None:
+        """Handle pysyncobj's change between follower, candidate and leader."""
         self.is_leader = state == _STATE.LEADER
         self.is_candidate = state == _STATE.CANDIDATE
         # Every tick of a leader scans the log from here. Only entries of its own term can end the
         # scan with a commit, so it skips the others. `commit_index` is not affected.
         self.__raftCommitIndex = self._journal.last_index if self.is_leader else self.commit_index
-        if before == _STATE.LEADER:
+        if old_state == _STATE.LEADER:
             self._reset_election_timer()
 
     def _on_commit(self, index: int) -> None:
@@ -225,33 +254,35 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
 
     # Calls into pysyncobj.
 
-    def _show(self, first: int, last: int) -> None:
+    def _expose(self, first: int, last: int) -> None:
         """Prepare a call: set the entries that pysyncobj sees, its clock and its generator."""
         self._log[:] = self._journal.span(first, last)
         caller.now_s = self._now_s
         caller.random = self._rng.random
 
-    def _show_durable(self) -> None:
+    def _expose_durable(self) -> None:
         """Expose only entries that the leader has synced or that a quorum of followers has.
 
         pysyncobj always counts the leader's own copy.
         """
-        matches = sorted([self.__raftMatchIndex[node] for node in self.__otherNodes])
-        followers_match = matches[-self._quorum] if len(matches) >= self._quorum else 0
+        match_indexes = sorted([self.__raftMatchIndex[node] for node in self.__otherNodes])
+        followers_quorum_index = (
+            match_indexes[-self._quorum] if len(match_indexes) >= self._quorum else 0
+        )
         first = self.__raftCommitIndex
-        self._show(first, max(first, self._journal.synced_index, followers_match))
+        self._expose(first, max(first, self._journal.synced_index, followers_quorum_index))
 
     def _run_tick(self) -> None:
         """Start an election, or commit, check the quorum and send heartbeats, as is due."""
         if self.is_leader:
-            self._show_durable()
+            self._expose_durable()
         else:
-            self._show(self._journal.last_index, self._journal.last_index)
+            self._expose(self._journal.last_index, self._journal.last_index)
         self._onTick()
 
     def _append(self, command: bytes) -> None:
         """Queue a command as the leader, and run the step of the tick that appends it."""
-        self._show(self._journal.last_index, self._journal.last_index)
+        self._expose(self._journal.last_index, self._journal.last_index)
         # The step has a time limit, so a stall would leave the command queued: stop its clock.
         caller.now_s = lambda: 0.0
         self._applyCommand(command, None)
@@ -259,7 +290,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
 
     def _send_entries(self, peer: str, previous: int, last: int) -> None:
         """Send one follower the entries after `previous`, up to `last`."""
-        self._show(previous, last)
+        self._expose(previous, last)
         self.__connectedNodes = {_node(peer)}
         heartbeat_s = self.__newAppendEntriesTime  # keep the other followers' heartbeat timer
         super().__sendAppendEntries()
@@ -267,12 +298,12 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
 
     def _send_timeout_now(self, peer: str) -> None:
         """Send TimeoutNow to a follower, if it has the whole log."""
-        self._show(self._journal.last_index, self._journal.last_index)
+        self._expose(self._journal.last_index, self._journal.last_index)
         self.transferLeadership(_node(peer))
 
     def _receive(self, peer: str, message: Append | Ack | RequestVote | Vote | TimeoutNow) -> None:
         """Pass a message to pysyncobj's handler."""
-        first = last = self._journal.last_index
+        first = last = self._journal.last_index  # the entries to expose
         fields: dict[str, Any]
         match message:
             case Append():
@@ -283,37 +314,50 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
                     "entries": message.entries,
                     "commit_index": message.commit_index,
                 }
-                # pysyncobj deletes and commits all it sees after prevLogIdx: expose only a
-                # conflict.
+                # pysyncobj deletes and commits all it sees after prevLogIdx. So expose that entry,
+                # and the next one only if new entries are to replace it.
                 first = min(message.previous_index, last)
-                last = min(first + bool(message.entries), last)
+                last = min(first + 1, last) if message.entries else first
             case Ack():
-                fields = {"type": "next_node_idx", "next_node_idx": message.next_index}
-                fields["success"] = message.is_success
-                fields["reset"] = not message.is_success and message.next_index > 0
+                fields = {
+                    "type": "next_node_idx",
+                    "next_node_idx": message.next_index,
+                    "success": message.is_success,
+                    "reset": not message.is_success and message.next_index > 0,
+                }
             case RequestVote():
-                fields = {"type": "request_vote", "last_log_index": message.last_index}
-                fields["last_log_term"] = message.last_term
+                fields = {
+                    "type": "request_vote",
+                    "last_log_index": message.last_index,
+                    "last_log_term": message.last_term,
+                }
             case Vote():
                 fields = {"type": "response_vote"}
             case TimeoutNow():
                 fields = {"type": "timeout_now"}
         fields["term"] = message.term
-        self._show(first, last)
+        self._expose(first, last)
         self.__onMessageReceived(_node(peer), fields)
 
     def _translate(self, node: Any, fields: dict[str, Any]) -> None:
-        """The transport adapter: handle a message that pysyncobj sends."""
+        """Convert a message that pysyncobj sends to our type, and pass it to `_on_outgoing`."""
         message: Message
         match fields["type"]:
             case "append_entries":
-                previous = fields["prevLogIdx"], fields["prevLogTerm"]
-                message = Append(self.term, *previous, fields["entries"], self.commit_index, 0)
+                message = Append(
+                    self.term,
+                    previous_index=fields["prevLogIdx"],
+                    previous_term=fields["prevLogTerm"],
+                    entries=fields["entries"],
+                    commit_index=self.commit_index,
+                    read_round=0,
+                )
             case "next_node_idx":
-                message = Ack(self.term, fields["next_node_idx"], fields["success"], 0)
+                message = Ack(self.term, fields["next_node_idx"], fields["success"], read_round=0)
             case "request_vote":
-                last = fields["last_log_index"], fields["last_log_term"]
-                message = RequestVote(self.term, *last, is_pre_vote=False)
+                message = RequestVote(
+                    self.term, fields["last_log_index"], fields["last_log_term"], is_pre_vote=False
+                )
             case "response_vote":
                 message = Vote(self.term, is_pre_vote=False)
             case "timeout_now":

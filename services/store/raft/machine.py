@@ -17,11 +17,12 @@ class Machine:
 
     def __init__(self, state: State) -> None:
         self.state = state
+        # The watch hub sets these. `on_replaced` gets the last revision that watchers have seen.
         self.on_writes: Callable[[list[KeyValue]], None] = lambda records: None
         self.on_replaced: Callable[[int], None] = lambda revision: None
-        self._notified = state.mvcc.revision
-        self._compacted = asyncio.Event()
-        self._compacted.set()
+        self._notified_revision = state.mvcc.revision
+        self._sweep_due = asyncio.Event()
+        self._sweep_due.set()
         self._swept = asyncio.Event()
 
     def apply(self, command: bytes, now_ms: int) -> Applied:
@@ -32,27 +33,27 @@ class Machine:
         """Return the cluster's members; the same object until the membership changes."""
         return self.state.members.all()
 
-    def settle(self) -> None:
+    def notify_watchers(self) -> None:
         """Notify watchers of the writes since the last call."""
         mvcc = self.state.mvcc
-        if mvcc.revision > self._notified:
-            records = list(mvcc.since(self._notified + 1))
-            self._notified = mvcc.revision
+        if mvcc.revision > self._notified_revision:
+            records = list(mvcc.since(self._notified_revision + 1))
+            self._notified_revision = mvcc.revision
             self.on_writes(records)
         if mvcc.has_garbage:
-            self._compacted.set()
+            self._sweep_due.set()
 
     def replace(self, state: State) -> None:
         """Replace the state with one restored from a snapshot."""
         self.state = state
-        before = self._notified
-        self._notified = state.mvcc.revision
-        self.on_replaced(before)
+        previous_revision = self._notified_revision
+        self._notified_revision = state.mvcc.revision
+        self.on_replaced(previous_revision)
 
     @property
     def notified_revision(self) -> int:
         """The revision up to which watchers have been notified."""
-        return self._notified
+        return self._notified_revision
 
     async def wait_swept(self) -> None:
         """Wait until all compacted history has been freed."""
@@ -63,10 +64,10 @@ class Machine:
     async def run(self) -> None:
         """Free compacted history in small steps, until cancelled."""
         while True:
-            await self._compacted.wait()
-            self._compacted.clear()
+            await self._sweep_due.wait()
+            self._sweep_due.clear()
             if self.state.mvcc.sweep(SWEEP_WRITES):
-                self._compacted.set()
+                self._sweep_due.set()
             elif not self.state.mvcc.is_compacting:
                 self._swept.set()
             await asyncio.sleep(0)

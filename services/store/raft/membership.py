@@ -1,4 +1,7 @@
-"""The effective membership: that recorded in the log's newest change, or else the applied one.
+"""Tracks which members form the Raft group, and defines the payloads of log entries.
+
+The members in effect are those recorded in the log's newest unapplied membership change, or else
+those of the applied state.
 
 A change takes effect when it is applied, and the next is accepted only after that. A change entry
 also records the members in effect when it was appended. So a member that has the entry, even after
@@ -7,6 +10,7 @@ configurations always overlap.
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -14,15 +18,21 @@ from ..core.members import Member
 from .engine import Engine
 from .journal import Entry, Journal
 
+REGULAR = b"\0"
+"""The first byte of an entry that holds a `Batch`: pysyncobj's prefix for a regular command."""
+
 CHANGE = b"\2"
-"""pysyncobj's prefix for a membership change command."""
+"""The first byte of an entry that holds a `Change`: pysyncobj's prefix for a membership change."""
+
+Proposal = tuple[str, int, bytes]
+"""The proposing member's name, its sequence number for the proposal, and the command."""
 
 
 class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The payload of a Raft entry: commands with their proposers, and the leader's clock."""
 
     now_ms: int
-    items: list[tuple[str, int, bytes]]
+    items: list[Proposal]
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -30,6 +40,13 @@ class Change(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     members: tuple[Member, ...]
     batch: Batch
+
+
+class _UnappliedChange(NamedTuple):
+    """A change entry that is in the log but not yet applied."""
+
+    log_index: int
+    members: tuple[Member, ...]
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -51,9 +68,9 @@ class Membership:
 
     def __init__(self, engine: Engine, applied: Callable[[], tuple[Member, ...]]) -> None:
         self._engine = engine
-        self._applied = applied
+        self._applied_members = applied
         self._in_effect: tuple[Member, ...] = ()
-        self._changes: list[tuple[int, tuple[Member, ...]]] = []  # in the log but not yet applied
+        self._changes: list[_UnappliedChange] = []
         self.on_members: Callable[[tuple[Member, ...]], None] = lambda members: None
 
     @property
@@ -63,9 +80,9 @@ class Membership:
 
     def begin(self, journal: Journal) -> None:
         """At startup, load the applied membership and then the changes in the rest of the log."""
-        self._put_in_effect(self._applied())
+        self._put_in_effect(self._applied_members())
         applied = self._engine.applied_index
-        self.stored(journal.entries(applied + 1, journal.last_index - applied))
+        self.on_stored(journal.entries(applied + 1, journal.last_index - applied))
 
     def may_append(self) -> bool:
         """Return whether entries may be appended: this member leads and no transfer is running.
@@ -84,34 +101,37 @@ class Membership:
 
     def newest_up_to(self, index: int) -> int:
         """Return the index of the newest unapplied change up to `index`, or 0."""
-        return max((at for at, _ in self._changes if at <= index), default=0)
+        indexes = (change.log_index for change in self._changes if change.log_index <= index)
+        return max(indexes, default=0)
 
     def encode(self, batch: Batch) -> bytes:
         """Encode a change entry with the members currently in effect."""
         return CHANGE + _encoder.encode(Change(self._in_effect, batch))
 
-    def stored(self, entries: Sequence[Entry]) -> None:
+    def on_stored(self, entries: Sequence[Entry]) -> None:
         """Handle newly stored entries: adopt the membership recorded in each change entry."""
         changes = self._changes
-        while entries and changes and changes[-1][0] >= entries[0][1]:
-            changes.pop()  # overwritten by the new entries
+        if entries:
+            _, first_new_index, _ = entries[0]
+            while changes and changes[-1].log_index >= first_new_index:
+                changes.pop()  # overwritten by the new entries
         for command, index, _ in entries:
             if command[:1] == CHANGE:
                 members = decode(command).members
-                changes.append((index, members))
+                changes.append(_UnappliedChange(index, members))
                 self._put_in_effect(members)
 
-    def applied(self, index: int) -> None:
+    def on_applied(self, index: int) -> None:
         """Handle an applied entry that affects the membership."""
-        while self._changes and self._changes[0][0] <= index:
+        while self._changes and self._changes[0].log_index <= index:
             del self._changes[0]
         if not self._changes:
-            self._put_in_effect(self._applied())
+            self._put_in_effect(self._applied_members())
 
-    def replaced(self) -> None:
+    def on_log_replaced(self) -> None:
         """Handle the replacement of the log by a snapshot."""
         self._changes.clear()
-        self._put_in_effect(self._applied())
+        self._put_in_effect(self._applied_members())
 
     def _put_in_effect(self, members: tuple[Member, ...]) -> None:
         if not members or members == self._in_effect:

@@ -55,13 +55,17 @@ class Append(_Message, frozen=True, tag=4):
     previous_index: int
     previous_term: int
     entries: list[tuple[bytes, int, int]]
+    """Each entry is (command, index, term)."""
     commit_index: int
     read_round: int
+    """The leader's newest ReadIndex round. The response echoes it, to confirm the leadership."""
 
 
 class Ack(_Message, frozen=True, tag=5):
-    """AppendEntries response: entries before `next_index` are durable; on failure, retry
-    from it.
+    """The response to AppendEntries.
+
+    On success, the entries before `next_index` are durable. On failure, the leader should retry
+    from `next_index`, unless that is 0.
     """
 
     term: int
@@ -191,25 +195,25 @@ class Frames:
     """Splits a byte stream into messages."""
 
     def __init__(self) -> None:
-        self._rest = b""
+        self._partial_frame = b""
 
     def feed(self, data: bytes) -> list[Message]:
         """Add data and return the complete messages; raise MalformedFrame for a bad frame."""
-        data = self._rest + data if self._rest else data
+        data = self._partial_frame + data if self._partial_frame else data
         view = memoryview(data)
-        at = 0
+        offset = 0
         messages = []
-        while len(data) - at >= LENGTH.size:
-            (length,) = LENGTH.unpack_from(data, at)
+        while len(data) - offset >= LENGTH.size:
+            (length,) = LENGTH.unpack_from(data, offset)
             if length > FRAME_BYTES_MAX:
                 raise MalformedFrame(f"a frame of {length} bytes")
-            end = at + LENGTH.size + length
+            end = offset + LENGTH.size + length
             if end > len(data):
                 break
             try:
-                messages.append(_decoder.decode(view[at + LENGTH.size : end]))
+                messages.append(_decoder.decode(view[offset + LENGTH.size : end]))
             except msgspec.DecodeError as error:
                 raise MalformedFrame(str(error)) from error
-            at = end
-        self._rest = data[at:]
+            offset = end
+        self._partial_frame = data[offset:]
         return messages

@@ -1,17 +1,23 @@
-"""A running Raft member: proposals, reads and applying entries, on top of the engine.
+"""A running Raft member: it proposes commands, confirms reads and applies committed entries.
+
+`keyspace.Store` calls `propose` and `read_barrier`. The Raft protocol itself is in `Engine`, which
+calls the `on_` methods here, as do the connections to the peers.
 
 Any member accepts requests; followers forward them to the leader. A command is tagged with its
 proposing member and a sequence number, and *every* member applies it. The proposer therefore gets
 the outcome from its own state, and a command is never resent while it could still commit.
 
-A proposal ends with its outcome, with a definite rejection (it is then retried until its deadline),
-or as unknown at the deadline. A rejection is definite when the leader reports it, or when an entry
-of a later term is applied here, since the old leader's entry can no longer commit.
+A proposal ends in one of three ways:
+
+- It is applied, and `propose` returns its outcome.
+- It is rejected, which means that it can never commit, and is retried until its deadline. Either
+  the leader says so, or an entry of a later term is applied here first.
+- Its deadline passes, and its outcome is unknown.
 """
 
 import asyncio
 import random
-from collections.abc import Callable, Coroutine
+from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any, Generic, TypeVar
 
@@ -29,11 +35,12 @@ from ..core.errors import (
     TooManyRequests,
     TransferTimedOut,
 )
+from .commit_notices import CommitNotices
 from .engine import Engine
 from .host import Machine, Peers, Snapshots
 from .journal import Entry, Journal
 from .leader_changes import LeaderChanges
-from .membership import CHANGE, Batch, Membership, decode
+from .membership import CHANGE, REGULAR, Batch, Membership, decode
 from .messages import (
     Message,
     Propose,
@@ -43,6 +50,7 @@ from .messages import (
     SnapshotChunk,
     SnapshotRequest,
 )
+from .proposal_queue import BATCH_COMMANDS, ProposalQueue
 from .reads import Reads
 
 PROPOSE_S = 5.0
@@ -51,18 +59,10 @@ PROPOSE_S = 5.0
 QUEUE_MAX = 10_000
 """Maximum pending proposals; further ones fail with TooManyRequests."""
 
-TURN_COMMANDS = 32
-"""Commands applied per event loop iteration, so that their responses go out and clients can prepare
-new requests while the next commands are applied.
-"""
+TURN_COMMANDS = BATCH_COMMANDS
+"""The number of commands applied per event loop iteration.
 
-BATCH_COMMANDS = TURN_COMMANDS
-BATCH_BYTES = 1 << 20
-"""Maximum size of one Raft entry, unless a single command is larger."""
-
-COMMIT_NOTICE_S = 0.005
-"""Under steady writes, how long a commit index waits for the next AppendEntries before it is sent
-on its own. A follower whose client is waiting for a write gets it immediately.
+Their responses go out, and clients can prepare new requests, while the next ones are applied.
 """
 
 RETRY_S = 0.05
@@ -75,19 +75,25 @@ EXPIRE_S = 0.25
 """Interval of deadline checks."""
 
 REST_S = 4.0
-"""Their interval in a cluster of one member while nothing is pending; less than any timeout."""
+"""Interval of deadline checks in an idle cluster of one member; less than any timeout."""
 
 LEADERLESS_S = 3.0
 """The time without a leader that counts as leader loss; long enough for two failed elections."""
 
 Outcome = TypeVar("Outcome")
 
-REGULAR = b"\0"
-"""pysyncobj's prefix for a regular command; its internal entries use others."""
+
+class _Pending(msgspec.Struct, Generic[Outcome]):
+    """A proposal of this member that waits for its outcome."""
+
+    future: asyncio.Future[Outcome | None]
+    """Its result is None if the proposal was rejected."""
+    term: int
+    deadline_s: float
 
 
 class Node(Generic[Outcome]):
-    """One member."""
+    """One member of the Raft group. `Outcome` is what its state machine returns for a command."""
 
     def __init__(
         self,
@@ -102,43 +108,50 @@ class Node(Generic[Outcome]):
         applied: int,
     ) -> None:
         self.name = name
-        self.engine = Engine(
-            name, others, journal, self, peers.send, applied, clock.monotonic_s, rng
-        )
-        self.snapshots: Snapshots  # set before anything runs
-        self.membership = Membership(self.engine, machine.members)
-        self.validate_change: Callable[[bytes], StoreError | None] = lambda command: None
-        self.is_self_removal: Callable[[bytes], bool] = lambda command: False
-        self.removed = asyncio.Event()
-        self.removal_confirmed = asyncio.Event()
-        self._members = machine.members()
-        self._changes_queued: list[tuple[str, int, bytes]] = []
-        self._change_queued = asyncio.Event()
         self._peers = peers
         self._journal = journal
         self._machine = machine
         self._clock = clock
-        self.leader_changes = 0
+        self._work = asyncio.Event()  # wakes `run`
+        self.engine = Engine(
+            name,
+            others,
+            journal,
+            host=self,
+            send=peers.send,
+            applied=applied,
+            now_s=clock.monotonic_s,
+            rng=rng,
+        )
+        self.snapshots: Snapshots  # set before anything runs
+        self.commit_notices = CommitNotices(self.engine, clock)
+
+        self.membership = Membership(self.engine, machine.members)
+        self._members = machine.members()
+        self.removed = asyncio.Event()  # this member was removed from the cluster
+        self.removal_confirmed = asyncio.Event()  # and a peer knows that too
+
         self._sequence = rng.getrandbits(31) << 32  # must not repeat after a restart
-        self._reads = Reads(self.engine, peers.send, clock, self._sequence, self._wake)
-        # By sequence: the future (None means rejected), the proposal's term, and its deadline.
-        self._pending: dict[int, tuple[asyncio.Future[Outcome | None], int, float]] = {}
-        self._queue: list[tuple[str, int, bytes]] = []
-        self._encoder = msgspec.msgpack.Encoder()
+        self._reads = Reads(self.engine, peers.send, clock, self._sequence, self._work.set)
+        self._pending: dict[int, _Pending[Outcome]] = {}  # by sequence number
+        self.queue = ProposalQueue(
+            self.engine,
+            journal,
+            self.membership,
+            now_ms=self.now_ms,
+            refuse=self._refuse,
+            request_flush=self._work.set,
+        )
         self._decoder = msgspec.msgpack.Decoder(Batch)
-        self._work = asyncio.Event()
-        self._notice_due = asyncio.Event()
-        self._notified_index = 0
-        self._committed_s = float("-inf")
+        self._applied_term = 0
+
+        self.leader_changes = 0
         self._leader_changed = asyncio.Event()
         self._leader_gone = asyncio.Event()
-        self._applied_term = 0
         self._new_leader = LeaderChanges(clock)
+
         journal.on_synced = self._on_synced
         self._work.set()  # the log may hold a persisted commit index
-
-    def _wake(self) -> None:
-        self._work.set()
 
     async def run(self) -> None:
         """Replicate, confirm reads and apply entries, until cancelled."""
@@ -146,58 +159,38 @@ class Node(Generic[Outcome]):
             was_idle = not self._work.is_set()
             await self._work.wait()
             self._work.clear()
-            self._flush()
+            self.queue.flush()
             if self.engine.is_alone:  # with peers, send to them before syncing
-                is_only = not self._reads.take_count() and was_idle and len(self._pending) == 1
-                self._journal.write_inline(is_only_client=is_only)
-            self._reads.begin()
+                has_readers = self._reads.take_count() > 0
+                is_only_client = was_idle and not has_readers and len(self._pending) == 1
+                self._journal.write_inline(is_only_client=is_only_client)
+            self._reads.start_round()
             self._apply()
-            self._notify_commit()
+            self.commit_notices.notify()
             await asyncio.sleep(0)
-
-    def _notify_commit(self) -> None:
-        """Send followers a new commit index: immediately, unless the last commit was very
-        recent.
-        """
-        if self._notified_index == self.engine.commit_index or not self.engine.has_followers:
-            return
-        before_s = self._committed_s
-        self._committed_s = self._clock.monotonic_s()
-        self._notified_index = self.engine.commit_index
-        if self._committed_s - before_s >= COMMIT_NOTICE_S:
-            self.engine.send_commit()
-        else:
-            self._notice_due.set()
-
-    async def run_commit_notices(self) -> None:
-        """Send the commit indexes that `_notify_commit` has deferred, until cancelled."""
-        while True:
-            await self._notice_due.wait()
-            await asyncio.sleep(COMMIT_NOTICE_S)
-            self._notice_due.clear()
-            self.engine.send_commit()
 
     async def run_clock(self) -> None:
         """Tick the engine and expire deadlines, until cancelled."""
         while True:
             due_s = self.engine.tick()
             if self._is_at_rest():
-                self._change_queued.clear()
+                # A membership change ends the long sleep: a new peer needs heartbeats.
+                self.queue.change_queued.clear()
                 with suppress(TimeoutError):
                     async with asyncio.timeout(until_tick_s(REST_S)):
-                        await self._change_queued.wait()
+                        await self.queue.change_queued.wait()
             else:
                 await asyncio.sleep(min(due_s, EXPIRE_S))
             now_s = self._clock.monotonic_s()
             self._expire(now_s)
             self._reads.tick(now_s)
-            if self._queue or self._changes_queued:
+            if self.queue.regular or self.queue.changes:
                 self._work.set()  # a leadership transfer may have timed out
 
     def _is_at_rest(self) -> bool:
         """Whether no timer runs: no peer needs heartbeats, and no request has a deadline."""
-        is_waited_for = self._pending or self._changes_queued or self._reads.pending
-        return self.engine.is_leader and not (self.engine.has_peers or is_waited_for)
+        has_requests = self._pending or self.queue.changes or self._reads.pending
+        return self.engine.is_leader and not self.engine.has_peers and not has_requests
 
     # Proposals.
 
@@ -219,7 +212,7 @@ class Node(Generic[Outcome]):
             self._sequence += 1  # new on each attempt, so that a late rejection is ignored
             sequence = self._sequence
             future: asyncio.Future[Outcome | None] = asyncio.get_running_loop().create_future()
-            self._pending[sequence] = (future, self.engine.term, deadline_s)
+            self._pending[sequence] = _Pending(future, self.engine.term, deadline_s)
             self._submit(sequence, command, is_change)
             try:
                 outcome = await future
@@ -261,83 +254,44 @@ class Node(Generic[Outcome]):
     def _submit(self, sequence: int, command: bytes, is_change: bool) -> None:
         """Queue a proposal if this member is the leader, else forward it."""
         if self.engine.is_leader:
-            self._enqueue(self.name, sequence, command, is_change)
+            self.queue.add(self.name, sequence, command, is_change)
             return
         leader = self.engine.leader
         proposal = Propose(self.engine.term, sequence, command, is_change)
         if leader is None or not self._peers.send(leader, proposal):
             self._reject(sequence)
 
-    def _enqueue(self, origin: str, sequence: int, command: bytes, is_change: bool) -> None:
-        if not is_change:
-            self._queue.append((origin, sequence, command))
-            self._work.set()
-            return
-        refusal = self.validate_change(command)
-        if self.is_self_removal(command) and self._start_handover():
-            if origin == self.name:
-                self._reject(sequence)
-            else:
-                self._peers.send(origin, Refused(sequence, is_overload=False))
-        elif refusal is None:
-            self._changes_queued.append((origin, sequence, command))
-            self._change_queued.set()
-            self._work.set()
-        elif origin == self.name:
-            self._pending[sequence][0].set_exception(refusal)
+    def _refuse(self, proposer: str, sequence: int, error: StoreError | None) -> None:
+        """Turn down any member's proposal. Without an error, its proposer may try again."""
+        if proposer != self.name:
+            refusal = Refused(sequence, is_overload=False, is_not_ready=error is not None)
+            self._peers.send(proposer, refusal)
+        elif error is None:
+            self._reject(sequence)
         else:
-            self._peers.send(origin, Refused(sequence, is_overload=False, is_not_ready=True))
-
-    def _start_handover(self) -> bool:
-        """Start a leadership transfer before our own removal; return whether there is a successor.
-
-        A leader that removes itself may be the only member to know that the change is committed. In
-        a two-member cluster the other member would then wait forever.
-        """
-        if self.engine.transferee is None:
-            successor = self.engine.successor()
-            if successor is None:
-                return False
-            self.engine.transfer(successor)
-        return True
+            self._pending[sequence].future.set_exception(error)
 
     def _reject(self, sequence: int) -> None:
+        """Tell `propose` that one of our own proposals will never commit."""
         pending = self._pending.pop(sequence, None)
-        if pending is not None and not pending[0].done():
-            pending[0].set_result(None)
+        if pending is not None and not pending.future.done():
+            pending.future.set_result(None)
 
     def _on_refused(self, refused: Refused) -> None:
+        """Handle the leader's refusal of a proposal that we forwarded."""
         pending = self._pending.get(refused.sequence)
-        if refused.is_not_ready and pending is not None and not pending[0].done():
-            pending[0].set_exception(LearnerNotReady())
+        if refused.is_not_ready and pending is not None and not pending.future.done():
+            pending.future.set_exception(LearnerNotReady())
         else:
             self._reject(refused.sequence)
 
     def _on_propose(self, peer: str, proposal: Propose) -> None:
-        is_overload = len(self._queue) + len(self._changes_queued) >= QUEUE_MAX
+        """Queue a forwarded proposal if we lead its term and have room; otherwise refuse it."""
+        is_overload = len(self.queue.regular) + len(self.queue.changes) >= QUEUE_MAX
         if is_overload or not self.engine.is_leader or proposal.term != self.engine.term:
             self._peers.send(peer, Refused(proposal.sequence, is_overload))
             return
-        self._enqueue(peer, proposal.sequence, proposal.command, proposal.is_change)
-
-    def _flush(self) -> None:
-        """Append queued proposals as entries; while the disk is busy, let them accumulate."""
-        if not self.membership.may_append():
-            return
-        if self._changes_queued and self.membership.may_change():
-            batch = Batch(self.now_ms(), [self._changes_queued.pop(0)])
-            self.engine.append(self.membership.encode(batch))
-        while self._queue and not self._journal.is_busy:
-            size = 0
-            count = 0
-            for _, _, command in self._queue[:BATCH_COMMANDS]:
-                size += len(command)
-                if count and size > BATCH_BYTES:
-                    break
-                count += 1
-            batch = Batch(self.now_ms(), self._queue[:count])
-            del self._queue[:count]
-            self.engine.append(REGULAR + self._encoder.encode(batch))
+        self.queue.add(peer, proposal.sequence, proposal.command, proposal.is_change)
 
     def now_ms(self) -> int:
         """Return the clock that lease deadlines use while this member is the leader."""
@@ -350,19 +304,22 @@ class Node(Generic[Outcome]):
     # Applying.
 
     def _apply(self) -> None:
-        commands = size_bytes = 0
-        while commands < TURN_COMMANDS:
+        """Apply about TURN_COMMANDS committed commands, and wake `run` again if more remain."""
+        command_count = 0
+        size_bytes = 0
+        while command_count < TURN_COMMANDS:
             entry = self.engine.take_committed()
             if entry is None:
                 break
-            commands += self._apply_entry(*entry)
-            size_bytes += len(entry[0])
-        if not commands:
+            command, index, term = entry
+            command_count += self._apply_entry(command, index, term)
+            size_bytes += len(command)
+        if not command_count:
             return
-        self._machine.settle()
-        self.snapshots.applied(size_bytes)
-        self._reads.applied()
-        if self.engine.applied_index < self.engine.commit_index or self._queue:
+        self._machine.notify_watchers()
+        self.snapshots.on_applied(size_bytes)
+        self._reads.on_applied()
+        if self.engine.applied_index < self.engine.commit_index or self.queue.regular:
             self._work.set()
 
     def _apply_entry(self, command: bytes, index: int, term: int) -> int:
@@ -370,42 +327,45 @@ class Node(Generic[Outcome]):
         if term > self._applied_term:
             self._begin_term(term)
         kind = command[:1]
-        commands = 1
+        command_count = 1  # a new leader's no-op entry, which is of neither kind
         if kind == REGULAR:
-            commands = self._apply_batch(self._decoder.decode(memoryview(command)[1:]))
+            command_count = self._apply_batch(self._decoder.decode(memoryview(command)[1:]))
         elif kind == CHANGE:
-            commands = self._apply_batch(decode(command).batch)
+            command_count = self._apply_batch(decode(command).batch)
         if kind == CHANGE or self._machine.members() is not self._members:
             self._members = self._machine.members()
-            self.membership.applied(index)
-        return commands
+            self.membership.on_applied(index)
+        return command_count
 
     def _apply_batch(self, batch: Batch) -> int:
-        for origin, sequence, command in batch.items:
+        """Apply a batch's commands, deliver the outcomes of our own, and return their number."""
+        for proposer, sequence, command in batch.items:
             outcome = self._machine.apply(command, batch.now_ms)
-            if origin == self.name:
+            if proposer == self.name:
                 pending = self._pending.pop(sequence, None)
-                if pending is not None and not pending[0].done():
-                    pending[0].set_result(outcome)
+                if pending is not None and not pending.future.done():
+                    pending.future.set_result(outcome)
             else:
-                self.engine.send_commit(origin)
+                self.engine.send_commit(proposer)  # its client is waiting
         return len(batch.items)
 
     def _begin_term(self, term: int) -> None:
+        """Reject the proposals of earlier terms: no entry of theirs can follow one of this term."""
         self._applied_term = term
-        for sequence in [at for at, pending in self._pending.items() if pending[1] < term]:
+        outdated = [sequence for sequence, pending in self._pending.items() if pending.term < term]
+        for sequence in outdated:
             self._reject(sequence)
 
     def on_snapshot_installed(self) -> None:
         """Handle an installed snapshot: the outcome of pending proposals is now unknown."""
         self._members = self._machine.members()
-        self.membership.replaced()
-        pending = self._pending
+        self.membership.on_log_replaced()
+        abandoned = self._pending
         self._pending = {}
-        for future, _, _ in pending.values():
-            if not future.done():
-                future.set_exception(TimedOut())
-        self._reads.applied()
+        for pending in abandoned.values():
+            if not pending.future.done():
+                pending.future.set_exception(TimedOut())
+        self._reads.on_applied()
         self._work.set()
 
     async def move_leader(self, peer: str) -> None:
@@ -426,24 +386,17 @@ class Node(Generic[Outcome]):
 
     def _expire(self, now_s: float) -> None:
         """Fail proposals past their deadline with TimedOut; their outcome is unknown."""
-        for future, _, deadline_s in self._pending.values():
-            if deadline_s <= now_s and not future.done():
-                future.set_exception(TimedOut())
+        for pending in self._pending.values():
+            if pending.deadline_s <= now_s and not pending.future.done():
+                pending.future.set_exception(TimedOut())
 
     # Callbacks from the engine and the peers.
 
     def on_leader(self) -> None:
         """Handle a leader change: reject queued proposals if deposed, and wake waiters."""
         if not self.engine.is_leader:
-            queue = self._queue + self._changes_queued
-            self._queue = []
-            self._changes_queued = []
-            for origin, sequence, _ in queue:
-                if origin == self.name:
-                    self._reject(sequence)
-                else:
-                    self._peers.send(origin, Refused(sequence, is_overload=False))
-            self._reads.drop_remote()
+            self.queue.refuse_all()
+            self._reads.drop_follower_requests()
         self._reads.restart()
         self._leader_changed.set()
         if self.engine.leader is None:
@@ -462,16 +415,16 @@ class Node(Generic[Outcome]):
         A committed membership change is persisted before this member announces it, because the
         removed member may be the only other one that knows.
         """
-        change = self.membership.newest_up_to(self.engine.commit_index)
-        if change > self._journal.committed_index:
-            self._journal.persist_commit(change)
+        change_index = self.membership.newest_up_to(self.engine.commit_index)
+        if change_index > self._journal.committed_index:
+            self._journal.persist_commit(change_index)
         self._work.set()
 
     def on_stored(self, entries: list[Entry]) -> None:
-        self.membership.stored(entries)
+        self.membership.on_stored(entries)
 
     def on_snapshot_needed(self, peer: str) -> None:
-        self.snapshots.needed(peer)
+        self.snapshots.start_sending(peer)
 
     def on_connected(self, peer: str) -> None:
         self.engine.on_connected(peer)

@@ -1,7 +1,11 @@
 """Connections between the members: one for each pair, opened by the one whose ID sorts last.
 
-With TLS, a peer is authenticated by its certificate. A removed member is notified and disconnected.
-A connection whose peer stops reading is aborted; Raft recovers the lost messages.
+Both ends first send a Hello with their cluster and ID, and then exchange Raft messages. With TLS, a
+peer is authenticated by its certificate. A removed member is notified and disconnected. A
+connection whose peer stops reading is aborted; Raft recovers the lost messages.
+
+A member's own list of members may be out of date, so it also asks its peers for theirs. The members
+that it learns of in this way are called *discovered*.
 """
 
 import asyncio
@@ -82,7 +86,7 @@ class Listener(Protocol):
 
 
 class Peers:
-    """Connections to the other members, keyed by Raft name."""
+    """Connections to the other members, keyed by Raft name: the member's ID in hexadecimal."""
 
     def __init__(self, id: str, name: str, cluster: int, tls: TlsFiles | None) -> None:
         self.accepts: Callable[[Message], bool] = lambda message: True
@@ -92,11 +96,11 @@ class Peers:
         self._id = id
         self._hello = Hello(messages.PROTOCOL, cluster, id, name)
         self._tls = tls
-        self._server_tls, self._client_tls = _contexts(tls)
+        self._server_tls, self._client_tls = _tls_contexts(tls)
         self._members: tuple[Member, ...] = ()
         self._discovered: dict[int, Member] = {}
-        self._raft_traffic_s = float("-inf")
-        self._removed: Callable[[], tuple[int, ...]] = tuple
+        self._raft_traffic_s = float("-inf")  # when replication was last seen to work
+        self._removed_ids: Callable[[], tuple[int, ...]] = lambda: ()
         self._peers: dict[str, Member] = {}
         self._dialing: dict[str, asyncio.Task[None]] = {}
         self._writers: dict[str, asyncio.StreamWriter] = {}
@@ -118,7 +122,8 @@ class Peers:
         self._update_peers()
 
     def _update_peers(self) -> None:
-        removed = self._removed()
+        """Recompute the peers from the known and discovered members, and adjust the connections."""
+        removed = self._removed_ids()
         self._discovered = {
             id: member for id, member in self._discovered.items() if id not in removed
         }
@@ -126,9 +131,9 @@ class Peers:
         self._peers = {f"{id:x}": member for id, member in merged.items() if f"{id:x}" != self._id}
         for peer in [peer for peer in self._writers if peer not in self._peers]:
             self._writers[peer].transport.abort()
-        self._dial()
+        self._update_dialers()
 
-    def _dial(self) -> None:
+    def _update_dialers(self) -> None:
         """Start or cancel dial tasks so that every peer with a lower ID has one."""
         if self._tasks is None:
             return
@@ -141,9 +146,8 @@ class Peers:
     def _addresses(self, member: Member) -> list[str]:
         """Return a member's possible addresses; the local state may be stale while catching up."""
         reported = address(self._discovered.get(member.id, member))
-        return list(
-            dict.fromkeys([address(member), reported, self.configured.get(member.name, reported)])
-        )
+        configured = self.configured.get(member.name, reported)
+        return list(dict.fromkeys([address(member), reported, configured]))
 
     async def start(
         self,
@@ -154,11 +158,11 @@ class Peers:
     ) -> Callable[[], None]:
         """Start listening and dialing; return a function that closes the listening socket."""
         self._listener = listener
-        self._removed = removed
+        self._removed_ids = removed
         self._tasks = tasks
 
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            tasks.create_task(self._serve(reader, writer, None))
+            tasks.create_task(self._serve(reader, writer, dialed=None))
 
         def protocol() -> asyncio.Protocol:
             return asyncio.StreamReaderProtocol(asyncio.StreamReader(), accept)
@@ -172,7 +176,7 @@ class Peers:
                 await server.start_serving()
         except OSError as error:
             raise OSError(f"cannot listen on {listen}: {error.strerror or error}") from error
-        self._dial()
+        self._update_dialers()
         tasks.create_task(self._poll_members())
         return server.close
 
@@ -188,7 +192,8 @@ class Peers:
                 continue
             for writer in self._writers.values():
                 _write(writer, self._hello)  # a write detects a dead peer
-            for peer_address in dict.fromkeys(chain(*map(self._addresses, self._peers.values()))):
+            addresses = chain.from_iterable(map(self._addresses, self._peers.values()))
+            for peer_address in dict.fromkeys(addresses):
                 response = await fetch_members((peer_address,), self._tls)
                 if response is not None and self._merge_members(response):
                     return
@@ -217,12 +222,13 @@ class Peers:
             await self._redial(peer, connections)
 
     async def _redial(self, peer: str, connections: asyncio.TaskGroup) -> None:
+        """Keep a connection to a peer open, trying its addresses in turn, until cancelled."""
         loop = asyncio.get_running_loop()
         failures = 0
         while True:
             addresses = self._addresses(self._peers[peer])
             host, _, port = addresses[failures % len(addresses)].rpartition(":")
-            version = self._client_tls and self._client_tls.version()
+            tls_version = self._client_tls and self._client_tls.version()
             try:
                 async with asyncio.timeout(CONNECT_S):
                     reader, writer = await asyncio.open_connection(
@@ -233,32 +239,37 @@ class Peers:
                 failures += 1
             else:
                 connection = connections.create_task(self._serve(reader, writer, peer))
-                if await self._is_outdated(connection, version):
+                if await self._wait_until_outdated(connection, tls_version):
+                    # Dial again with the new certificate. The old connection serves meanwhile.
                     loop.call_later(CONNECT_S + OVERLAP_S, writer.transport.abort)
                 elif not connection.result():
                     failures += 1
             await asyncio.sleep(REDIAL_S)
 
-    async def _is_outdated(self, connection: asyncio.Task[bool], version: object) -> bool:
-        """Wait until a connection ends or the TLS files change; return True if it must be
-        replaced.
-        """
+    async def _wait_until_outdated(
+        self, connection: asyncio.Task[bool], tls_version: object
+    ) -> bool:
+        """Wait until a connection ends (return False) or the TLS files change (return True)."""
         tls = self._client_tls
-        while not connection.done() and version == (tls and tls.version()):
+        while not connection.done() and tls_version == (tls and tls.version()):
             await asyncio.wait([connection], timeout=CHECK_S if tls else None)
         return not connection.done()
 
     async def _serve(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, dialed: str | None
     ) -> bool:
-        """Serve a connection until it ends; return whether the peer was a member."""
+        """Serve a connection until it ends; return whether the peer was a member.
+
+        `dialed` is the peer that we meant to reach, or None for an inbound connection.
+        """
         peer = None
         try:
             end_when_unacknowledged(writer.transport, ACK_TIMEOUT_S, probes=True)
             _write(writer, self._hello)
             frames = Frames()
             async with asyncio.timeout(CONNECT_S):
-                first, *pipelined = await _read_messages(reader, frames) or (None,)
+                received = await _read_messages(reader, frames)
+            first = received[0] if received else None
             response = self._non_member_response(first)
             if response is not None:
                 await _send_last(writer, response)
@@ -267,7 +278,7 @@ class Peers:
                 await self._query_unknown_peer(first, reader, writer, frames)
             peer = self._verify_hello(first, writer, dialed)
             self._register(peer, writer)
-            for message in pipelined:
+            for message in received[1:]:
                 self._receive(peer, writer, message)
             while received := await _read_messages(reader, frames):
                 for message in received:
@@ -319,6 +330,7 @@ class Peers:
     def _verify_hello(
         self, first: Message | None, writer: asyncio.StreamWriter, dialed: str | None
     ) -> str:
+        """Return the ID of the peer that sent this first message, or raise _NotAMember."""
         if not isinstance(first, Hello):
             raise _NotAMember("it did not say hello")
         if first.protocol != self._hello.protocol:
@@ -333,7 +345,7 @@ class Peers:
             raise _NotAMember(f"it says that it is {first.name!r}, {first.id}")
         certificate = writer.get_extra_info("peercert")
         name = member.name or first.name
-        if self._server_tls is not None and name not in _names(certificate):
+        if self._server_tls is not None and name not in _common_names(certificate):
             raise _NotAMember(f"its certificate is not that of {name!r}")
         return first.id
 
@@ -343,14 +355,15 @@ class Peers:
             return self._members_response()
         if isinstance(first, Hello) and first.cluster == self._hello.cluster:
             is_hex = first.id and set(first.id) <= set("0123456789abcdef")
-            if is_hex and first.id not in self._peers and int(first.id, 16) in self._removed():
+            if is_hex and first.id not in self._peers and int(first.id, 16) in self._removed_ids():
                 return Removed()
         return None
 
     def _members_response(self) -> MembersResponse:
-        return MembersResponse(self._hello.cluster, self._members, self._removed())
+        return MembersResponse(self._hello.cluster, self._members, self._removed_ids())
 
     def _register(self, peer: str, writer: asyncio.StreamWriter) -> None:
+        """Make a connection the current one for a peer, replacing any earlier one."""
         assert self._listener is not None
         previous = self._writers.pop(peer, None)
         if previous is not None:
@@ -373,12 +386,15 @@ class Peers:
             self._listener.on_removed()
         elif isinstance(message, MembersRequest):
             _write(writer, self._members_response())
-        elif self._writers.get(peer) is writer or (
-            isinstance(message, Propose | Refused) and peer in self._writers
-        ):  # other messages on a replaced connection are ignored: they are resent
-            if isinstance(message, Append | HeartbeatAck) or (
-                isinstance(message, Ack) and message.is_success
+        else:
+            is_current_connection = self._writers.get(peer) is writer
+            # A replaced connection still delivers proposals and refusals. Raft resends the rest.
+            if not is_current_connection and not (
+                isinstance(message, Propose | Refused) and peer in self._writers
             ):
+                return
+            is_successful_ack = isinstance(message, Ack) and message.is_success
+            if is_successful_ack or isinstance(message, Append | HeartbeatAck):
                 self._raft_traffic_s = asyncio.get_running_loop().time()
             if self.accepts(message):
                 self._listener.on_message(peer, message)
@@ -420,7 +436,8 @@ async def _read_messages(reader: asyncio.StreamReader, frames: Frames) -> list[M
             return received
 
 
-def _contexts(tls: TlsFiles | None) -> tuple[ssl.SSLContext | None, ReloadingContext | None]:
+def _tls_contexts(tls: TlsFiles | None) -> tuple[ssl.SSLContext | None, ReloadingContext | None]:
+    """Return the server's and the client's TLS context; both are None without TLS."""
     if tls is None:
         return None, None
     server = server_ssl_context(tls)
@@ -428,7 +445,7 @@ def _contexts(tls: TlsFiles | None) -> tuple[ssl.SSLContext | None, ReloadingCon
     return server, client_ssl_context(tls)
 
 
-def _names(certificate: Mapping[str, object] | None) -> set[str]:
+def _common_names(certificate: Mapping[str, object] | None) -> set[str]:
     """Return the common names of a certificate, as the ssl module parses it."""
     subject = (certificate or {}).get("subject", ())
     assert isinstance(subject, tuple)
@@ -437,7 +454,7 @@ def _names(certificate: Mapping[str, object] | None) -> set[str]:
 
 async def fetch_members(addresses: Iterable[str], tls: TlsFiles | None) -> MembersResponse | None:
     """Return the member list from the first address that responds, or None."""
-    _, client_tls = _contexts(tls)
+    _, client_tls = _tls_contexts(tls)
     for peer_address in addresses:
         host, _, port = peer_address.rpartition(":")
         try:

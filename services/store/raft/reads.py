@@ -1,7 +1,14 @@
-"""Linearizable reads by ReadIndex: a quorum confirms the leader, then we apply up to its commit.
+"""Linearizable reads, by Raft's ReadIndex protocol.
 
-All reads that arrive during a round share the next one. A follower requests the read index from the
-leader. A round is restarted if its responses are lost or the term changes.
+A read must see every write that was committed before it began, so it first waits in `barrier`:
+
+1. The leader notes its commit index, the *read index*.
+2. A *round* of heartbeats confirms that a quorum still follows this leader. On a follower, a round
+   is a request to the leader, which takes these two steps and responds with the read index.
+3. The member applies its log up to the read index.
+
+All reads that arrive during a round share the next one. A round is restarted if its responses are
+lost or the term changes.
 """
 
 import asyncio
@@ -17,10 +24,15 @@ from .engine import Engine
 from .messages import ReadIndexRequest, ReadIndexResponse, Send
 
 READ_S = 5.0
+"""The timeout of a read."""
+
 ROUND_RETRY_S = 0.3
 """A round with no response for this long is restarted."""
 
 Waiter = asyncio.Future[None]
+
+_FollowerRequest = tuple[str, int]
+"""A follower's name, and the sequence number of its ReadIndex request."""
 
 
 @dataclass(slots=True)
@@ -28,10 +40,12 @@ class _Round:
     """Reads that share one confirmation."""
 
     number: int
+    """On the leader, the engine's round number; on a follower, its request's sequence number."""
     index: int
+    """The read index; 0 on a follower, which learns it from the response."""
     started_s: float
     waiters: list[Waiter]
-    remote: list[tuple[str, int]] = field(default_factory=list)
+    follower_requests: list[_FollowerRequest] = field(default_factory=list)
 
 
 class Reads:
@@ -51,10 +65,10 @@ class Reads:
         self._sequences = count(first_sequence)
         self._wake = wake
         self._deadlines: dict[Waiter, float] = {}
-        self._waiting: list[Waiter] = []
-        self._remote: list[tuple[str, int]] = []
+        self._waiting: list[Waiter] = []  # for the next round
+        self._follower_requests: list[_FollowerRequest] = []  # for the next round
         self._round: _Round | None = None
-        self._awaiting_apply: list[tuple[int, list[Waiter]]] = []
+        self._awaiting_apply: list[tuple[int, list[Waiter]]] = []  # with their read index
         self._count = 0
 
     @property
@@ -91,19 +105,21 @@ class Reads:
         if self._round and now_s - self._round.started_s > ROUND_RETRY_S:
             self.restart()
 
-    def begin(self) -> None:
+    def start_round(self) -> None:
         """Start a round if reads are waiting and none is running."""
         if self._round is not None:
             return
         self._waiting = [waiter for waiter in self._waiting if not waiter.done()]
-        if not self._waiting and not self._remote:
+        if not self._waiting and not self._follower_requests:
             return
         engine = self._engine
         now_s = self._clock.monotonic_s()
         if engine.may_read:
-            self._round = _Round(0, engine.commit_index, now_s, self._waiting, self._remote)
+            self._round = _Round(
+                0, engine.commit_index, now_s, self._waiting, self._follower_requests
+            )
             self._waiting = []
-            self._remote = []
+            self._follower_requests = []
             if engine.is_alone:
                 self.on_round(0)
             else:
@@ -117,14 +133,14 @@ class Reads:
     def on_index_request(self, peer: str, request: ReadIndexRequest) -> None:
         """Queue a follower's ReadIndex request."""
         if self._engine.is_leader:
-            self._remote.append((peer, request.sequence))
+            self._follower_requests.append((peer, request.sequence))
             self._wake()
 
     def on_round(self, round: int) -> None:
         """Complete a round that a quorum has confirmed."""
         if self._round is None or self._round.number > round or not self._engine.is_leader:
             return
-        for peer, sequence in self._round.remote:
+        for peer, sequence in self._round.follower_requests:
             self._send(peer, ReadIndexResponse(sequence, self._round.index))
         self._confirm(self._round.index)
 
@@ -133,9 +149,9 @@ class Reads:
         if self._round is not None and self._round.number == message.sequence:
             self._confirm(message.index)
 
-    def drop_remote(self) -> None:
+    def drop_follower_requests(self) -> None:
         """Drop the followers' requests after losing leadership; they retry with the new leader."""
-        self._remote = []
+        self._follower_requests = []
 
     def restart(self) -> None:
         """Restart an unfinished round whose responses are lost or from another term."""
@@ -144,7 +160,7 @@ class Reads:
             self._round = None
             self._wake()
 
-    def applied(self) -> None:
+    def on_applied(self) -> None:
         """Release the reads whose read index has been applied."""
         applied = self._engine.applied_index
         remaining = []
@@ -158,8 +174,9 @@ class Reads:
         self._awaiting_apply = remaining
 
     def _confirm(self, index: int) -> None:
+        """End the current round; its reads go on once the read index has been applied."""
         assert self._round is not None
         self._awaiting_apply.append((index, self._round.waiters))
         self._round = None
-        self.applied()
+        self.on_applied()
         self._wake()

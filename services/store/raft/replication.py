@@ -1,6 +1,6 @@
 """The parts of log replication that pysyncobj lacks: deduplication, conflict hints, flow control.
 
-Pure.
+`Engine` calls these pure functions. A log entry is a tuple of command, index and term.
 """
 
 from .journal import Journal
@@ -12,25 +12,27 @@ def without_known_entries(append: Append, journal: Journal, commit_index: int) -
 
     Committed entries match those of every later leader, even if a snapshot has replaced them.
     """
-    previous = append.previous_index
+    previous_index = append.previous_index
     entries = append.entries
-    if previous < commit_index:
-        matched = commit_index
-        claimed = [(b"", previous, append.previous_term)] if previous else []
-        for _, index, term in (*claimed, *entries[: matched - previous]):
+    if previous_index < commit_index:
+        match_index = commit_index
+        previous_entry = [(b"", previous_index, append.previous_term)] if previous_index else []
+        for _, index, term in (*previous_entry, *entries[: match_index - previous_index]):
             assert journal.term_at(index) in (None, term), f"committed entry {index} differs"
-    elif journal.term_at(previous) == append.previous_term:
-        matched = previous
+    elif journal.term_at(previous_index) == append.previous_term:
+        match_index = previous_index
     else:
-        return append
-    for _, index, term in entries[matched - previous :]:
+        return append  # the logs do not match at `previous_index`, so pysyncobj will reject it
+    for _, index, term in entries[match_index - previous_index :]:
         if journal.term_at(index) != term:
             break
-        matched = index
-    matched_term = journal.term_at(matched)
+        match_index = index
+    matched_term = journal.term_at(match_index)
     assert matched_term is not None
-    rest = entries[matched - previous :]
-    return Append(append.term, matched, matched_term, rest, append.commit_index, append.read_round)
+    new_entries = entries[match_index - previous_index :]
+    return Append(
+        append.term, match_index, matched_term, new_entries, append.commit_index, append.read_round
+    )
 
 
 def conflict_hint(journal: Journal, next_index: int, commit_index: int) -> int:
@@ -41,14 +43,18 @@ def conflict_hint(journal: Journal, next_index: int, commit_index: int) -> int:
 
 
 def batch_end(journal: Journal, acknowledged: int, sent: int) -> int:
-    """Return the last entry of a follower's next message; `sent` if its window is full."""
+    """Return the index of the last entry in a follower's next message.
+
+    The follower's window limits the entries in flight: those after index `acknowledged`, up to
+    index `sent`. The result is `sent` if the window is full, or if there is nothing to send.
+    """
     limits = journal.limits
     count = min(limits.append_entries, limits.window_entries - (sent - acknowledged))
     if count <= 0 or sent == journal.last_index:
         return sent
     oldest = max(acknowledged, journal.first_index)
     in_flight = journal.entries(oldest + 1, sent - oldest)
-    if sum([len(entry[0]) for entry in in_flight]) >= limits.window_bytes:
+    if sum([len(command) for command, _, _ in in_flight]) >= limits.window_bytes:
         return sent
     end = sent
     size = 0

@@ -38,6 +38,8 @@ log = get_logger("snapshots")
 
 @dataclass(slots=True)
 class _Incoming:
+    """A snapshot that is being received from the leader."""
+
     index: int
     term: int  # the sending leader's term: another leader's snapshot has different bytes
     file: File
@@ -67,18 +69,18 @@ class Transfers:
         self._limits = limits
         self._space = space or Space()
         self._postponed_until_s = float("-inf")
-        self._sent_s: dict[str, float] = {}
+        self._sent_s: dict[str, float] = {}  # when each peer was last sent a chunk
         self._applied_bytes = 0  # bytes applied since the last snapshot
-        # a snapshot below this index would be outdated at once
+        # The log's end at startup. A snapshot below this index would be outdated at once.
         self._replayed_index = journal.last_index
         self._incoming: _Incoming | None = None
-        self._to_install: tuple[str, Path] | None = None
+        self._to_install: tuple[str, Path] | None = None  # a complete snapshot's sender and file
         self._waiters: list[asyncio.Future[SnapshotFile]] = []
         self._newest_bytes = 0
-        self._measure()
+        self._measure_newest()
         self._wake = asyncio.Event()
 
-    def needed(self, peer: str) -> None:
+    def start_sending(self, peer: str) -> None:
         """Send a peer the first chunk; a peer with a partial snapshot requests the rest."""
         now_s = asyncio.get_running_loop().time()
         if now_s - self._sent_s.get(peer, float("-inf")) < RESEND_S:
@@ -109,6 +111,7 @@ class Transfers:
         self._send(peer, SnapshotChunk(self._engine.term, snapshot.index, offset, total, data))
 
     def _on_chunk(self, peer: str, chunk: SnapshotChunk) -> None:
+        """Store a chunk, and request the next one or schedule the snapshot's installation."""
         engine = self._engine
         if chunk.term < engine.term:
             return
@@ -120,7 +123,7 @@ class Transfers:
             return
         incoming = self._incoming
         if incoming is None or (incoming.index, incoming.term) != (chunk.index, chunk.term):
-            incoming = self._begin(chunk.index, chunk.term)
+            incoming = self._begin_receiving(chunk.index, chunk.term)
         if chunk.offset == incoming.received:
             with writing(self._files.incoming()):
                 incoming.file.write(chunk.data)
@@ -135,7 +138,7 @@ class Transfers:
         self._to_install = (peer, self._files.incoming())
         self._wake.set()
 
-    def _begin(self, index: int, term: int) -> _Incoming:
+    def _begin_receiving(self, index: int, term: int) -> _Incoming:
         if self._incoming is not None:
             self._incoming.file.close()
         with writing(self._files.incoming()):
@@ -144,7 +147,7 @@ class Transfers:
         log.info("receiving a snapshot", index=index)
         return self._incoming
 
-    def applied(self, size_bytes: int) -> None:
+    def on_applied(self, size_bytes: int) -> None:
         """Count applied bytes, and trigger a snapshot if the log is long enough."""
         self._applied_bytes += size_bytes
         if self._is_snapshot_due():
@@ -161,15 +164,17 @@ class Transfers:
         if self._engine.applied_index < self._replayed_index:
             return False
         newest = self._files.newest
-        since = self._engine.applied_index - (newest.index if newest else 0)
+        new_entries = self._engine.applied_index - (newest.index if newest else 0)
         return (
-            since >= self._limits.snapshot_entries or self._applied_bytes >= self._threshold_bytes()
+            new_entries >= self._limits.snapshot_entries
+            or self._applied_bytes >= self._threshold_bytes()
         )
 
     def _threshold_bytes(self) -> float:
+        """Return how many applied bytes trigger a snapshot; more if snapshots are large."""
         return max(self._limits.snapshot_bytes, self._newest_bytes * self._limits.snapshot_share)
 
-    def _measure(self) -> None:
+    def _measure_newest(self) -> None:
         newest = self._files.newest
         self._newest_bytes = 0 if newest is None else self._files.disk.size(newest.path)
 
@@ -195,8 +200,12 @@ class Transfers:
         self, waiters: list[asyncio.Future[SnapshotFile]], file: SnapshotFile | None
     ) -> None:
         for future in waiters:
-            if not future.done():
-                future.set_exception(DiskFull()) if file is None else future.set_result(file)
+            if future.done():
+                continue
+            if file is None:
+                future.set_exception(DiskFull())
+            else:
+                future.set_result(file)
 
     async def _take(self) -> bool:
         """Take a snapshot; return False if the disk has no space for it."""
@@ -222,23 +231,25 @@ class Transfers:
                 self._files.discard(index)
                 return False
             self._applied_bytes -= covered_bytes
-            self._measure()
+            self._measure_newest()
             limits = self._limits
             await self._journal.forget(index, limits.keep_entries, limits.keep_bytes)
             log.info("snapshot taken", index=index)
         return True
 
     async def _install(self, peer: str, path: Path) -> None:
+        """Replace the state and the log with a received snapshot, unless it is broken or stale."""
         try:
             head, state = await self._files.disk.run(self._load, path)
         except CorruptSnapshot as error:
             log.warning("received snapshot is broken", reason=str(error), peer=peer)
             return
-        if self._is_redundant(peer, head):
+        if self._acknowledge_if_redundant(peer, head):
             return
         await self._files.adopt(path, head.index, head.term)
-        self._measure()
-        if self._is_redundant(peer, head):
+        self._measure_newest()
+        # Check again: the log may have advanced during the await.
+        if self._acknowledge_if_redundant(peer, head):
             return
         self._applied_bytes = 0
         self._machine.replace(state)
@@ -246,9 +257,9 @@ class Transfers:
         self._on_installed()
         log.info("snapshot installed", index=head.index, revision=head.revision)
 
-    def _is_redundant(self, peer: str, head: Head) -> bool:
-        """Return whether the log has reached the snapshot's index meanwhile, making it
-        redundant.
+    def _acknowledge_if_redundant(self, peer: str, head: Head) -> bool:
+        """If the log has reached the snapshot's index meanwhile, tell the leader and return
+        True.
         """
         engine = self._engine
         if engine.commit_index >= head.index:

@@ -91,7 +91,7 @@ class Member:
 
     def on_stored(self, entries: list[Entry]) -> None:
         """Pass stored entries to the membership tracker."""
-        self.membership.stored(entries)
+        self.membership.on_stored(entries)
 
     def on_snapshot_needed(self, peer: str) -> None:
         """Fail: the log is never compacted, so no snapshot is needed."""
@@ -110,7 +110,7 @@ class Member:
             ((_, _, wanted),) = decode(command).batch.items
             self._change(msgspec.msgpack.decode(wanted, type=Change))
             self.world.note_members(index, self.state.all())
-            self.membership.applied(index)
+            self.membership.on_applied(index)
             if self.state.is_removed(self.id):
                 self.is_gone = True
                 self.is_up = False

@@ -56,7 +56,7 @@ class Harness:
         """Simulate applying an entry that results in the given members."""
         self.engine.applied_index = index
         self.state = members(*ids)
-        self.membership.applied(index)
+        self.membership.on_applied(index)
 
     @property
     def ids(self) -> list[int]:
@@ -83,7 +83,7 @@ def world() -> Harness:
 
 def test_learners_are_not_configured_as_voters(world: Harness) -> None:
     world.state = members(1, 2, 3, 10, learner=10)
-    world.membership.applied(2)
+    world.membership.on_applied(2)
     assert world.engine.voters == ("1", "2", "3")
     assert world.engine.learners == ("a",) == (member_name(10),)
 
@@ -95,7 +95,7 @@ def test_change_entry_records_the_previous_members() -> None:
 
 
 def test_change_takes_effect_when_applied_not_when_stored(world: Harness) -> None:
-    world.membership.stored([change(2, 1, 2, 3)])
+    world.membership.on_stored([change(2, 1, 2, 3)])
     assert world.ids == [1, 2, 3]
     world.apply(2, 1, 2, 3, 4)
     assert world.ids == [1, 2, 3, 4]
@@ -105,7 +105,7 @@ def test_storing_a_later_change_adopts_its_recorded_members(world: Harness) -> N
     """Regardless of apply lag, no member is two membership changes behind a member that has applied
     the change.
     """
-    world.membership.stored([change(2, 1, 2, 3), regular_entry(3), change(4, 1, 2, 3, 4)])
+    world.membership.on_stored([change(2, 1, 2, 3), regular_entry(3), change(4, 1, 2, 3, 4)])
     assert world.ids == [1, 2, 3, 4]
     world.apply(2, 1, 2, 3, 4)
     assert world.ids == [1, 2, 3, 4]
@@ -114,22 +114,24 @@ def test_storing_a_later_change_adopts_its_recorded_members(world: Harness) -> N
 
 
 def test_applying_an_earlier_change_does_not_revert_a_later_one(world: Harness) -> None:
-    world.membership.stored([change(2, 1, 2, 3), change(3, 1, 2, 3, 4), change(4, 1, 2, 3, 4, 5)])
+    world.membership.on_stored(
+        [change(2, 1, 2, 3), change(3, 1, 2, 3, 4), change(4, 1, 2, 3, 4, 5)]
+    )
     world.apply(2, 1, 2, 3, 4)
     assert world.ids == [1, 2, 3, 4, 5]
 
 
 def test_the_next_change_waits_until_the_last_one_is_applied(world: Harness) -> None:
     assert world.membership.may_change()
-    world.membership.stored([change(2, 1, 2, 3)])
+    world.membership.on_stored([change(2, 1, 2, 3)])
     assert not world.membership.may_change()
     world.apply(2, 1, 2, 3, 4)
     assert world.membership.may_change()
 
 
 def test_rejected_change_does_not_block_the_next(world: Harness) -> None:
-    world.membership.stored([change(2, 1, 2, 3)])
-    world.membership.applied(2)  # the members are unchanged
+    world.membership.on_stored([change(2, 1, 2, 3)])
+    world.membership.on_applied(2)  # the members are unchanged
     assert world.membership.may_change()
     assert world.ids == [1, 2, 3]
 
@@ -157,8 +159,8 @@ def test_restart_ignores_applied_changes() -> None:
 
 
 def test_truncated_change_is_discarded(world: Harness) -> None:
-    world.membership.stored([regular_entry(2), change(3, 1, 2, 3)])
-    world.membership.stored([regular_entry(3, term=2)])
+    world.membership.on_stored([regular_entry(2), change(3, 1, 2, 3)])
+    world.membership.on_stored([regular_entry(3, term=2)])
     assert world.membership.may_change()
     assert world.ids == [1, 2, 3]
 
@@ -166,8 +168,8 @@ def test_truncated_change_is_discarded(world: Harness) -> None:
 def test_truncation_keeps_earlier_changes(world: Harness) -> None:
     """Otherwise applying an even earlier entry would revert two changes."""
     earlier = [change(2, 1, 2, 3), change(3, 1, 2, 3, 4)]
-    world.membership.stored([*earlier, change(4, 1, 2, 3, 4, 5)])
-    world.membership.stored([regular_entry(4, term=2)])
+    world.membership.on_stored([*earlier, change(4, 1, 2, 3, 4, 5)])
+    world.membership.on_stored([regular_entry(4, term=2)])
     assert not world.membership.may_change()
     world.apply(2, 1, 2, 3, 4)
     assert world.ids == [1, 2, 3, 4, 5]
@@ -176,8 +178,8 @@ def test_truncation_keeps_earlier_changes(world: Harness) -> None:
 
 
 def test_new_change_can_replace_a_truncated_one(world: Harness) -> None:
-    world.membership.stored([change(2, 1, 2, 3)])
-    world.membership.stored([change(2, 1, 2, 3, term=2)])
+    world.membership.on_stored([change(2, 1, 2, 3)])
+    world.membership.on_stored([change(2, 1, 2, 3, term=2)])
     assert not world.membership.may_change()
     world.apply(2, 1, 2)
     assert world.membership.may_change()
@@ -185,10 +187,10 @@ def test_new_change_can_replace_a_truncated_one(world: Harness) -> None:
 
 
 def test_snapshot_overrides_a_later_change_in_the_discarded_log(world: Harness) -> None:
-    world.membership.stored([change(100, 1, 2, 3)])
+    world.membership.on_stored([change(100, 1, 2, 3)])
     world.engine.applied_index = 90
     world.state = members(3, 4, 5)
-    world.membership.replaced()
+    world.membership.on_log_replaced()
     assert world.ids == [3, 4, 5]
     assert world.engine.voters == ("3", "4", "5")
     assert world.membership.may_change()
@@ -203,9 +205,9 @@ def test_joining_member_starts_with_no_effective_members() -> None:
 
 def test_published_attributes_take_effect_after_a_pending_change(world: Harness) -> None:
     world.notifications.clear()
-    world.membership.stored([change(2, 1, 2, 3)])
+    world.membership.on_stored([change(2, 1, 2, 3)])
     world.state = (Member(1, "renamed", ("http://10.0.0.1:1",)), *members(2, 3))
-    world.membership.applied(1)
+    world.membership.on_applied(1)
     assert world.notifications == []
-    world.membership.applied(2)
+    world.membership.on_applied(2)
     assert world.notifications == [world.state]

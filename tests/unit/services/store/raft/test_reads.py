@@ -56,13 +56,13 @@ class Harness:
         """Start a read and run it until it blocks."""
         task = asyncio.ensure_future(self.reads.barrier())
         await asyncio.sleep(0)
-        self.reads.begin()
+        self.reads.start_round()
         return task
 
     async def advance(self, seconds: float) -> None:
         self.clock.advance(seconds)
         self.reads.tick(self.clock.monotonic_s())
-        self.reads.begin()
+        self.reads.start_round()
         await asyncio.sleep(0)
 
 
@@ -90,7 +90,7 @@ async def test_read_waits_until_its_commit_index_is_applied() -> None:
     world.reads.on_round(1)
     assert not await is_done(read)
     world.engine.applied_index = 7
-    world.reads.applied()
+    world.reads.on_applied()
     await read
 
 
@@ -102,7 +102,7 @@ async def test_read_during_a_round_waits_for_the_next_round() -> None:
     world.reads.on_round(1)
     await first
     assert not await is_done(second)
-    world.reads.begin()
+    world.reads.start_round()
     world.reads.on_round(2)
     await second
 
@@ -113,7 +113,7 @@ async def test_new_leader_delays_reads_until_it_commits_in_its_term() -> None:
     read = await world.read()
     assert world.engine.rounds == 0
     world.engine.may_read = True
-    world.reads.begin()
+    world.reads.start_round()
     world.reads.on_round(1)
     await read
 
@@ -125,7 +125,7 @@ async def test_round_of_a_deposed_leader_completes_no_reads() -> None:
     world.reads.on_round(1)
     assert not await is_done(read)
     world.reads.restart()
-    world.reads.begin()
+    world.reads.start_round()
     assert world.sent == [("b", ReadIndexRequest(100))]
     world.reads.on_index(ReadIndexResponse(100, 5))
     await read
@@ -140,14 +140,14 @@ async def test_follower_read_waits_for_the_leaders_read_index() -> None:
     world.reads.on_index(ReadIndexResponse(100, 8))
     assert not await is_done(read)
     world.engine.applied_index = 8
-    world.reads.applied()
+    world.reads.on_applied()
     await read
 
 
 async def test_leader_sends_the_read_index_only_after_confirmation() -> None:
     world = Harness()
     world.reads.on_index_request("b", ReadIndexRequest(7))
-    world.reads.begin()
+    world.reads.start_round()
     assert world.sent == []
     world.reads.on_round(1)
     assert world.sent == [("b", ReadIndexResponse(7, 5))]
@@ -172,8 +172,8 @@ async def test_deposed_leader_drops_read_index_requests() -> None:
     world = Harness()
     world.reads.on_index_request("b", ReadIndexRequest(7))
     world.follow("c")
-    world.reads.drop_remote()
-    world.reads.begin()
+    world.reads.drop_follower_requests()
+    world.reads.start_round()
     assert world.sent == []
 
 
@@ -185,7 +185,7 @@ async def test_single_member_reads_without_a_round() -> None:
     read = await world.read()
     assert not await is_done(read)
     world.engine.applied_index = 6
-    world.reads.applied()
+    world.reads.on_applied()
     await read
     assert world.engine.rounds == 0
 

@@ -156,7 +156,7 @@ def test_follower_is_reachable_for_one_election_timeout_after_a_response(
     leader.now_s += 0.25
     leader.receive("c", HeartbeatAck(1, 0))
     leader.now_s += ELECTION_MAX_S - 0.125
-    assert [leader.engine.reaches(peer) for peer in ("b", "c")] == [False, True]
+    assert [leader.engine.is_reachable(peer) for peer in ("b", "c")] == [False, True]
 
 
 def test_a_commit_index_is_sent_only_to_followers_that_lack_it(leader: EngineHarness) -> None:

@@ -78,7 +78,7 @@ class Harness:
         before = len(self.journal.compacted)
         for _ in range(entries):
             self.engine.applied_index += 1
-            self.transfers.applied(each_bytes)
+            self.transfers.on_applied(each_bytes)
             await asyncio.sleep(1)
         return len(self.journal.compacted) - before
 
@@ -145,17 +145,17 @@ def test_transfer_in_progress_is_not_restarted() -> None:
     async def body(world: Harness) -> None:
         snapshot = await world.transfers.take()
         for _ in range(100):
-            world.transfers.needed("b")
+            world.transfers.start_sending("b")
         assert len(world.sent) == 1
-        world.transfers.needed("c")
+        world.transfers.start_sending("c")
         assert [peer for peer, _ in world.sent] == ["b", "c"]
         await asyncio.sleep(RESEND_S * 0.9)
         world.transfers.on_message("b", SnapshotRequest(3, snapshot.index, 10))
         await asyncio.sleep(RESEND_S * 0.9)
-        world.transfers.needed("b")
+        world.transfers.start_sending("b")
         assert len(world.sent) == 3
         await asyncio.sleep(RESEND_S)
-        world.transfers.needed("b")  # no request for a while: a chunk may be lost
+        world.transfers.start_sending("b")  # no request for a while: a chunk may be lost
         chunk = world.sent[-1][1]
         assert isinstance(chunk, SnapshotChunk)
         assert (len(world.sent), chunk.offset) == (4, 0)
