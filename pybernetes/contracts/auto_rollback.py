@@ -1,5 +1,9 @@
 """Automatic rollback: the annotations that configure it, and the state that a workload keeps.
 
+A *release* is a new pod template. Its revision is the *candidate* while it rolls out and for a
+*window* afterwards, and then becomes the *good* revision. If it fails or misses its *deadline*
+first, the controller returns to the previous good revision.
+
 Differs: Kubernetes has no automatic rollback.
 """
 
@@ -16,7 +20,7 @@ ENABLED: Final = "pybernetes.io/auto-rollback"
 WINDOW: Final = "pybernetes.io/auto-rollback-window"
 DEADLINE: Final = "pybernetes.io/auto-rollback-deadline"
 STATE: Final = "pybernetes.io/auto-rollback-state"
-"""Like a status field, it can be written only through the status subresource."""
+"""The annotation that holds `State` as JSON. Only the status subresource can write it."""
 
 DEFAULTS: Final = {WINDOW: timedelta(minutes=5), DEADLINE: timedelta(minutes=10)}
 MANAGER: Final = "pybernetes-auto-rollback"
@@ -51,7 +55,7 @@ class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
     """A workload's latest rollback."""
 
     revision: str
-    """The user's release."""
+    """The revision that failed: the user's release."""
     failure: Failure
     generation: int
     """The controller may rewrite the spec only in this generation."""
@@ -62,7 +66,7 @@ class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
     restored: str = ""
     """The revision that it returned to."""
     at: datetime | None = None
-    """None in a record of data format 4, whose rollback is not watched."""
+    """When it happened. None in a record of data format 4, whose rollback is not watched."""
     since: datetime | None = None
     """When the first release that failed after the good revision began."""
     recovered: bool = False
@@ -82,7 +86,7 @@ class Notice(msgspec.Struct, frozen=True):
 
 
 class State(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Revisions are the names of ReplicaSets or ControllerRevisions."""
+    """What a workload remembers. Revisions are the names of ReplicaSets or ControllerRevisions."""
 
     good: str = ""
     """The revision to return to."""
@@ -104,11 +108,12 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
         return msgspec.json.encode(self).decode()
 
     def rejects(self, template: msgspec.Struct) -> bool:
+        """Return whether this pod template is the one that was last rolled back."""
         return bool(self.rejected) and self.rejected[-1] == fingerprint(template)
 
     @property
     def backoff(self) -> timedelta:
-        """How long after the last rollback the release may be tried again: at first at once."""
+        """How long after the last rollback the release may be tried again; 0 after the first."""
         doublings = len(self.rejected) - 2
         return timedelta() if doublings < 0 else min(BACKOFF_INITIAL * 2.0**doublings, BACKOFF_MAX)
 
@@ -129,7 +134,9 @@ def fingerprint(value: object) -> str:
 
 def is_rejected(conditions: Iterable[Any]) -> bool:
     """Return whether a workload's conditions say that its template is not being rolled out."""
-    return any(each.type == STALLED and each.reason == REJECTED for each in conditions)
+    return any(
+        condition.type == STALLED and condition.reason == REJECTED for condition in conditions
+    )
 
 
 def duration(annotations: Mapping[str, str], key: str) -> timedelta:
@@ -148,6 +155,7 @@ def problems(annotations: Mapping[str, str]) -> Iterator[tuple[str, str]]:
 
 
 def _parse(text: str, key: str) -> timedelta | None:
+    """Parse the duration of an annotation; None if it is invalid. Only the window may be 0."""
     try:
         nanoseconds = durations.parse(text)
     except ValueError:

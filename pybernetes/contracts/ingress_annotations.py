@@ -1,6 +1,16 @@
 """Which Ingress annotations the built-in controller supports, and the forms of their values.
 
-The API server warns about the others on write, and the proxy in events.
+Ingresses are often written for ingress-nginx or another controller. Each annotation of such a
+controller falls into one of four groups:
+
+- Supported: it is in SUPPORTED, and `checked` verifies its value.
+- Already satisfied: its value asks for what the built-in controller does anyway.
+- Unsupported but harmless: it is ignored, with a warning.
+- Unsupported, and it may restrict access. To ignore it could expose a backend, so all requests to
+  the Ingress get 403.
+
+The API server gives the warnings on write, and the proxy in Events. Below, a *key* is a whole
+annotation key, and a *name* is the part after its slash.
 """
 
 import re
@@ -76,7 +86,7 @@ SUPPORTED: Final = frozenset(
 ALLOW_HTTP: Final = "kubernetes.io/ingress.allow-http"
 
 _URL: Final = r"(https?|\$\{?(pass_access_)?scheme\}?)://(?![/?#])[!-~]+"
-_FORMS: Final = {
+_VALUE_FORMS: Final = {
     r"use-regex|(force-)?ssl-redirect|from-to-www-redirect|ssl-passthrough|ingress\.allow-http"
     r"|enable-cors|cors-allow-credentials|canary|session-cookie-secure|auth-always-set-cookie": (
         r"(?i)true|t|1|false|f|0",
@@ -107,20 +117,26 @@ _FORMS: Final = {
     r"session-cookie-(path|domain)": (r"[!-:<-~]+", "visible ASCII without ';'"),
     r"session-cookie-samesite": (r"(?i)none|lax|strict", "None, Lax or Strict"),
 }
-"""By annotation name, the pattern of its values and a description."""
+"""Maps a pattern of names to the pattern of their valid values, and its description."""
 _CONTROLLER_PREFIX: Final = (
     r"([^/]+\.)?(ingress\.kubernetes\.io|nginx\.org|nginx\.com|haproxy\.org|konghq\.com"
     r"|haproxy-ingress\.github\.io|projectcontour\.io)/"
 )
-_RESTRICTS: Final = (
+"""Matches the start of every key that belongs to a well-known Ingress controller."""
+
+_RESTRICTING_NAME: Final = (
     r"auth(?!-cache|-keepalive)|(allow|white|deny|black)-?list|source-range|inbound-cidrs|snippet"
     r"|satisfy|modsecurity|owasp|jwt|middlewares|plugins|tls\.options|ssl-passthrough"
     r"|proxy-ssl-(secret|verify)|client-ca|^config-|^waf|^methods$|^headers\.|router\.entrypoints"
 )
-_COVERS_HOST: Final = r"auth-tls-|server-snippet|client-ca|tls\.options"
+"""Occurs in the names of annotations that may restrict access."""
+
+_HOST_WIDE_NAME: Final = r"auth-tls-|server-snippet|client-ca|tls\.options"
+"""Occurs in the names of restrictions that apply to a whole host."""
+
 _HOST_NAME: Final = r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?"
 _OFF: Final = r"false|off|0"
-_SATISFIED: Final = {
+_SATISFIED_VALUES: Final = {
     r"(allow|white)-?list(-source-range)?|inbound-cidrs": r"(.*[\s,])?0\.0\.0\.0/0([\s,].*)?",
     r"(deny|black)-?list(-source-range)?|.*snippets?|plugins|router\.middlewares": r"",
     r"enable-(global-auth|modsecurity|owasp-core-rules)|ssl-passthrough|proxy-ssl-verify": _OFF,
@@ -135,59 +151,77 @@ _SATISFIED: Final = {
     r"session-cookie-change-on-failure|ssl-redirect|enable-underscores-in-headers": r"true",
     r"proxy-http-version": r"1\.1",
 }
-"""By annotation name, the values that ask for nothing beyond what the controller does."""
+"""Maps a pattern of names to the pattern of values that ask for what the controller does anyway."""
+
 _HARMLESS_DIRECTIVE: Final = (
     r"(add_header|more_(set|clear)_headers|proxy_(hide|pass)_header|expires|charset|server_tokens"
     r"|gzip\w*|\w{1,20}_timeout|\w{1,20}_buffer\w{0,9}|client_max_body_size|proxy_http_version|access_log"
     r"|proxy_cache_bypass|proxy_set_header\s+(upgrade|connection|host|x-real-ip"
     r"|x-forwarded-(for|host|port|proto)))\s[^{}]*|"
 )
+"""Matches an nginx directive that cannot restrict access, or the empty text after the last one."""
+
 _QUOTED_OR_COMMENT: Final = r"""(?<!\S)(?:"[^"\\]*"|'[^'\\]*'|#.*)"""
 
 
 def unsupported(annotations: Mapping[str, str]) -> list[str]:
     """Return the annotations that ask for something that only another Ingress controller does."""
-    return sorted(
-        key
-        for key, value in annotations.items()
-        if key not in SUPPORTED
-        and re.match(_CONTROLLER_PREFIX, key)
-        and not _is_satisfied(key.partition("/")[2], value.strip())
-        and (key != NGINX + "server-alias" or re.search(r"[^a-zA-Z0-9.,\s-]", value))
-        and not (
-            key.startswith(NGINX + "auth-tls-")
-            and annotations.get(NGINX + "auth-tls-verify-client") == "off"
-        )
-    )
+    return sorted(key for key in annotations if _is_unsupported(key, annotations))
+
+
+def _name_of(key: str) -> str:
+    _, _, name = key.partition("/")
+    return name
+
+
+def _is_unsupported(key: str, annotations: Mapping[str, str]) -> bool:
+    if key in SUPPORTED or not re.match(_CONTROLLER_PREFIX, key):
+        return False
+    value = annotations[key]
+    if _is_satisfied(_name_of(key), value.strip()):
+        return False
+    if key == NGINX + "server-alias":  # plain host names work, wildcards and regexes do not
+        return re.search(r"[^a-zA-Z0-9.,\s-]", value) is not None
+    if key.startswith(NGINX + "auth-tls-"):  # these ask for nothing while verification is off
+        return annotations.get(NGINX + "auth-tls-verify-client") != "off"
+    return True
 
 
 def _is_satisfied(name: str, value: str) -> bool:
     return any(
-        re.fullmatch(names, name) and re.fullmatch(values, value, re.IGNORECASE | re.DOTALL)
-        for names, values in _SATISFIED.items()
+        re.fullmatch(name_pattern, name)
+        and re.fullmatch(value_pattern, value, re.IGNORECASE | re.DOTALL)
+        for name_pattern, value_pattern in _SATISFIED_VALUES.items()
     )
 
 
 def restricts_access(key: str, value: str) -> bool:
     """Return whether ignoring this unsupported annotation could expose a backend."""
-    name = key.partition("/")[2]
+    name = _name_of(key)
     if re.fullmatch(r"(configuration|server|location)-snippets?", name):
-        bare = re.sub(_QUOTED_OR_COMMENT, " ", value)
-        return re.search(r"[\"'\\]", bare) is not None or not all(
-            re.fullmatch(_HARMLESS_DIRECTIVE, each.lstrip(), re.IGNORECASE)
-            for each in bare.split(";")
-        )
-    return re.search(_RESTRICTS, name) is not None
+        return not _is_harmless_snippet(value)
+    return re.search(_RESTRICTING_NAME, name) is not None
+
+
+def _is_harmless_snippet(snippet: str) -> bool:
+    """Return whether a piece of nginx configuration has only directives known to be harmless."""
+    unquoted = re.sub(_QUOTED_OR_COMMENT, " ", snippet)
+    if re.search(r"[\"'\\]", unquoted):
+        return False  # with quotes or escapes left, we cannot tell where a directive ends
+    return all(
+        re.fullmatch(_HARMLESS_DIRECTIVE, directive.lstrip(), re.IGNORECASE)
+        for directive in unquoted.split(";")
+    )
 
 
 def restricting(annotations: Mapping[str, str]) -> list[str]:
-    """Return the unsupported annotations that close an Ingress."""
+    """Return the unsupported annotations that may restrict access, so that requests get 403."""
     return [key for key in unsupported(annotations) if restricts_access(key, annotations[key])]
 
 
 def covers_host(key: str) -> bool:
     """Return whether an annotation restricts the other Ingresses of its host too."""
-    return re.search(_COVERS_HOST, key.partition("/")[2]) is not None
+    return re.search(_HOST_WIDE_NAME, _name_of(key)) is not None
 
 
 def asks_for_protection(annotations: Mapping[str, str]) -> bool:
@@ -198,8 +232,9 @@ def asks_for_protection(annotations: Mapping[str, str]) -> bool:
 
 def aliases(annotations: Mapping[str, str]) -> tuple[str, ...]:
     """Return the names in `server-alias`, without wildcards and regular expressions."""
-    names = (x.strip().lower() for x in annotations.get(NGINX + "server-alias", "").split(","))
-    return tuple(sorted({each for each in names if re.fullmatch(_HOST_NAME, each)}))
+    items = annotations.get(NGINX + "server-alias", "").split(",")
+    hosts = {item.strip().lower() for item in items}
+    return tuple(sorted(host for host in hosts if re.fullmatch(_HOST_NAME, host)))
 
 
 def warnings(annotations: Mapping[str, str]) -> Iterator[str]:
@@ -216,18 +251,21 @@ def warnings(annotations: Mapping[str, str]) -> Iterator[str]:
 
 def source_ranges(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
     """Parse one or more addresses and CIDRs, separated by commas. Raises ValueError."""
-    ranges = [each.strip() for each in text.split(",") if each.strip()]
-    return tuple(ip_network(each, strict=False) for each in ranges or [""])
+    cidrs = [item.strip() for item in text.split(",") if item.strip()]
+    if not cidrs:
+        cidrs = [""]  # so that `ip_network` rejects an empty list too
+    return tuple(ip_network(cidr, strict=False) for cidr in cidrs)
 
 
 def checked(key: str, value: str) -> str:
     """Return a supported annotation's value, stripped. Raises ValueError if its form is wrong."""
-    name = key.partition("/")[2]
+    name = _name_of(key)
     text = value.strip()
-    if name.endswith("-source-range") and (text or not name.startswith("deny")):
+    is_empty_denylist = name.startswith("deny") and not text
+    if name.endswith("-source-range") and not is_empty_denylist:
         source_ranges(text)
-    for names, (pattern, description) in _FORMS.items():
-        if re.fullmatch(names, name) and not re.fullmatch(pattern, text, re.ASCII):
+    for name_pattern, (pattern, description) in _VALUE_FORMS.items():
+        if re.fullmatch(name_pattern, name) and not re.fullmatch(pattern, text, re.ASCII):
             raise ValueError(f"{text!r} must be {description}")
     return text
 

@@ -1,4 +1,8 @@
-"""The setting `--ingress`, which `pybernetes up` passes on to the proxy."""
+"""The localhost ports of Ingresses and Gateways: how they are chosen, and where they are recorded.
+
+`pybernetes up` passes the setting `--ingress` on to the proxy. The proxy records the ports that it
+uses in annotations of a Service, and in a file.
+"""
 
 import re
 from collections.abc import Mapping
@@ -27,11 +31,15 @@ def localhost_ports(annotations: Mapping[str, str]) -> dict[int, int]:
 
 
 def parse(text: str) -> dict[int, int]:
-    """Return the localhost ports chosen for 80 and 443; none if not given. Raises ValueError."""
+    """Parse `--ingress` into the localhost ports for 80 and 443. Raises ValueError.
+
+    The result is empty for "auto" and "off".
+    """
     if text in ("auto", "off"):
         return {}
     match = re.fullmatch(r"([0-9]{1,5}),([0-9]{1,5})", text)
-    ports = [int(each) for each in match.groups()] if match else []
-    if len(set(ports)) != 2 or not all(0 < each <= PORT_MAX for each in ports):
+    ports = [int(port) for port in match.groups()] if match else []
+    if len(set(ports)) != 2 or not all(0 < port <= PORT_MAX for port in ports):
         raise ValueError("must be auto, off, or an HTTP and an HTTPS port, such as 8080,8443")
-    return {80: ports[0], 443: ports[1]}
+    http_port, https_port = ports
+    return {80: http_port, 443: https_port}

@@ -1,8 +1,8 @@
-"""Local PersistentVolumes (PVs), which are node directories; shared by binder and agents.
+"""The names by which the PV binder and the node agents manage local PersistentVolumes (PVs).
 
-The binder provisions a PV under the root path in the node's annotation. The node agent creates and
-removes the directory. A clone, a snapshot and a restored snapshot are each a PV whose directory the
-agent copies from another PV of its node.
+A local PV is a directory on a node. The binder, a controller, provisions it under the root path in
+the node's annotation. The node agent creates and removes the directory. A clone, a snapshot and a
+restored snapshot are each a PV whose directory the agent copies from another PV of its node.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""The metrics endpoints of one machine's components. Pure."""
+"""Formats and parses --metrics-targets: the metrics endpoints of one machine's components."""
 
 import re
 from collections.abc import Iterable
@@ -16,7 +16,10 @@ JOBS: Final = (
 )
 """The Prometheus job names that kube-prometheus' dashboards select, except `kubelet`."""
 
-_SETTING: Final = re.compile(r"([a-z-]+)/([-.a-z0-9]+)=(https?)://([^/\s]+:\d+)(/\S*)")
+_SETTING: Final = re.compile(
+    r"(?P<job>[a-z-]+)/(?P<instance>[-.a-z0-9]+)"
+    r"=(?P<scheme>https?)://(?P<address>[^/\s]+:\d+)(?P<path>/\S*)"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +40,7 @@ class Target:
 
 def format(targets: Iterable[Target]) -> str:
     """Return the value of the flag --metrics-targets."""
-    return ",".join(f"{each.job}/{each.instance}={each.url}" for each in targets)
+    return ",".join(f"{target.job}/{target.instance}={target.url}" for target in targets)
 
 
 def parse(settings: Iterable[str]) -> list[Target]:
@@ -45,10 +48,10 @@ def parse(settings: Iterable[str]) -> list[Target]:
     targets = []
     for setting in settings:
         match = _SETTING.fullmatch(setting)
-        if match is None or match[1] not in JOBS:
+        if match is None or match["job"] not in JOBS:
             raise ValueError(
                 f"--metrics-targets: Invalid value: {setting!r}: expected"
                 f" JOB/INSTANCE=http[s]://HOST:PORT/PATH, with one of these jobs: {', '.join(JOBS)}"
             )
-        targets.append(Target(*match.groups()))
+        targets.append(Target(**match.groupdict()))
     return targets

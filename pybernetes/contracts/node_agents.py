@@ -1,4 +1,4 @@
-"""Node annotations with the addresses of a node and its agent (the kubelet endpoint)."""
+"""The Node annotations that the node agent, our kubelet, shares with other components."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""The names that the node autoscaler shares with users and with `why`.
+"""The names that the node autoscaler shares with users and with `pybernetes why`.
 
 Source: Cluster Autoscaler's FAQ.
 """

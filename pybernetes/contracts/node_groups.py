@@ -1,4 +1,4 @@
-"""Node groups: numbered nodes that are created from one template."""
+"""Node groups, which the node autoscaler resizes: numbered nodes created from one template."""
 
 from collections.abc import Callable, Set
 from itertools import count
@@ -27,17 +27,25 @@ class NodeGroup:
         return f"{self.name}-{number}"
 
     def has(self, node: str) -> bool:
+        """Return whether the node of this name is a member."""
         group, _, number = node.rpartition("-")
         return group == self.name and number.isdecimal() and int(number) in self.members
 
     def next_numbers(self, added: Set[int]) -> list[int]:
-        """Return the lowest free number of each zone, in order, regardless of `maximum`."""
-        taken = self._taken(added)
-        zones = (count(zone + 1, self.zones) for zone in range(self.zones))
-        return sorted(next(n for n in zone if n not in taken) for zone in zones)
+        """Return the lowest free number of each zone, in order, regardless of `maximum`.
+
+        `added` are the numbers that the caller already plans to add.
+        """
+        taken = self._taken_numbers(added)
+        free_numbers = []
+        for first_in_zone in range(1, self.zones + 1):
+            zone_numbers = count(first_in_zone, step=self.zones)
+            free_numbers.append(next(number for number in zone_numbers if number not in taken))
+        return sorted(free_numbers)
 
     def is_full(self, added: Set[int]) -> bool:
-        return len(self._taken(added)) >= self.maximum
+        """Return whether the group has reached `maximum`, counting the numbers in `added`."""
+        return len(self._taken_numbers(added)) >= self.maximum
 
-    def _taken(self, added: Set[int]) -> set[int]:
+    def _taken_numbers(self, added: Set[int]) -> set[int]:
         return {*range(1, self.minimum + 1), *self.members, *self.leaving, *added}

@@ -10,15 +10,20 @@ MEMORY_RANGE = ("128Mi", "64Ti")
 
 def cpu_milli(text: str) -> int:
     """Return thousandths of a core; 0 for "", which means the whole machine. Raises ValueError."""
-    return quantity.milli(_checked(text, CPU_RANGE, "2 or 500m")) if text else 0
+    if not text:
+        return 0
+    return quantity.milli(_check_range(text, CPU_RANGE, examples="2 or 500m"))
 
 
 def memory_kib(text: str) -> int:
     """Return whole KiB; 0 for "", which means the whole machine. Raises ValueError."""
-    return quantity.value(_checked(text, MEMORY_RANGE, "4Gi or 512Mi")) >> 10 if text else 0
+    if not text:
+        return 0
+    return quantity.value(_check_range(text, MEMORY_RANGE, examples="4Gi or 512Mi")) // 1024
 
 
-def _checked(text: str, bounds: tuple[str, str], examples: str) -> str:
+def _check_range(text: str, bounds: tuple[str, str], examples: str) -> str:
+    """Return the text if it is a quantity within the bounds; otherwise raise ValueError."""
     least, most = bounds
     problem = ValueError(f"must be a quantity from {least} to {most}, such as {examples}")
     try:

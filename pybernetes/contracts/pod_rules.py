@@ -1,4 +1,7 @@
-"""Where a namespace keeps the rules for its pods on the fake runtime."""
+"""Names the ConfigMap whose rules say how the simulated pods of its namespace behave.
+
+Pods are simulated on the node agent's fake runtime, which starts no real containers.
+"""
 
 from typing import Final
 

@@ -17,9 +17,7 @@ def name(pods: IPv4Network) -> str:
 
 
 def staging_name(pods: IPv4Network) -> str:
-    """Return the name of the staging table, which filters traffic while a large table is replaced
-    in parts.
-    """
+    """Return the name of the table that filters traffic while a large one is replaced in parts."""
     return f"{name(pods)}-next"
 
 

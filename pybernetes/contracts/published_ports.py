@@ -21,16 +21,17 @@ class PublishedPort(NamedTuple):
 
 def parse(text: str) -> list[PublishedPort]:
     """Parse comma-separated `[ADDRESS:]HOST_PORT:PORT` entries. Raises ValueError."""
-    return [_parse_entry(each.strip()) for each in text.split(",")]
+    return [_parse_entry(entry.strip()) for entry in text.split(",")]
 
 
 def _parse_entry(text: str) -> PublishedPort:
     if (match := _ENTRY.fullmatch(text)) is None:
         raise ValueError("must be a comma-separated list of [ADDRESS:]HOST_PORT:PORT")
-    address = IPv4Address(match[1] or DEFAULT_ADDRESS)
+    address_text, host_port, service_port = match.groups()
+    address = IPv4Address(address_text or DEFAULT_ADDRESS)
     if address.is_unspecified:  # it would block this port on every cluster IP
         raise ValueError(f"must name one address of the host, not {address}")
-    ports = int(match[2]), int(match[3])
+    ports = int(host_port), int(service_port)
     if not all(0 < port <= PORT_MAX for port in ports):
         raise ValueError(f"ports must be between 1 and {PORT_MAX}")
     return PublishedPort(str(address), *ports)

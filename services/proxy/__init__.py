@@ -1,12 +1,18 @@
-"""pybernetes-proxy: the Service proxy (kube-proxy) and cluster DNS.
+"""pybernetes-proxy: kube-proxy, cluster DNS, NetworkPolicy, and an Ingress and Gateway controller.
 
-Owns: every listening socket for a Service or a host port, the connections and datagrams
-through them, the cluster's DNS answers, and (as root) the routes that make the Service network
-local to this host and lead to pods on others, and the firewall rules of a local cluster.
-Calls: the API server, to watch Services, EndpointSlices, Nodes, NetworkPolicies (with one,
-also pods and namespaces) and the kube-dns ConfigMap; backends; other DNS servers.
-Never: stops serving its last table if the API server is unreachable. Outside `routes` and
-`gateway`, never writes an object (except Events) or reads from a client before a backend connects.
+The proxy listens at the address of every Service and host port, and relays each connection or
+datagram to a pod. As root, it also maintains the firewall rules of a local cluster, and the kernel
+routes that make the Service network local and lead to pods on other machines.
+
+It watches Services, EndpointSlices, Nodes, NetworkPolicies (if there are any, also pods and
+namespaces) and the kube-dns ConfigMap. Apart from the API server, it connects only to backends and
+other DNS servers. If the API server is unreachable, it keeps serving its last routing table.
+Outside `routes` and `gateway`, it writes no objects but Events, and never reads from a client
+before a backend has connected.
+
+Three terms recur. A *frontend* (`Front`) is an IP, port and protocol that clients connect to. A
+*route* is a frontend with its backends. The *gateway* is the HTTP server behind Ingresses and
+Gateways.
 
 Below `__main__` and `app`, which wires the parts together, the layers are, from the top:
 
@@ -19,17 +25,21 @@ Below `__main__` and `app`, which wires the parts together, the layers are, from
     network, firewall     the kernel's routes; its packet filter
     config, tasks, core   flags; task lifetimes; pure tables and parsers
 
-`routes` and `policy` are imported when first needed. One pure pass (`core/routes/`) yields the
-gateway's model and the objects' status. It records its lookups, so a change recompiles only the
-routes that read it; the model names Services, not endpoints. The gateway runs on protocol
-callbacks, with no task per request. Each hop writes its own framing, so a backend cannot read a
-message differently.
+`routes` and `policy` are imported when first needed.
+
+Ingresses and Gateways: one pure pass (`core/routes/`) yields the gateway's model and the objects'
+status. Its lookups are recorded, so a change recompiles only the objects that depend on it. The
+model names Services, not endpoints. The gateway runs on protocol callbacks, with no task per
+request. It frames each message anew, so that a backend cannot read the message differently.
 
 NetworkPolicies become elements of fixed nftables sets, and the node agent holds a new pod back
-until it is in them (ADR 32). A packet must pass every table, so `firewall/host_firewall.py` puts
-tagged rules into other programs' chains, and restores them on each netlink notification. Each pair
-of machines chooses a direct route or VXLAN from their Nodes (ADR 33).
+until it is in them (ADR 32).
 
-In an upgrade, the old proxy passes its listening sockets to the new one, and finishes its open
-connections (`relay/handover.py`).
+Host firewalls: a packet must pass every table, so `firewall/host_firewall.py` puts tagged rules
+into other programs' chains, and restores them on each netlink notification.
+
+Several machines: each pair chooses a direct route or VXLAN, based on their Nodes (ADR 33).
+
+Upgrades: in a *handover*, the old proxy passes its listening sockets to the new one, and then
+finishes its open connections (`relay/handover.py`).
 """

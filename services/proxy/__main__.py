@@ -27,23 +27,27 @@ def main() -> int:
         sys.stderr.write(f"{PROGRAM}: {error}\n")
         return 2
     if config.cleanup:
-        config = with_node_settings(config)
-        if config.data_dir is not None:
-            snapshot.remove(config.data_dir)
-        if config.handover_socket is not None:
-            config.handover_socket.unlink(missing_ok=True)
-        if has_host_bridge(config):
-            networks = cluster_networks(config)
-            ServiceNetworks(networks, Firewall(config), PortRules(networks.services)).remove()
-            routing_rules.set_pod_rule(networks.pods, is_wanted=False)
-        anyip.remove(config.service_cidr)
-        if anyip.is_needed(config.service_cidr):
-            machines.KernelRoutes(config).remove()
-        Firewall(config).remove()
-        policies.remove(config)
+        _clean_up(with_node_settings(config))
         return 0
     raise_descriptor_limit()  # each connection takes two
     return run(PROGRAM, Config, start)
+
+
+def _clean_up(config: Config) -> None:
+    """Remove the proxy's files, kernel routes and firewall rules."""
+    if config.data_dir is not None:
+        snapshot.remove(config.data_dir)
+    if config.handover_socket is not None:
+        config.handover_socket.unlink(missing_ok=True)
+    if has_host_bridge(config):
+        networks = cluster_networks(config)
+        ServiceNetworks(networks, Firewall(config), PortRules(networks.services)).remove()
+        routing_rules.set_pod_rule(networks.pods, is_wanted=False)
+    anyip.remove(config.service_cidr)
+    if anyip.is_needed(config.service_cidr):
+        machines.KernelRoutes(config).remove()
+    Firewall(config).remove()
+    policies.remove(config)
 
 
 if __name__ == "__main__":

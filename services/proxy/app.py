@@ -1,9 +1,15 @@
-"""The composition root of the proxy."""
+"""Creates the parts of the proxy, connects them and starts their tasks.
+
+Changes flow from the informers through `Follower`, which builds the routing table, to `Listeners`,
+which opens the sockets. `Engine` relays their connections. In an upgrade there is a *predecessor*:
+the old proxy, which keeps serving until `Lifecycle` has taken over its sockets.
+"""
 
 import asyncio
 import random
 from contextlib import AsyncExitStack, ExitStack
 from ipaddress import IPv4Address, IPv4Network
+from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Service as KubeService
 from pybernetes.client.callers import Callers
@@ -33,6 +39,7 @@ from .config import (
 from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
+from .core.service_routes import Networks
 from .core.zone import Zone
 from .dns.server import configure_dns
 from .firewall.client_addresses import ClientAddresses
@@ -62,78 +69,145 @@ FIELD_MANAGER = "kube-proxy"
 log = get_logger("app")
 
 
+class _Routing(NamedTuple):
+    """The parts that turn API objects into listening sockets and DNS records."""
+
+    follower: Follower
+    listeners: Listeners
+    zone: Zone
+    http_routes: Trigger
+    networks: Networks
+    port_rules: PortRules | None
+
+
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-    """Start the proxy: the Services of its last table first, then its own listener."""
+    """Start the proxy. The Services of its saved routing table are served before anything else."""
     config = with_kubeconfig(config, resources.enter_context(ExitStack()))
     config, rootless = with_rootless_network(config)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     rpc = RpcServer(config.listen, tls)
     progress = Progress()
     clock = SystemClock()
-    writers = Writers(tasks)
     serve_progress(progress, rpc)
     channel = dial(config.apiserver, tls)
     resources.push_async_callback(channel.close, None)
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
+
     syncs = Syncs(clock)
-    load = Load()
-    outliers = Outliers()
     bound = Bound()
     predecessor = Predecessor.find(bound)
-    engine = _engine(config, rootless, load, outliers, bound, resources)
-    informers = Informers(client, tasks, managed_fields=False, release=config.release)
-    events = EventRecorder(client, component=FIELD_MANAGER, clock=cluster_clock(), ids=SystemIds())
-    warnings = ServiceWarnings(events, informers.of(KubeService))
-    networks = cluster_networks(config)
-    rules = PortRules(networks.services) if has_host_bridge(config) else None
-    proxy = Proxy(config, client, informers, events, tasks, writers, engine, load, outliers)
-    routes = Trigger(proxy)
-    unbound = routes.yielding(warnings.unbound)
-    listeners = Listeners(engine, load, outliers, random.SystemRandom(), unbound, rules)
-    resources.callback(listeners.stop)
-    zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1")
-    compiler = Compiler(reserved_fronts(config), networks)
-    follower = Follower(
-        informers, compiler, zone, listeners, warnings.refused, config.data_dir, progress, syncs
-    )
-    policies = Policies(config, client, informers, events, engine.network, listeners)
+    proxy = _create_shared_parts(config, client, tasks, resources, rootless=rootless, bound=bound)
+    network = proxy.engine.network
+    routing = _create_routing(proxy, progress, syncs, resources)
+    follower = routing.follower
+    listeners = routing.listeners
+    http_routes = routing.http_routes
+    policies = Policies(config, client, proxy.informers, proxy.events, network, listeners)
     if predecessor is None:
         follower.restore()  # before the first await: clients are refused until this has run
-    tasks.create_task(engine.run(), name="engine")
+    tasks.create_task(proxy.engine.run(), name="engine")
 
-    metrics = ProxyMetrics(syncs, engine, client, config.apiserver, clock, routes.metrics)
-    RoutesServicer(client, listeners, load, outliers).add_to(rpc)
+    metrics = ProxyMetrics(
+        syncs, proxy.engine, client, config.apiserver, clock, gateway=http_routes.metrics
+    )
+    RoutesServicer(client, listeners, proxy.load, proxy.outliers).add_to(rpc)
     status = StatusServer(rpc, tls, Callers(client, clock).admit, metrics.collect, tasks, clock)
     await status.start(is_serving=False)
+
     dns = None
     if config.dns_address:
-        dns = configure_dns(config, zone, engine.network, informers, events, tasks)
+        dns = configure_dns(config, routing.zone, network, proxy.informers, proxy.events, tasks)
     firewall = Firewall(config)
-    lifecycle = Lifecycle(proxy, follower, listeners, routes, dns, rpc, status)
+    lifecycle = Lifecycle(proxy, follower, listeners, http_routes, dns=dns, rpc=rpc, status=status)
     if predecessor is None:
         lifecycle.serve_dns()
-    if rules is not None:
-        service_networks = ServiceNetworks(networks, firewall, rules)
-        service_networks.restore()  # before the firewall writes its table
-        writers.start(service_networks.run(follower.synced, informers, events), "service-networks")
-        writers.start(routing_rules.maintain(networks.pods, rules), "routing-rules")
-    writers.start(firewall.run(), "firewall")
+    _start_firewall(proxy, routing, firewall)
     await _configure_host(proxy)
 
     if config.kubeconfig is not None and tls is not None:
         from .renewal import renew  # only on a joined machine
 
-        writers.start(renew(config.kubeconfig, tls, client, clock), "renewal")
-    tasks.create_task(events.run(), name="events")
-    writers.start(follower.save(), "save")
-    writers.start(policies.run(follower.synced), "policies")
-    listeners.on_release = routes.released
+        proxy.writers.start(renew(config.kubeconfig, tls, client, clock), "renewal")
+    tasks.create_task(proxy.events.run(), name="events")
+    proxy.writers.start(follower.save(), "save")
+    proxy.writers.start(policies.run(follower.synced), "policies")
+    listeners.on_release = http_routes.on_port_released
     tasks.create_task(lifecycle.run(predecessor, firewall.opened), name="lifecycle")
-    informers.start()
+    proxy.informers.start()
     return Service(lifecycle.drain)
 
 
-def _engine(
+def _create_shared_parts(
+    config: Config,
+    client: ObjectsClient,
+    tasks: asyncio.TaskGroup,
+    resources: AsyncExitStack,
+    *,
+    rootless: RootlessNetwork | None,
+    bound: Bound,
+) -> Proxy:
+    """Create what most other parts need: the relay engine, informers and the event recorder."""
+    load = Load()
+    outliers = Outliers()
+    engine = _create_engine(config, rootless, load, outliers, bound, resources)
+    informers = Informers(client, tasks, managed_fields=False, release=config.release)
+    events = EventRecorder(client, component=FIELD_MANAGER, clock=cluster_clock(), ids=SystemIds())
+    return Proxy(
+        config=config,
+        client=client,
+        informers=informers,
+        events=events,
+        tasks=tasks,
+        writers=Writers(tasks),
+        engine=engine,
+        load=load,
+        outliers=outliers,
+    )
+
+
+def _create_routing(
+    proxy: Proxy, progress: Progress, syncs: Syncs, resources: AsyncExitStack
+) -> _Routing:
+    config = proxy.config
+    warnings = ServiceWarnings(proxy.events, proxy.informers.of(KubeService))
+    networks = cluster_networks(config)
+    port_rules = PortRules(networks.services) if has_host_bridge(config) else None
+    http_routes = Trigger(proxy)
+    on_bind_error = http_routes.with_port_yielding(warnings.report_bind_error)
+    rng = random.SystemRandom()
+    listeners = Listeners(proxy.engine, proxy.load, proxy.outliers, rng, on_bind_error, port_rules)
+    resources.callback(listeners.stop)
+    zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1")
+    follower = Follower(
+        proxy.informers,
+        Compiler(reserved_fronts(config), networks),
+        zone,
+        listeners,
+        refused=warnings.report_refusal,
+        data_dir=config.data_dir,
+        progress=progress,
+        syncs=syncs,
+    )
+    return _Routing(follower, listeners, zone, http_routes, networks, port_rules)
+
+
+def _start_firewall(proxy: Proxy, routing: _Routing, firewall: Firewall) -> None:
+    """Start the tasks that maintain the firewall and, with a host bridge, the routing rules."""
+    port_rules = routing.port_rules
+    if port_rules is not None:
+        service_networks = ServiceNetworks(routing.networks, firewall, port_rules)
+        service_networks.restore()  # before the firewall writes its table
+        proxy.writers.start(
+            service_networks.run(routing.follower.synced, proxy.informers, proxy.events),
+            "service-networks",
+        )
+        proxy.writers.start(
+            routing_rules.maintain(routing.networks.pods, port_rules), "routing-rules"
+        )
+    proxy.writers.start(firewall.run(), "firewall")
+
+
+def _create_engine(
     config: Config,
     rootless: RootlessNetwork | None,
     load: Load,
@@ -141,6 +215,7 @@ def _engine(
     bound: Bound,
     resources: AsyncExitStack,
 ) -> Engine:
+    """Create the relay engine, for the host's network and, if there is one, the pods' own."""
     if rootless is None:
         pods = IPv4Network(config.cluster_cidr)
 
@@ -148,14 +223,16 @@ def _engine(
             return IPv4Address(address) not in pods and is_local_address(address)
 
         clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
-        host = Network(clients, bound)
+        host_network = Network(clients, bound)
         if ports := high_ports.of(config.rootless_network):
-            host = HighPorts(ports, IPv4Network(config.service_cidr), bound)
+            host_network = HighPorts(ports, IPv4Network(config.service_cidr), bound)
         if anyip.is_needed(config.service_cidr):
             from .relay.steering import attached  # only as root
 
-            host.steering = resources.enter_context(attached(IPv4Network(config.service_cidr)))
-        return Engine(load, outliers, network=host)
+            host_network.steering = resources.enter_context(
+                attached(IPv4Network(config.service_cidr))
+            )
+        return Engine(load, outliers, network=host_network)
     from .relay.rootless import BothNetworks  # most proxies have one network
 
     network = BothNetworks(rootless, bound)
@@ -165,7 +242,10 @@ def _engine(
 
 
 async def _configure_host(proxy: Proxy) -> None:
-    """Set up routes; without permission, log an error and continue."""
+    """Set up the kernel's routes to other machines and for cluster IPs.
+
+    Without the permission for the latter, log an error and continue.
+    """
     config = proxy.config
     if anyip.is_needed(config.service_cidr):
         remote_machines = Machines(

@@ -88,7 +88,7 @@ class Config(ComponentOptions):
                 ipaddress.IPv4Network(self.load_balancer_cidr)
         for address in self.reserved_addresses:
             with checking("--reserved-addresses", address):
-                _front(address)
+                _parse_front(address)
         for cidr in self.no_masquerade:
             with checking("--no-masquerade", cidr):
                 ipaddress.IPv4Network(cidr)
@@ -109,21 +109,22 @@ class Config(ComponentOptions):
 
 def cluster_networks(config: Config) -> Networks:
     """Return the cluster's address ranges."""
-    services, pods = map(ipaddress.IPv4Network, (config.service_cidr, config.cluster_cidr))
-    pool = ipaddress.IPv4Network(config.load_balancer_cidr or services)
-    return Networks(services, pods, None if pool.subnet_of(services) else pool)
+    services = ipaddress.IPv4Network(config.service_cidr)
+    pods = ipaddress.IPv4Network(config.cluster_cidr)
+    load_balancers = ipaddress.IPv4Network(config.load_balancer_cidr or services)
+    return Networks(services, pods, None if load_balancers.subnet_of(services) else load_balancers)
 
 
 def reserved_fronts(config: Config) -> list[Front]:
     """Return the addresses of cluster DNS and the API server, which no Service may use."""
-    fronts = [Front(config.dns_address, config.dns_port, each) for each in PROTOCOLS]
+    fronts = [Front(config.dns_address, config.dns_port, protocol) for protocol in PROTOCOLS]
     for address in targets.Targets(config.apiserver).in_order():
         with suppress(ValueError):  # skip host names
-            fronts.append(_front(address))
-    return [*fronts, *map(_front, config.reserved_addresses)]
+            fronts.append(_parse_front(address))
+    return [*fronts, *map(_parse_front, config.reserved_addresses)]
 
 
-def _front(text: str) -> Front:
+def _parse_front(text: str) -> Front:
     address, _, port = text.rpartition(":")
     return Front(str(ipaddress.IPv4Address(address)), int(port))
 
@@ -131,7 +132,7 @@ def _front(text: str) -> Front:
 def has_host_bridge(config: Config) -> bool:
     """Return whether pods are on a bridge in the host's namespace, as in a root cluster."""
     networks = (config.cluster_cidr, config.service_cidr)
-    return not any(ipaddress.IPv4Network(each).is_loopback for each in networks)
+    return not any(ipaddress.IPv4Network(cidr).is_loopback for cidr in networks)
 
 
 def serves_ingress(config: Config) -> bool:
@@ -143,13 +144,17 @@ def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:
     """Return the networks that need firewall rules; the kernel itself protects 127/8."""
     networks = map(ipaddress.IPv4Network, (config.cluster_cidr, config.service_cidr))
     is_on_host = config.local_bridge and not config.rootless_network
-    return [each for each in networks if is_on_host and not each.is_loopback]
+    return [network for network in networks if is_on_host and not network.is_loopback]
 
 
 def with_rootless_network(config: Config) -> tuple[Config, RootlessNetwork | None]:
     """Return the config with the range of a rootless pod network, and that network, if any."""
-    found = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
-    return replace(config, cluster_cidr=str(found.pods)) if found else config, found
+    network = RootlessNetwork.find(
+        config.rootless_network, config.cluster_cidr, config.service_cidr
+    )
+    if network:
+        config = replace(config, cluster_cidr=str(network.pods))
+    return config, network
 
 
 def with_node_settings(config: Config) -> Config:

@@ -1,4 +1,12 @@
-"""The proxy's startup and shutdown, on SIGTERM or by a handover."""
+"""The proxy's startup and shutdown, on SIGTERM or by a handover.
+
+In a handover, an upgraded proxy (the successor) inherits the listening sockets of the old one (its
+predecessor), so that no connection is refused. The old proxy goes through three states:
+
+1. Serving: it follows the API server.
+2. Frozen: it changes nothing any more, but serves until the successor is ready.
+3. Replaced: it finishes its open connections, and exits.
+"""
 
 import asyncio
 import signal
@@ -48,7 +56,8 @@ class Lifecycle:
         self._dns = dns
         self._rpc = rpc
         self._status = status
-        self._is_frozen = self._is_replaced = False
+        self._is_frozen = False
+        self._is_replaced = False
 
     def serve_dns(self) -> None:
         """Start serving DNS from the current zone."""
@@ -65,7 +74,7 @@ class Lifecycle:
         else:
             await self._take_over(predecessor)
         with handover.listening(self._proxy.config.handover_socket) as listener:
-            self._proxy.writers.start(self._announce(opened), "announce")
+            self._proxy.writers.start(self._report_ready(opened), "announce")
             if listener is None:
                 return
             bound = self._proxy.engine.network.bound
@@ -81,10 +90,11 @@ class Lifecycle:
             await self._routes.drain_with(self._proxy.engine.drain())
 
     def _follow(self) -> None:
+        """Start to apply the API server's Services, Ingresses and Gateways."""
         self._proxy.writers.start(self._follower.run(), "follower")
         self._routes.start(self._listeners.routes)
 
-    async def _announce(self, opened: asyncio.Event) -> None:
+    async def _report_ready(self, opened: asyncio.Event) -> None:
         await opened.wait()
         await self._follower.synced.wait()
         self._rpc.set_serving(True)
@@ -103,6 +113,7 @@ class Lifecycle:
         await predecessor.release(lambda: proxy.client.progress.wait(FIRST_REVISION, SETTLE_S))
 
     async def _freeze(self) -> None:
+        """Stop changing sockets, files and the kernel, and free the status port."""
         log.info("passing the listening sockets to a new proxy")
         self._is_frozen = True
         self._proxy.writers.stop()
@@ -111,6 +122,7 @@ class Lifecycle:
         await self._status.drain(0)
 
     async def _retire(self) -> None:
+        """Stop accepting, and wait for open connections for at most `--handover-drain-s`."""
         engine = self._proxy.engine
         drain_s = self._proxy.config.handover_drain_s
         log.info("replaced; finishing open connections", sockets=engine.connections, max_s=drain_s)

@@ -16,8 +16,9 @@ from .sync.syncs import Syncs
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
-FAMILY: Final = (("IPv4",), ("ip_family",))
-"""The only IP family served, as label value and label name."""
+FAMILY_LABEL: Final = ("ip_family",)
+IPV4: Final = ("IPv4",)
+"""The label's value for the only IP family that is served."""
 
 
 class ProxyMetrics:
@@ -37,37 +38,40 @@ class ProxyMetrics:
         self._client = client
         self._apiserver = apiserver
         self._clock = clock
-        self._gateway = gateway
+        self._gateway_metrics = gateway
 
     def collect(self) -> "Iterator[Metric]":
         """Yield every metric."""
-        yield from self._gateway()
+        yield from self._gateway_metrics()
         syncs = self._syncs
         prefix = "kubeproxy_sync_proxy_rules"
-        family, label = FAMILY
         yield labelled_histogram(
             f"{prefix}_duration_seconds",
             "Time to apply a new routing table.",
-            label,
-            [(family, syncs.duration_s)],
+            FAMILY_LABEL,
+            [(IPV4, syncs.duration_s)],
         )
         yield labelled_histogram(
             "kubeproxy_network_programming_duration_seconds",
             "Time from a pod change until the proxy applies it.",
-            label,
-            [(family, syncs.latency_s)],
+            FAMILY_LABEL,
+            [(IPV4, syncs.latency_s)],
         )
-        wall_s = self._clock.now().timestamp() - self._clock.monotonic_s()
-        for name, help, at_s in (
-            ("last_timestamp_seconds", "Time of the last routing table sync.", syncs.synced_at_s),
-            (
-                "last_queued_timestamp_seconds",
+        monotonic_to_unix_s = self._clock.now().timestamp() - self._clock.monotonic_s()
+        if syncs.synced_at_s:
+            yield labelled(
+                f"{prefix}_last_timestamp_seconds",
+                "Time of the last routing table sync.",
+                FAMILY_LABEL,
+                [(IPV4, monotonic_to_unix_s + syncs.synced_at_s)],
+            )
+        if syncs.queued_at_s:
+            yield labelled(
+                f"{prefix}_last_queued_timestamp_seconds",
                 "Time when a sync was last queued.",
-                syncs.queued_at_s,
-            ),
-        ):
-            if at_s:
-                yield labelled(f"{prefix}_{name}", help, label, [(family, wall_s + at_s)])
+                FAMILY_LABEL,
+                [(IPV4, monotonic_to_unix_s + syncs.queued_at_s)],
+            )
         for kind, changes in (("endpoint", syncs.slices), ("service", syncs.services)):
             help = f"Changes of {kind}s"
             yield counter(f"{prefix}_{kind}_changes_total", f"{help}.", changes.total)

@@ -6,7 +6,7 @@ import ipaddress
 import secrets
 import ssl
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from pybernetes.client import kubeconfig as kubeconfigs
 from pybernetes.client.objects import ObjectsClient
@@ -29,12 +29,21 @@ CHECKS_PER_LIFETIME: Final = 30
 log = get_logger("renewal")
 
 
+class _KeyPair(NamedTuple):
+    """A certificate chain and its private key, in PEM."""
+
+    certificate: bytes
+    key: bytes
+
+
 async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock: Clock) -> None:
     """Keep the certificate in `files` and in the kubeconfig valid, until cancelled."""
-    pair = saved = (files.cert.read_bytes(), files.key.read_bytes())
-    in_use = pair
+    newest = _KeyPair(files.cert.read_bytes(), files.key.read_bytes())
+    # Each copy is tracked separately, so that a failed write is retried in the next round.
+    in_files = newest
+    in_kubeconfig = newest
     while True:
-        leaf = pair[0].decode().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
+        leaf = newest.certificate.decode().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
         der = ssl.PEM_cert_to_DER_cert(leaf)
         user = names_of(der).common_name
         not_before, not_after = validity_of(der)
@@ -46,16 +55,16 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
             return
         try:
             if clock.now() >= not_before + (not_after - not_before) * RENEWED_AT:
-                tree, key = _request(user)
-                pair = (await ByClient(client).sign(tree), key)
+                request, key = _create_signing_request(user)
+                newest = _KeyPair(await ByClient(client).sign(request), key)
             # no await in between, so connections never see a mismatched certificate and key
-            if pair != in_use:
-                replace_file(files.key, pair[1])
-                replace_file(files.cert, pair[0])
-                in_use = pair
-            if pair != saved:
-                kubeconfigs.replace_certificate(kubeconfig, kubeconfigs.PROXY, *pair)
-                saved = pair
+            if newest != in_files:
+                replace_file(files.key, newest.key)
+                replace_file(files.cert, newest.certificate)
+                in_files = newest
+            if newest != in_kubeconfig:
+                kubeconfigs.replace_certificate(kubeconfig, kubeconfigs.PROXY, *newest)
+                in_kubeconfig = newest
                 log.info("certificate renewed", user=user)
         except (ApiError, Refused, OSError, kubeconfigs.KubeconfigError) as error:
             reason = str(error) or "the request was not approved"
@@ -67,7 +76,7 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
         )
 
 
-def _request(user: str) -> tuple[Json, bytes]:
+def _create_signing_request(user: str) -> tuple[Json, bytes]:
     """Return a CertificateSigningRequest and its new key (PEM)."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization

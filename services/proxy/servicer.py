@@ -39,8 +39,10 @@ class RoutesServicer(pb_grpc.RoutesServicer):
         if request.limit < 0:
             raise BadRequest(f"limit: Invalid value: {request.limit}: must not be negative")
         listeners = self._listeners
-        prefix = request.namespace and f"{request.namespace}/"
-        selected = (each for each in listeners.routes.values() if each.service.startswith(prefix))
+        prefix = f"{request.namespace}/" if request.namespace else ""
+        selected = (
+            route for route in listeners.routes.values() if route.service.startswith(prefix)
+        )
         routes, token = page(selected, request.page_token, request.limit)
         connections = listeners.connections(route.front for route in routes)
         return pb.ListRoutesReply(
@@ -48,7 +50,10 @@ class RoutesServicer(pb_grpc.RoutesServicer):
         )
 
     def _message(self, route: Route, connections: int) -> pb.Route:
-        backends = sorted((not self._outliers.has_failed(each), each) for each in route.backends)
+        """Describe a route. Unhealthy backends come first, because the list is cut short."""
+        backends = sorted(
+            (not self._outliers.has_failed(backend), backend) for backend in route.backends
+        )
         front = route.front
         message = pb.Route(
             service=route.service,
@@ -60,9 +65,9 @@ class RoutesServicer(pb_grpc.RoutesServicer):
             healthy_backend_count=sum(is_healthy for is_healthy, _ in backends),
             error=self._listeners.error(front),
         )
-        for is_healthy, each in backends[:BACKENDS_SHOWN_MAX]:
-            address = f"{each.address}:{each.port}"
+        for is_healthy, backend in backends[:BACKENDS_SHOWN_MAX]:
+            address = f"{backend.address}:{backend.port}"
             message.backends.add(
-                address=address, healthy=is_healthy, connections=self._load.of(each)
+                address=address, healthy=is_healthy, connections=self._load.of(backend)
             )
         return message

@@ -1,4 +1,4 @@
-"""When the proxy's tasks run: from the first object that needs them, until a handover."""
+"""Helpers that start the proxy's tasks on demand, and stop them for an upgrade."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -9,7 +9,10 @@ from pybernetes.client.kinds import T
 
 
 class Writers:
-    """Tasks that change listeners, files, objects or the kernel; they stop before a handover."""
+    """The tasks that change listeners, files, objects or the kernel.
+
+    In an upgrade, two proxies run at once. The old one stops these tasks, and only relays traffic.
+    """
 
     def __init__(self, tasks: asyncio.TaskGroup) -> None:
         self._tasks = tasks

@@ -1,4 +1,8 @@
-"""Decides how to handle a DNS query: respond with given bytes, or forward it."""
+"""Decides how cluster DNS handles a query: respond with given bytes, or ask an upstream server.
+
+`dns/server.py` calls `decide`. Names are in DNS wire format, and the *owner* of a record is the
+name that it belongs to.
+"""
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -29,6 +33,7 @@ class Chase:
 
     query: Query
     records: tuple[bytes, ...]
+    """The CNAME records that have led to the target."""
     target: bytes
     owner: bytes
     """The name that the target's records get in the response."""
@@ -59,6 +64,7 @@ def decide(zone: Zone, message: bytes, *, by_tcp: bool, rotation: int) -> Verdic
     if max(len(message), len(verdict)) <= wire.UDP_BYTES_MIN:
         if len(zone.responses) >= RESPONSES_MAX:
             zone.responses.clear()
+        # The first two bytes are the query's ID, which differs each time.
         zone.responses[message[2:]] = verdict[2:]
     return verdict
 
@@ -71,13 +77,13 @@ def chase_response(chase: Chase, response: bytes) -> bytes:
     """
     header = wire.parse_header(response)
     record_types = (chase.query.qtype, wire.CNAME)
-    records = [each for each in wire.parse_answers(response) if each.rtype in record_types]
+    records = [record for record in wire.parse_answers(response) if record.rtype in record_types]
     if chase.fallback and not any(map(_is_usable_address, records)):
         return chase.fallback
     upstream_records = [
-        (chase.owner if each.name == chase.target else each.name)
-        + wire.record(each.rtype, each.ttl_s, each.data)
-        for each in records
+        (chase.owner if record.name == chase.target else record.name)
+        + wire.record(record.rtype, record.ttl_s, record.data)
+        for record in records
     ]
     flags = wire.AUTHORITATIVE | (wire.TRUNCATED if header.is_truncated else 0)
     return wire.build_answer(chase.query, header.code, flags, [*chase.records, *upstream_records])
@@ -88,18 +94,19 @@ def _is_usable_address(record: wire.Record) -> bool:
 
 
 def _error_code(zone: Zone, query: Query) -> int:
+    """Return the response code for a query that cannot be answered, or else NO_ERROR (0)."""
     if query.edns_version:
         return wire.BAD_VERSION
     if query.flags & wire.OPCODE:
         return wire.NOT_IMPLEMENTED
     if query.qclass != wire.CLASS_IN or query.qtype in (wire.AXFR, wire.IXFR):
         return wire.REFUSED
-    return wire.NO_ERROR if zone.serial else wire.SERVER_FAILURE
+    return wire.NO_ERROR if zone.serial else wire.SERVER_FAILURE  # 0: no Services are loaded yet
 
 
 def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
     """Follow CNAMEs through the zone; also return whether the result depends on `rotation`."""
-    aliases: list[bytes] = []
+    cname_records: list[bytes] = []
     name = query.name
     owner = wire.OWNER_IS_QUESTION
     for _ in range(ALIASES_MAX):
@@ -109,31 +116,45 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
             break
         record_sets = target.records or zone.lookup(target.name)
         if record_sets is Missing.OUTSIDE:
-            if not aliases and target.name == name:
+            if not cname_records and target.name == name:
                 return Forward(query), False
-            return Chase(query, tuple(aliases), target.name, owner, target.forwarded_as), False
+            return Chase(
+                query, tuple(cname_records), target.name, owner, target.forwarded_as
+            ), False
         if record_sets is Missing.NO_NAME:
-            return _negative(zone, query, wire.NAME_ERROR, aliases), False
+            return _negative_response(zone, query, wire.NAME_ERROR, cname_records), False
         if answer := record_sets.get(query.qtype):
             rotates = len(answer.records) > 1 and query.qtype in (wire.A, wire.AAAA)
             # clients take the first address
             first = rotation % len(answer.records) if rotates else 0
-            records = [owner + each for each in answer.records[first:] + answer.records[:first]]
+            records = [owner + record for record in answer.records[first:] + answer.records[:first]]
             response = wire.build_answer(
-                query, wire.NO_ERROR, wire.AUTHORITATIVE, aliases + records, (), answer.additional
+                query,
+                wire.NO_ERROR,
+                wire.AUTHORITATIVE,
+                cname_records + records,
+                additional=answer.additional,
             )
             if target.name in HOST_WIRE_NAMES and not target.records:
                 # In the VM of Docker Desktop, only its resolver knows the user's machine.
-                docker = HOST_WIRE_NAMES[0]
-                return Chase(query, tuple(aliases), docker, owner, docker, response), False
+                docker_host = HOST_WIRE_NAMES[0]
+                chase = Chase(
+                    query,
+                    tuple(cname_records),
+                    target=docker_host,
+                    owner=owner,
+                    forwarded_as=docker_host,
+                    fallback=response,
+                )
+                return chase, False
             return response, rotates
         if wire.CNAME not in record_sets:
-            return _negative(zone, query, wire.NO_ERROR, aliases), False
+            return _negative_response(zone, query, wire.NO_ERROR, cname_records), False
         (alias,) = record_sets[wire.CNAME].records
-        aliases.append(owner + alias)
-        name = owner = alias[wire.RECORD_HEAD.size :]
+        cname_records.append(owner + alias)
+        name = owner = alias[wire.RECORD_HEAD.size :]  # a CNAME's data is the next name
     return wire.build_answer(query, wire.SERVER_FAILURE), False
 
 
-def _negative(zone: Zone, query: Query, code: int, aliases: list[bytes]) -> bytes:
+def _negative_response(zone: Zone, query: Query, code: int, aliases: list[bytes]) -> bytes:
     return wire.build_answer(query, code, wire.AUTHORITATIVE, aliases, (zone.soa,))

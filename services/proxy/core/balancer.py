@@ -45,6 +45,8 @@ class Balancer:
         self._load = load
         self._outliers = outliers
         self._rng = rng
+        # By client IP: its backend, and when that affinity expires. The least recently used is
+        # first.
         self._clients: dict[str, tuple[Backend, float]] = {}
         self.swap(route)
 
@@ -74,10 +76,8 @@ class Balancer:
             return None
         if not self._affinity_s:
             return self._less_loaded(candidates)
-        affinity = self._clients.pop(client_ip, None)
-        if affinity is not None and now_s < affinity[1] and affinity[0] in candidates:
-            selected = affinity[0]
-        else:
+        selected, expires_s = self._clients.pop(client_ip, (None, 0.0))
+        if selected is None or now_s >= expires_s or selected not in candidates:
             selected = self._less_loaded(candidates)
         self._clients[client_ip] = (selected, now_s + self._affinity_s)
         if len(self._clients) > CLIENTS_MAX:
@@ -94,12 +94,14 @@ class Balancer:
         return healthy or untried
 
     def _less_loaded(self, candidates: Sequence[Backend]) -> Backend:
+        """Draw two different backends, and return the one with fewer connections."""
         count = len(candidates)
         if count == 1:
             return candidates[0]
-        first = int(self._rng.random() * count)
-        second = int(self._rng.random() * (count - 1))
-        second += second >= first
-        one = candidates[first]
-        other = candidates[second]
-        return one if self._load.of(one) <= self._load.of(other) else other
+        first_index = int(self._rng.random() * count)
+        second_index = int(self._rng.random() * (count - 1))
+        if second_index >= first_index:
+            second_index += 1
+        first = candidates[first_index]
+        second = candidates[second_index]
+        return first if self._load.of(first) <= self._load.of(second) else second

@@ -1,4 +1,7 @@
-"""Services, their EndpointSlices and the nodes → the routing table."""
+"""Builds the proxy's routing table from Services, their EndpointSlices and the nodes.
+
+`sync/follower.py` passes in each change, and then commits the table.
+"""
 
 from collections.abc import Collection, Iterable, Mapping
 
@@ -24,10 +27,11 @@ class Compiler:
         self.table = Table(reserved)
         self.networks = networks or Networks()
         self._nodes = Nodes({}, (LOOPBACK,), self.networks.services)
+        # The Services whose routes depend on the nodes, and are recompiled when those change.
         self._using_nodes: dict[Key, tuple[Service, tuple[EndpointSlice, ...]]] = {}
 
     def update(self, key: Key, service: Service | None, slices: tuple[EndpointSlice, ...]) -> None:
-        """Replace the routes of one Service; None: it was deleted."""
+        """Replace the routes of one Service, which is None if it was deleted."""
         self._using_nodes.pop(key, None)
         if service is None:
             self.table.put(key, ())
@@ -52,9 +56,12 @@ class Compiler:
             self._nodes = Nodes(nodes, machine, self.networks.services)
             for key, (service, slices) in list(self._using_nodes.items()):
                 self.update(key, service, slices)
-        ports = host_ports.routes(claims, machine)
         rank = (Rank.HOST_PORT, "")
-        self.table.put(rank, (x if isinstance(x, Refusal) else Request(rank, x) for x in ports))
+        requests = (
+            route if isinstance(route, Refusal) else Request(rank, route)
+            for route in host_ports.routes(claims, machine)
+        )
+        self.table.put(rank, requests)  # all host ports have one owner, whose key is their rank
 
 
 def by_service(slices: Iterable[EndpointSlice]) -> dict[Key, tuple[EndpointSlice, ...]]:

@@ -1,4 +1,8 @@
-"""Applies the rewrites, hosts and forwards of the CoreDNS ConfigMaps to names in wire format."""
+"""Applies the rewrites, hosts and forwards of the CoreDNS ConfigMaps to names in wire format.
+
+Cluster DNS is not CoreDNS, but it honours these Corefile directives. Each is in a server block,
+which has a zone.
+"""
 
 from collections.abc import Iterable
 
@@ -11,12 +15,12 @@ from .zone import Target
 
 
 class CustomNames:
-    """The server blocks of all ConfigMaps. As in CoreDNS, only the longest zone's apply."""
+    """The server blocks of all ConfigMaps. As in CoreDNS, a name gets those of its longest zone."""
 
     def __init__(self, blocks: Iterable[tuple[str, Block]]) -> None:
         self._blocks: dict[bytes, list[Block]] = {ROOT: []}
         for zone, block in blocks:
-            self._blocks.setdefault(_encoded(zone), []).append(block)
+            self._blocks.setdefault(_wire_name(zone), []).append(block)
 
     def target_of(self, name: bytes) -> Target:
         """Return what to look up for a name. Raises ValueError if a rewrite makes it invalid."""
@@ -30,8 +34,8 @@ class CustomNames:
                 text = renamed
                 if rule.is_last or len(text) > wire.NAME_BYTES_MAX:
                     break
-        target = name if text == original else _encoded(text)
-        addresses = [packed(each) for block in blocks for each in block.hosts.get(text, ())]
+        target = name if text == original else _wire_name(text)
+        addresses = [packed(address) for block in blocks for address in block.hosts.get(text, ())]
         has_own_servers = zone != ROOT and any(block.forwards for block in blocks)
         return Target(target, name if has_own_servers else target, address_records(addresses))
 
@@ -41,12 +45,14 @@ def forwarding_of(blocks: Iterable[tuple[str, Block]], own_server: Server) -> Fo
     forwarding = {}
     for zone, block in blocks:
         for domain, servers in block.forwards.items():
+            # A `forward` applies where its domain and the block's zone overlap: in the narrower
+            # one.
             outer, inner = sorted((zone, domain), key=len)
             is_nested = outer == "." or f".{inner}".endswith(f".{outer}")
             if is_nested and own_server not in servers:
-                forwarding[_encoded(inner)] = servers
+                forwarding[_wire_name(inner)] = servers
     return forwarding
 
 
-def _encoded(name: str) -> bytes:
+def _wire_name(name: str) -> bytes:
     return wire.encode_name(name.removesuffix("."))

@@ -13,10 +13,14 @@ from .nodes import Nodes
 from .table import TCP, Backend, Backends
 
 _Index = dict[str, list[Backend]]
+"""Backends by the name of a node or a zone."""
 
 
 class Endpoints:
-    """The usable endpoints of one port. Clients are described by the names of their nodes."""
+    """The usable endpoints of one port. The `nodes` of a method are those where the client runs.
+
+    Kubernetes: `CategorizeEndpoints`.
+    """
 
     def __init__(self, port: ServicePort, slices: Iterable[EndpointSlice], nodes: Nodes) -> None:
         self._nodes = nodes
@@ -31,20 +35,25 @@ class Endpoints:
             node = endpoint.node_name or ""
             if is_ready(conditions):
                 self._ready.setdefault(node, []).append(backend)
-                all_have_node_hints &= bool(hints and hints.for_nodes)
-                all_have_zone_hints &= bool(hints and hints.for_zones)
-                for for_node in hints.for_nodes if hints else ():
-                    self._for_node.setdefault(for_node.name, []).append(backend)
-                for for_zone in hints.for_zones if hints else ():
-                    self._for_zone.setdefault(for_zone.name, []).append(backend)
+                node_hints = hints.for_nodes if hints else ()
+                zone_hints = hints.for_zones if hints else ()
+                if not node_hints:
+                    all_have_node_hints = False
+                if not zone_hints:
+                    all_have_zone_hints = False
+                for node_hint in node_hints:
+                    self._for_node.setdefault(node_hint.name, []).append(backend)
+                for zone_hint in zone_hints:
+                    self._for_zone.setdefault(zone_hint.name, []).append(backend)
             elif conditions.terminating and conditions.serving is not False:
                 self._terminating.setdefault(node, []).append(backend)
+        # Hints count only if every ready endpoint has them.
         if not all_have_node_hints:
             self._for_node = {}
         if not all_have_zone_hints:
             self._for_zone = {}
         usable = self._ready or self._terminating
-        self._all = _select(usable, usable)
+        self._all = _select(usable, usable.keys())
 
     @property
     def has_hints(self) -> bool:
@@ -84,13 +93,13 @@ def _backends(
             endpoint_slice.address_type == "IPv4"
             and well_known.HEADLESS not in endpoint_slice.metadata.labels
         )
-        if is_proxied and (number := _target(endpoint_slice, port)) is not None:
+        if is_proxied and (number := _target_port(endpoint_slice, port)) is not None:
             for endpoint in endpoint_slice.endpoints:
                 if endpoint.addresses:
                     yield Backend(endpoint.addresses[0], number), endpoint
 
 
-def _target(endpoint_slice: EndpointSlice, port: ServicePort) -> int | None:
+def _target_port(endpoint_slice: EndpointSlice, port: ServicePort) -> int | None:
     """Return the target port that an EndpointSlice lists for a Service port."""
     for candidate in endpoint_slice.ports:
         is_same_protocol = (candidate.protocol or TCP) == (port.protocol or TCP)

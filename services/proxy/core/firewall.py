@@ -1,4 +1,8 @@
-"""The nftables tables of the pod network: isolation from other machines, NAT, and VXLAN."""
+"""The nftables tables of the pod network: isolation from other machines, NAT, and VXLAN.
+
+`isolation`, `nat` and `tunnel` each return the netlink messages that replace one table. A rule is
+written as a sum: load a value, compare it, and end with a verdict.
+"""
 
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
@@ -7,21 +11,19 @@ from typing import Final
 from . import nft
 
 CLUSTER_INTERFACES: Final = (b"lo\0", b"pyb")
-"""Names of cluster interfaces; one without a final NUL is a prefix, matching all clusters'
-bridges.
-"""
+"""The names of cluster interfaces. Without a final NUL, "pyb" is a prefix: any of our bridges."""
 LOCAL_INTERFACES: Final = (*CLUSTER_INTERFACES, b"docker0\0")
 MULTICAST_AND_BROADCAST: Final = (IPv4Network("224.0.0.0/4"), IPv4Network("255.255.255.255/32"))
 CLIENT_ADDRESS_MIN: Final = IPv4Address("1.0.0.0")
-"""The lowest socket priority that encodes a client IP; lower ones are real priorities or tc
-classes.
+"""The lowest socket priority that encodes a client IP.
+
+Lower ones are real priorities or tc classes.
 """
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
-"""The NAT chain priority, ahead of Docker's rules: the first chain to translate a
-connection wins.
-"""
+"""The priority of our NAT chains: ahead of Docker's, as the first to translate wins."""
 UDP_PROTOCOL: Final = 17
-VNI_OFFSET_BYTES, VNI_BYTES = 12, 3
+VNI_OFFSET_BYTES = 12
+VNI_BYTES = 3
 """The offset of the VXLAN VNI from the UDP header, and its length."""
 
 
@@ -80,7 +82,7 @@ def tunnel(pods: IPv4Network, port: int, peers: Iterable[IPv4Address]) -> list[n
 def arrives_locally(bridge: str) -> list[bytes]:
     """Return a match for each interface from which an isolated cluster may be reached."""
     names = (*LOCAL_INTERFACES, bridge.encode() + b"\0")
-    return [nft.meta(nft.META_IIFNAME) + nft.compare(each) for each in names]
+    return [nft.meta(nft.META_IIFNAME) + nft.compare(name) for name in names]
 
 
 def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]:
@@ -94,11 +96,14 @@ def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]
     accept = nft.verdict(nft.ACCEPT)
     drop = nft.verdict(nft.DROP)
     accept_rules = [
-        *(each + accept for each in arrives_locally(bridge)),
+        *(match + accept for match in arrives_locally(bridge)),
         nft.conntrack(nft.CT_DIRECTION) + nft.compare(nft.CT_REPLY) + accept,
         nft.conntrack_state(nft.STATUS_DNAT, nft.CT_STATUS) + accept,
     ]
-    to_host = [*accept_rules, *(nft.destination() + nft.within(each) + drop for each in networks)]
+    to_host = [
+        *accept_rules,
+        *(nft.destination() + nft.within(network) + drop for network in networks),
+    ]
     to_pods = [
         *accept_rules,
         nft.meta(nft.META_OIFNAME) + nft.compare(bridge.encode() + b"\0") + drop,
@@ -122,15 +127,15 @@ def nat(
     from_pods = nft.source() + nft.within(pods)
     to_pods = nft.destination() + nft.within(pods)
     has_client = nft.priority_as_address() + nft.compare(CLIENT_ADDRESS_MIN.packed, nft.AT_LEAST)
-    rules = [to_pods + has_client + nft.priority_as_address() + nft.snat()] if keeps_clients else []
-    rules += [
-        *(nft.meta(nft.META_OIFNAME) + nft.compare(each) + accept for each in CLUSTER_INTERFACES),
-        *(
-            nft.destination() + nft.within(each) + accept
-            for each in (pods, *MULTICAST_AND_BROADCAST, *no_masquerade)
-        ),
-        from_pods + nft.masquerade(),
-    ]
+    rules = []
+    if keeps_clients:
+        rules.append(to_pods + has_client + nft.priority_as_address() + nft.snat())
+    # In a NAT chain, to accept a packet means to leave its source as it is.
+    for interface in CLUSTER_INTERFACES:
+        rules.append(nft.meta(nft.META_OIFNAME) + nft.compare(interface) + accept)
+    for network in (pods, *MULTICAST_AND_BROADCAST, *no_masquerade):
+        rules.append(nft.destination() + nft.within(network) + accept)
+    rules.append(from_pods + nft.masquerade())
     # NAT skips what conntrack finds invalid; such a packet would reset the client's connection.
     invalid = from_pods + nft.conntrack_state(nft.CT_INVALID) + nft.verdict(nft.DROP)
     return [

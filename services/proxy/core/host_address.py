@@ -1,4 +1,4 @@
-"""Chooses the address at which pods reach the host."""
+"""Chooses the address that cluster DNS gives pods for the host, as in `host.docker.internal`."""
 
 from collections.abc import Collection, Iterable
 from contextlib import suppress
@@ -20,12 +20,15 @@ def in_hosts_file(text: str) -> str:
 
 
 def of_nodes(nodes: Iterable[NodeInfo], machine: Collection[str], pods: IPv4Network) -> str:
-    """Return the address of this machine's first node, or "".
+    """Return the address of one of this machine's nodes, or "" if it has none.
 
-    One in the pod network has priority, and then a rootless one, because others may be Node objects
-    without an agent.
+    `machine` are this machine's IPs. An address in the pod network has priority, and then a
+    loopback address, as in a rootless cluster, because others may belong to Node objects without an
+    agent.
     """
-    local = [IPv4Address(each.address) for each in nodes if each.external_ip in ("", *machine)]
-    return str(
-        min(local, key=lambda each: (each not in pods, not each.is_loopback, each), default="")
-    )
+
+    def preference(address: IPv4Address) -> tuple[bool, bool, IPv4Address]:
+        return address not in pods, not address.is_loopback, address
+
+    addresses = [IPv4Address(node.address) for node in nodes if node.external_ip in ("", *machine)]
+    return str(min(addresses, key=preference, default=""))

@@ -1,4 +1,6 @@
-"""Host ports of pods → routes.
+"""Turns the hostPorts of pods into routes of the proxy.
+
+Each node agent lists them in an annotation of its Node. One such port is a `Claim`.
 
 Source: the portmap plugin of CNI, which Kubernetes' nodes use.
 """
@@ -52,6 +54,7 @@ def _route(claim: Claim, address: str) -> Route | Refusal:
     host, _, port = claim.to.rpartition(":")
     try:
         front = Front(address, claim.port, claim.protocol)
-        return Route(claim.pod, "", front, (Backend(host, int(port)),), pod_uid=claim.uid)
+        backend = Backend(host, int(port))
+        return Route(claim.pod, port_name="", front=front, backends=(backend,), pod_uid=claim.uid)
     except (Inconsistent, ValueError) as error:
         return Refusal(claim.pod, str(error), claim.uid)

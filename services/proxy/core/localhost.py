@@ -1,7 +1,11 @@
-"""The hosts under `.localhost` that Ingresses and Gateways serve, which pods resolve to them.
+"""Lets cluster DNS resolve the `.localhost` hosts of Ingresses and Gateways for pods.
 
-They are read from the gateways' Services, which the proxies of workers watch too.
+Such a host resolves to the ClusterIP of the Ingress controller's or the Gateway's Service. The
+hosts are read from an annotation of that Service, because the proxies of workers watch Services
+too.
 """
+
+import msgspec
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS
@@ -11,18 +15,29 @@ from .compiler import Key
 from .records import packed
 
 
+class _Claim(msgspec.Struct, frozen=True, order=True):
+    """A Service's claim on a host. The lowest wins: the Ingress controller's, then the oldest."""
+
+    is_outside_kube_system: bool
+    created: str
+    address: bytes
+
+
 class LocalhostNames:
     """The address of each host, updated one Service at a time."""
 
     def __init__(self) -> None:
-        self._claims: dict[str, dict[Key, tuple[bool, str, bytes]]] = {}
-        """The lowest claim on a host wins: the Ingress controller's, then the oldest Service's."""
+        self._claims: dict[str, dict[Key, _Claim]] = {}
 
     def add(self, key: Key, service: Service) -> None:
         """Add the hosts of a Service, if it is a gateway's."""
+        namespace, _ = key
         for host in _hosts(service):
-            rank = key[0] != "kube-system", str(service.metadata.creation_timestamp)
-            self._claims.setdefault(host, {})[key] = (*rank, packed(service.spec.cluster_ip))
+            self._claims.setdefault(host, {})[key] = _Claim(
+                is_outside_kube_system=namespace != "kube-system",
+                created=str(service.metadata.creation_timestamp),
+                address=packed(service.spec.cluster_ip),
+            )
 
     def remove(self, key: Key, service: Service) -> None:
         """Undo `add`."""
@@ -37,7 +52,7 @@ class LocalhostNames:
             wildcards = (["*", *labels[start:]] for start in range(1, len(labels)))
             for pattern in (labels, *wildcards):
                 if claims := self._claims.get(".".join(pattern)):
-                    return min(claims.values())[-1]
+                    return min(claims.values()).address
         return b""
 
 

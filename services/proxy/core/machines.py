@@ -1,4 +1,7 @@
-"""Routes to pods on other machines: direct between neighbors, and through VXLAN otherwise.
+"""Plans the kernel routes to pods on other machines, which `network/machines.py` installs.
+
+Two machines are *neighbors* if each is in the network that the other reaches directly. Neighbors
+get a direct route, and all others a route through a VXLAN tunnel.
 
 The path between two nodes is a symmetric function of what both publish, so their proxies agree. A
 node writes its own Node, so nothing in it may affect the traffic for another node's pod CIDR.
@@ -20,10 +23,9 @@ class Site(NamedTuple):
     name: str
     pod_cidr: str
     machine: str
+    """The IP of the node's machine; empty in a single-machine cluster."""
     neighbors: str | None
-    """The network that the node reaches without VXLAN; None for a node that predates VXLAN
-    support.
-    """
+    """The CIDR that the node reaches directly; None for a node that predates VXLAN support."""
 
 
 class Path(NamedTuple):
@@ -37,6 +39,7 @@ class TunnelEnd(NamedTuple):
     """The addresses of this machine's end of the tunnel."""
 
     outer: IPv4Address
+    """The machine's own IP."""
     inner: IPv4Address
     """The local pods' gateway. Using it as the source routes replies back through the tunnel."""
 
@@ -73,8 +76,11 @@ def node_ip(node: Node) -> str:
 def _address(node: Node, annotation: str, kind: str) -> str:
     """Return the first IPv4 address, or "". The API does not validate these values."""
     annotations = node.metadata.annotations
-    texts = [each.address for each in node.status.addresses if each.type == kind]
-    for text in [annotations.get(annotation, "")] if node_agents.NODE_IP in annotations else texts:
+    if node_agents.NODE_IP in annotations:  # a cloud controller manager owns `status.addresses`
+        texts = [annotations.get(annotation, "")]
+    else:
+        texts = [entry.address for entry in node.status.addresses if entry.type == kind]
+    for text in texts:
         with suppress(ValueError):
             return str(IPv4Address(text))
     return ""
@@ -86,20 +92,22 @@ def pod_networks(
     """Return the valid pod CIDRs, and an error for each other one. On overlap the oldest wins."""
     valid: dict[Site, IPv4Network] = {}
     problems: dict[str, str] = {}
-    owners: dict[IPv4Network, str] = {}
+    owners: dict[IPv4Network, str] = {}  # the node of each valid CIDR
+    # A node within each supernet of a valid CIDR, which avoids comparing nodes pairwise.
     containing: dict[IPv4Network, str] = {}
-    """Every supernet of a valid CIDR, which avoids comparing nodes pairwise."""
-    for site in sorted(each for each in sites if each.pod_cidr):
-        network = _network(site.pod_cidr)
+    for site in sorted(site for site in sites if site.pod_cidr):
+        network = _parse_network(site.pod_cidr)
         if network is None or network == pods or not network.subnet_of(pods):
             problems[site.name] = f"its pod CIDR {site.pod_cidr} is not a subnet of {pods}"
             continue
-        supernets = [network.supernet(n) for n in range(network.prefixlen - pods.prefixlen)]
-        older = containing.get(network) or next(filter(None, map(owners.get, supernets)), None)
+        supernets = [network.supernet(bits) for bits in range(network.prefixlen - pods.prefixlen)]
+        enclosing_nodes = (owners[supernet] for supernet in supernets if supernet in owners)
+        older = containing.get(network) or next(enclosing_nodes, None)
         if older:
             problems[site.name] = f"its pod CIDR {network} overlaps that of the older node {older}"
         else:
-            valid[site], owners[network] = network, site.name
+            valid[site] = network
+            owners[network] = site.name
             containing |= dict.fromkeys(supernets, site.name)
     return valid, problems
 
@@ -109,8 +117,12 @@ def nodes_with_valid_ip(nodes: Collection[Node], pods: IPv4Network) -> list[Node
     if not any(map(external_ip, nodes)):
         return [*nodes]
     networks, _ = pod_networks(map(site_of, nodes), pods)
-    addressed = ((each, address) for each in nodes if (address := node_ip(each)))
-    return [x for x, address in addressed if IPv4Address(address) in networks.get(site_of(x), ())]
+    valid_nodes = []
+    for node in nodes:
+        address = node_ip(node)
+        if address and IPv4Address(address) in networks.get(site_of(node), ()):
+            valid_nodes.append(node)
+    return valid_nodes
 
 
 def plan(sites: Iterable[Site], pods: IPv4Network, local_ips: Collection[IPv4Address]) -> Plan:
@@ -119,25 +131,34 @@ def plan(sites: Iterable[Site], pods: IPv4Network, local_ips: Collection[IPv4Add
     A node is local if its pod CIDR contains one of them, which no other node can claim.
     """
     networks, problems = pod_networks(sites, pods)
-    gateways = [each for each in local_ips if each in pods]
-    local = {x: each for x, network in networks.items() for each in gateways if each in network}
-    own_node = next((x for x in local if x.machine and IPv4Address(x.machine) in local_ips), None)
+    gateways = [ip for ip in local_ips if ip in pods]
+    local_gateways = {
+        site: ip for site, network in networks.items() for ip in gateways if ip in network
+    }
+    own_node = next(
+        (
+            site
+            for site in local_gateways
+            if site.machine and IPv4Address(site.machine) in local_ips
+        ),
+        None,
+    )
     paths = {}
     for site, network in networks.items():
-        if site in local or not site.machine or (machine := IPv4Address(site.machine)) in local_ips:
+        if site in local_gateways or not site.machine:
+            continue
+        machine = IPv4Address(site.machine)
+        if machine in local_ips:
             continue
         if machine in pods or _is_special(machine):
             problems[site.name] = f"{machine} cannot be the address of another machine"
         elif own_node is not None:
-            paths[network] = Path(machine, not _are_neighbors(own_node, site))
-        elif any(_is_neighbor(site, str(each)) for each in local_ips):
-            paths[network] = Path(machine, is_tunneled=False)
-    is_tunneled = any(each.is_tunneled for each in paths.values())
-    tunnel = (
-        TunnelEnd(IPv4Address(own_node.machine), local[own_node])
-        if own_node and is_tunneled
-        else None
-    )
+            paths[network] = Path(machine, is_tunneled=not _are_neighbors(own_node, site))
+        elif any(_is_neighbor(site, str(ip)) for ip in local_ips):
+            paths[network] = Path(machine, is_tunneled=False)  # a tunnel needs a node of our own
+    tunnel = None
+    if own_node and any(path.is_tunneled for path in paths.values()):
+        tunnel = TunnelEnd(outer=IPv4Address(own_node.machine), inner=local_gateways[own_node])
     return Plan(paths, tunnel, problems)
 
 
@@ -147,26 +168,28 @@ def relays(
     paths: Iterable[Path],
     local_ips: Collection[IPv4Address],
 ) -> Iterator[tuple[IPv4Network, Path]]:
-    """Yield routes for the gateway `addresses` via one of the control-plane `servers`.
+    """Yield a worker's routes to Ingress and Gateway `addresses`, via one of their `servers`.
 
-    Machines are spread over the servers by rendezvous hashing, so that each keeps its server when
-    others are added or removed.
+    The servers are the control-plane machines. Workers are spread over them by rendezvous hashing,
+    so that each keeps its server when others are added or removed.
     """
-    oldest = {each.machine: each for each in reversed([*paths]) if each.machine in servers}
-    if oldest and not any(each in local_ips for each in servers):
+    # Reversed, so that the oldest node of each machine decides the path to it.
+    server_paths = {path.machine: path for path in reversed([*paths]) if path.machine in servers}
+    is_server = any(ip in local_ips for ip in servers)
+    if server_paths and not is_server:
         salt = int(max(local_ips))
-        server = max(oldest, key=lambda each: hash((int(each), salt)))
-        yield from ((IPv4Network(each), oldest[server]) for each in addresses)
+        server = max(server_paths, key=lambda ip: hash((int(ip), salt)))
+        yield from ((IPv4Network(address), server_paths[server]) for address in addresses)
 
 
-def _are_neighbors(one: Site, other: Site) -> bool:
-    if one.neighbors is None or other.neighbors is None:
+def _are_neighbors(site: Site, other: Site) -> bool:
+    if site.neighbors is None or other.neighbors is None:
         return True
-    return _is_neighbor(one, other.machine) and _is_neighbor(other, one.machine)
+    return _is_neighbor(site, other.machine) and _is_neighbor(other, site.machine)
 
 
 def _is_neighbor(site: Site, address: str) -> bool:
-    return site.neighbors is None or IPv4Address(address) in (_network(site.neighbors) or ())
+    return site.neighbors is None or IPv4Address(address) in (_parse_network(site.neighbors) or ())
 
 
 def _is_special(address: IPv4Address) -> bool:
@@ -175,7 +198,7 @@ def _is_special(address: IPv4Address) -> bool:
     )
 
 
-def _network(text: str) -> IPv4Network | None:
+def _parse_network(text: str) -> IPv4Network | None:
     try:
         return IPv4Network(text, strict=False)
     except ValueError:

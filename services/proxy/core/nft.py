@@ -1,7 +1,12 @@
 """Encodes nftables tables, chains and rules of the `ip` family as netlink messages.
 
-A rule is a concatenation of the matches and statements below. In an `Attributes` value, the keys
-are the numbers in the kernel's NFTA_* enums.
+An nftables rule is a small program: expressions load a value into a register, compare it, and end
+with a verdict. The rule stops at the first comparison that fails. The functions here return encoded
+expressions, which are joined with `+`. So `ip saddr NETWORK accept` is:
+
+    source() + within(network) + verdict(ACCEPT)
+
+`firewall/nftables.py` sends the messages to the kernel.
 
 Source: linux/netfilter/nf_tables.h, nfnetlink.h.
 """
@@ -11,61 +16,90 @@ from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
+from . import nfta
+
+# Message types.
 NEW_TABLE = 0
 GET_TABLE = 1
 DELETE_TABLE = 2
 NEW_CHAIN = 3
-NEW_RULE = 6
 GET_CHAIN = 4
 DELETE_CHAIN = 5
+NEW_RULE = 6
 GET_RULE = 7
 DELETE_RULE = 8
 NEW_SET = 9
 NEW_ELEMENTS = 12
-ADDRESS_TYPE = 7
+
+# Flags of messages, and of an attribute that contains others.
 IF_EMPTY = 0x100
 CREATE = 0x400
 APPEND = 0x800
 NESTED = 0x8000
+
+# Table families.
+INET = 1
+IPV4 = 2
+FAMILIES = {INET: "inet", IPV4: "ip"}
+
+# The hooks of base chains, and priorities within a hook: the lowest runs first.
 PREROUTING, INPUT, FORWARD, OUTPUT, POSTROUTING = range(5)
 PRIORITY_RAW = -300
 PRIORITY_DNAT = -100
 PRIORITY_FILTER = 0
 PRIORITY_SNAT = 100
+
+# Verdicts.
 DROP = 0
 ACCEPT = 1
+
+# Registers.
 VERDICT_REGISTER = 0
 REGISTER = 1
 PORT_REGISTER = 2
+
+# Operators of `compare`, and of a change of byte order.
 EQUAL = 0
 NOT_EQUAL = 1
 AT_LEAST = 5
+HOST_TO_NETWORK = 1
+
+# Keys of `meta`.
 META_PRIORITY = 2
 META_IIFNAME = 6
 META_OIFNAME = 7
 META_NFPROTO = 15
 META_L4PROTO = 16
+
+# The headers of a packet.
 NETWORK_HEADER = 1
 TRANSPORT_HEADER = 2
+
+# Keys of `conntrack`, and their values.
 CT_STATE = 0
+CT_DIRECTION = 1
+CT_STATUS = 2
 CT_INVALID = 1
 CT_ESTABLISHED = 2
 CT_RELATED = 4
-CT_DIRECTION = 1
 CT_REPLY = b"\1"
-CT_STATUS = 2
 STATUS_DNAT = 0x20
+
+# Keys of `socket_is`.
 SOCKET_TRANSPARENT = 0
 SOCKET_WILDCARD = 2
+
+# Kinds of NAT, and a flag.
 SNAT = 0
 DNAT = 1
-INET = 1
-IPV4 = 2
-FAMILIES = {INET: "inet", IPV4: "ip"}
 RANDOM_PORTS = 0x10
-HOST_TO_NETWORK = 1
+
+# An IPv4 address as the key of a set.
+ADDRESS_TYPE = 7
+ADDRESS_BYTES = 4
 
 Attributes = dict[int, "int | str | bytes | Attributes"]
+"""Netlink attributes, by their numbers in `nfta`."""
 Message = tuple[int, int, Attributes]
 """A netlink message: type, flags and attributes."""
 
@@ -73,6 +107,7 @@ _ATTRIBUTE: Final = struct.Struct("=HH")
 
 
 def encode(attributes: Attributes) -> bytes:
+    """Encode netlink attributes: each is its length, number and value, padded to 4 bytes."""
     parts = []
     for number, value in attributes.items():
         match value:
@@ -102,85 +137,151 @@ def decode(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 def expression(name: str, data: Attributes) -> bytes:
     """Return one element of a rule's list of expressions."""
-    return encode({1: {1: name, 2: data}})
+    return encode({nfta.LIST_ELEM: {nfta.EXPR_NAME: name, nfta.EXPR_DATA: data}})
 
 
 def deletion(table: str) -> list[Message]:
-    """Delete a table. It is created first, so the deletion succeeds even if it did not exist."""
-    return [(NEW_TABLE, CREATE, {1: table}), (DELETE_TABLE, 0, {1: table})]
+    """Return the messages that delete a table. They create it first, in case it does not exist."""
+    return [
+        (NEW_TABLE, CREATE, {nfta.TABLE_NAME: table}),
+        (DELETE_TABLE, 0, {nfta.TABLE_NAME: table}),
+    ]
 
 
 def empty_table(table: str) -> list[Message]:
     """Return the messages that replace a table, if there is one, with an empty one."""
-    return [*deletion(table), (NEW_TABLE, CREATE, {1: table})]
+    return [*deletion(table), (NEW_TABLE, CREATE, {nfta.TABLE_NAME: table})]
 
 
 def base_chain(
     table: str, name: str, kind: str, hook: int, priority: int, rules: Iterable[bytes]
 ) -> list[Message]:
     """Return the messages that create a `filter` or `nat` chain. It accepts by default."""
-    chain: Message = (NEW_CHAIN, CREATE, {1: table, 3: name, 4: {1: hook, 2: priority}, 7: kind})
-    return [chain, *(rule(table, name, each) for each in rules)]
+    chain: Attributes = {
+        nfta.CHAIN_TABLE: table,
+        nfta.CHAIN_NAME: name,
+        nfta.CHAIN_HOOK: {nfta.HOOK_HOOKNUM: hook, nfta.HOOK_PRIORITY: priority},
+        nfta.CHAIN_TYPE: kind,
+    }
+    return [(NEW_CHAIN, CREATE, chain), *(rule(table, name, expressions) for expressions in rules)]
 
 
 def rule(table: str, chain: str, expressions: bytes) -> Message:
     """Return the message that appends a rule to a chain."""
-    return NEW_RULE, CREATE | APPEND, {1: table, 2: chain, 4: expressions}
+    attributes: Attributes = {
+        nfta.RULE_TABLE: table,
+        nfta.RULE_CHAIN: chain,
+        nfta.RULE_EXPRESSIONS: expressions,
+    }
+    return NEW_RULE, CREATE | APPEND, attributes
 
 
 def address_set(table: str, name: str, addresses: Iterable[IPv4Address]) -> list[Message]:
     """Return the messages that create a set of addresses."""
-    messages: list[Message] = [(NEW_SET, CREATE, {1: table, 2: name, 4: ADDRESS_TYPE, 5: 4, 10: 0})]
-    for each in addresses:
-        messages.append((NEW_ELEMENTS, CREATE, {1: table, 2: name, 3: {1: {1: {1: each.packed}}}}))
+    definition: Attributes = {
+        nfta.SET_TABLE: table,
+        nfta.SET_NAME: name,
+        nfta.SET_KEY_TYPE: ADDRESS_TYPE,
+        nfta.SET_KEY_LEN: ADDRESS_BYTES,
+        nfta.SET_ID: 0,
+    }
+    messages: list[Message] = [(NEW_SET, CREATE, definition)]
+    for address in addresses:
+        messages.append((NEW_ELEMENTS, CREATE, element_list(table, name, element(address.packed))))
     return messages
 
 
-def in_set(name: str) -> bytes:
+def element(key: bytes, value: bytes = b"") -> Attributes:
+    """Return one element of a set or, with a value, of a map."""
+    fields: Attributes = {nfta.SET_ELEM_KEY: {nfta.DATA_VALUE: key}}
+    if value:
+        fields[nfta.SET_ELEM_DATA] = {nfta.DATA_VALUE: value}
+    return {nfta.LIST_ELEM: fields}
+
+
+def element_list(table: str, name: str, elements: Attributes | bytes) -> Attributes:
+    """Return the attributes of a message that adds elements to a set, or deletes them."""
+    return {
+        nfta.SET_ELEM_LIST_TABLE: table,
+        nfta.SET_ELEM_LIST_SET: name,
+        nfta.SET_ELEM_LIST_ELEMENTS: elements,
+    }
+
+
+def in_set(name: str, register: int = REGISTER) -> bytes:
     """Match if the loaded value is in a set."""
-    return expression("lookup", {1: name, 2: REGISTER})
+    return expression("lookup", {nfta.LOOKUP_SET: name, nfta.LOOKUP_SREG: register})
+
+
+def constant(value: bytes, register: int = REGISTER) -> bytes:
+    """Load a fixed value."""
+    data: Attributes = {nfta.DATA_VALUE: value}
+    return expression("immediate", {nfta.IMMEDIATE_DREG: register, nfta.IMMEDIATE_DATA: data})
 
 
 def meta(key: int, register: int = REGISTER) -> bytes:
     """Load a property of the packet."""
-    return expression("meta", {1: register, 2: key})
+    return expression("meta", {nfta.META_DREG: register, nfta.META_KEY: key})
 
 
 def source(register: int = REGISTER) -> bytes:
     """Load the source address."""
-    return expression("payload", {1: register, 2: NETWORK_HEADER, 3: 12, 4: 4})
+    return _payload(NETWORK_HEADER, offset=12, length=ADDRESS_BYTES, register=register)
 
 
 def destination(register: int = REGISTER) -> bytes:
     """Load the destination address."""
-    return expression("payload", {1: register, 2: NETWORK_HEADER, 3: 16, 4: 4})
+    return _payload(NETWORK_HEADER, offset=16, length=ADDRESS_BYTES, register=register)
 
 
 def destination_port(register: int = REGISTER) -> bytes:
     """Load the TCP, UDP or SCTP destination port."""
-    return transport_bytes(2, 2, register)
+    return transport_bytes(offset=2, length=2, register=register)
 
 
 def transport_bytes(offset: int, length: int, register: int = REGISTER) -> bytes:
     """Load some bytes, counted from the start of the transport header."""
-    return expression("payload", {1: register, 2: TRANSPORT_HEADER, 3: offset, 4: length})
+    return _payload(TRANSPORT_HEADER, offset, length, register)
+
+
+def _payload(header: int, offset: int, length: int, register: int) -> bytes:
+    operands: Attributes = {
+        nfta.PAYLOAD_DREG: register,
+        nfta.PAYLOAD_BASE: header,
+        nfta.PAYLOAD_OFFSET: offset,
+        nfta.PAYLOAD_LEN: length,
+    }
+    return expression("payload", operands)
 
 
 def priority_as_address() -> bytes:
     """Load the packet's priority (SO_PRIORITY) in network byte order."""
-    swap: Attributes = {1: REGISTER, 2: REGISTER, 3: HOST_TO_NETWORK, 4: 4, 5: 4}
+    swap: Attributes = {
+        nfta.BYTEORDER_SREG: REGISTER,
+        nfta.BYTEORDER_DREG: REGISTER,
+        nfta.BYTEORDER_OP: HOST_TO_NETWORK,
+        nfta.BYTEORDER_LEN: ADDRESS_BYTES,
+        nfta.BYTEORDER_SIZE: ADDRESS_BYTES,
+    }
     return meta(META_PRIORITY) + expression("byteorder", swap)
 
 
 def compare(value: bytes, operator: int = EQUAL) -> bytes:
     """Compare the loaded value. A shorter `value` is compared with its first bytes."""
-    return expression("cmp", {1: REGISTER, 2: operator, 3: {1: value}})
+    data: Attributes = {nfta.DATA_VALUE: value}
+    return expression("cmp", {nfta.CMP_SREG: REGISTER, nfta.CMP_OP: operator, nfta.CMP_DATA: data})
 
 
-def masked(mask: bytes) -> bytes:
+def masked(mask: bytes, register: int = REGISTER) -> bytes:
     """Apply a bit mask to the loaded value."""
-    operands: Attributes = {4: {1: mask}, 5: {1: bytes(len(mask))}}
-    return expression("bitwise", {1: REGISTER, 2: REGISTER, 3: len(mask), **operands})
+    operands: Attributes = {
+        nfta.BITWISE_SREG: register,
+        nfta.BITWISE_DREG: register,
+        nfta.BITWISE_LEN: len(mask),
+        nfta.BITWISE_MASK: {nfta.DATA_VALUE: mask},
+        nfta.BITWISE_XOR: {nfta.DATA_VALUE: bytes(len(mask))},
+    }
+    return expression("bitwise", operands)
 
 
 def within(network: IPv4Network) -> bytes:
@@ -193,9 +294,9 @@ def protocol(number: int) -> bytes:
     return meta(META_L4PROTO) + compare(bytes([number]))
 
 
-def conntrack(key: int) -> bytes:
+def conntrack(key: int, register: int = REGISTER) -> bytes:
     """Load a property of the connection."""
-    return expression("ct", {1: REGISTER, 2: key})
+    return expression("ct", {nfta.CT_DREG: register, nfta.CT_KEY: key})
 
 
 def conntrack_state(states: int, key: int = CT_STATE) -> bytes:
@@ -205,28 +306,41 @@ def conntrack_state(states: int, key: int = CT_STATE) -> bytes:
 
 def socket_is(key: int, value: bool) -> bytes:
     """Match by a SOCKET_* property of the local socket that the packet is for."""
-    return expression("socket", {1: key, 2: REGISTER}) + compare(bytes([value]))
+    load = expression("socket", {nfta.SOCKET_KEY: key, nfta.SOCKET_DREG: REGISTER})
+    return load + compare(bytes([value]))
 
 
-def verdict(code: int) -> bytes:
-    """End a rule with ACCEPT or DROP."""
-    return expression("immediate", {1: VERDICT_REGISTER, 2: {2: {1: code}}})
+def verdict(code: int, chain: str = "") -> bytes:
+    """End a rule with a verdict, such as ACCEPT or DROP. A jump or goto also names its chain."""
+    fields: Attributes = {nfta.VERDICT_CODE: code}
+    if chain:
+        fields[nfta.VERDICT_CHAIN] = chain
+    operands: Attributes = {
+        nfta.IMMEDIATE_DREG: VERDICT_REGISTER,
+        nfta.IMMEDIATE_DATA: {nfta.DATA_VERDICT: fields},
+    }
+    return expression("immediate", operands)
 
 
 def snat() -> bytes:
     """Change the source to the address that was loaded last."""
-    return expression("nat", {1: SNAT, 2: IPV4, 3: REGISTER})
+    return expression(
+        "nat", {nfta.NAT_TYPE: SNAT, nfta.NAT_FAMILY: IPV4, nfta.NAT_REG_ADDR_MIN: REGISTER}
+    )
 
 
 def masquerade() -> bytes:
     """Change the source to the outgoing interface's address, and a random port."""
-    return expression("masq", {1: RANDOM_PORTS})
+    return expression("masq", {nfta.MASQ_FLAGS: RANDOM_PORTS})
 
 
 def dnat(address: IPv4Address, port: int) -> bytes:
     """Change the destination."""
-    return (
-        expression("immediate", {1: REGISTER, 2: {1: address.packed}})
-        + expression("immediate", {1: PORT_REGISTER, 2: {1: port.to_bytes(2)}})
-        + expression("nat", {1: DNAT, 2: IPV4, 3: REGISTER, 5: PORT_REGISTER})
-    )
+    load = constant(address.packed) + constant(port.to_bytes(2), PORT_REGISTER)
+    operands: Attributes = {
+        nfta.NAT_TYPE: DNAT,
+        nfta.NAT_FAMILY: IPV4,
+        nfta.NAT_REG_ADDR_MIN: REGISTER,
+        nfta.NAT_REG_PROTO_MIN: PORT_REGISTER,
+    }
+    return load + expression("nat", operands)

@@ -9,18 +9,21 @@ import msgspec
 from pybernetes.rules.node_labels import SIMULATED
 
 MACHINES = f"!{SIMULATED}"
-"""Selects the real nodes; simulated ones receive no traffic."""
+"""The label selector for real nodes; simulated ones receive no traffic."""
 HOST = ""
 """The placeholder node name for a client in the host's network namespace."""
 ADDRESS_BITS = 32
 
 
 class NodeInfo(msgspec.Struct, frozen=True):
+    """The fields of a Node that routing needs."""
+
     address: str
     """Its InternalIP, on which node ports listen."""
     pod_cidr: str = ""
     zone: str = ""
     external_ip: str = ""
+    """The IP of its machine; empty in a single-machine cluster."""
     agent_port: int = 0
 
 
@@ -30,7 +33,7 @@ class Nodes:
     def __init__(
         self, by_name: Mapping[str, NodeInfo], machine: Collection[str], services: IPv4Network
     ) -> None:
-        """`machine`: this machine's addresses on which the ports of its nodes listen too."""
+        """Index the nodes. `machine` are this machine's IPs, on which node ports listen too."""
         self.by_name = by_name
         self.machine = machine
         self.local_names = [
@@ -51,13 +54,13 @@ class Nodes:
                 self._add(IPv4Network(by_name[name].pod_cidr, strict=False), name)
         for network in (services, *map(IPv4Network, machine)):
             self._add(network, HOST)
-        self._owners = dict(sorted(self._owners.items()))
+        self._owners = dict(sorted(self._owners.items()))  # the narrowest networks first
 
     def locate(self, client_ip: str) -> str | None:
         """Return the node of a client on this machine, or HOST; None for any other client."""
         number = int.from_bytes(map(int, client_ip.split(".")))  # IPv4Address is slower
-        for bits, owners in self._owners.items():
-            if (owner := owners.get(number >> bits)) is not None:
+        for host_bits, owners in self._owners.items():
+            if (owner := owners.get(number >> host_bits)) is not None:
                 return owner
         return None
 
@@ -68,5 +71,5 @@ class Nodes:
         )
 
     def _add(self, network: IPv4Network, owner: str) -> None:
-        bits = ADDRESS_BITS - network.prefixlen
-        self._owners.setdefault(bits, {})[int(network.network_address) >> bits] = owner
+        host_bits = ADDRESS_BITS - network.prefixlen
+        self._owners.setdefault(host_bits, {})[int(network.network_address) >> host_bits] = owner

@@ -1,11 +1,16 @@
-"""The rules that let a cluster's packets through the host's firewall, and their placement.
+"""Computes the rules that let a cluster's packets through the host's own firewall, such as ufw.
+
+Such a rule is an *opening*. `firewall/host_firewall.py` lists the host's rules, asks
+`iptables_changes` or `nftables_changes` what to change, and applies the result. A *listing* is the
+output of `iptables -S`, line by line.
 
 A packet must pass every base chain of its hook, so an accept in our own table does not override a
-drop in another. The rules are therefore inserted into the chains that deny by default. Each has a
-comment that identifies its cluster and its content.
+drop in another. Openings are therefore inserted into the host's chains that deny by default. Each
+has a *tag*: a comment that identifies its cluster and its content.
 
-Pods' packets are forwarded, so they never meet a kill switch in iptables' chain OUTPUT. While there
-is one, a further rule drops their connections to the outside.
+A *kill switch*, as VPN clients install, denies the host's connections on some interfaces, in
+iptables' chain OUTPUT. Pods' packets are forwarded, so they never meet it. While there is one,
+further rules of ours drop their connections to the outside.
 """
 
 import re
@@ -15,7 +20,7 @@ from itertools import takewhile
 from typing import Final, NamedTuple
 from zlib import crc32
 
-from . import nft
+from . import nft, nfta
 
 HOOKS: Final = {"INPUT": nft.INPUT, "FORWARD": nft.FORWARD, "OUTPUT": nft.OUTPUT}
 ANY_BRIDGE: Final = "pyb+"
@@ -26,9 +31,11 @@ ICMP_PROTOCOL: Final = 1
 _TAG: Final = re.compile(r"pybernetes(-\d+){4}-[0-9a-f]{8}")
 _UNCONDITIONAL: Final = r"-A \S+( -m (comment|limit) .*)? -j "
 _DENIES: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT)\b")
+"""Matches an iptables rule that denies every packet."""
 _ENDS: Final = re.compile(
     _UNCONDITIONAL + r"(DROP|REJECT|RETURN$|LOG|ufw-(after-logging|reject|track))\b"
 )
+"""Matches the catch-all rules that typically end a chain: they log, deny or return."""
 _DOCKER_DENIES: Final = re.compile(r"-A DOCKER ! -i pyb\w+ -o pyb\w+ -j DROP")
 """Matches the drop rule that Docker 28+ adds for a network in the default gateway mode."""
 _GENERAL: Final = re.compile(
@@ -38,8 +45,10 @@ _GENERAL: Final = re.compile(
     r'|(?:conntrack|state) --(?:ct)?state \S*NEW\S*|comment --comment (?:"(?:\\.|[^"\\])*"|\S+)))*'
     r" -(?P<jump>[jg]) (?P<target>\S+)"
 )
-"""Matches a rule for all new connections through an interface, but for some exceptions."""
-_DROP: Final = nft.encode({1: nft.DROP})
+"""Matches a *general* rule: one for all new connections through an interface, bar exceptions."""
+_DROP: Final = nft.encode({nfta.VERDICT_CODE: nft.DROP})
+_COMMENT_TYPE: Final = 0
+"""Marks a comment in the user data of an nftables rule."""
 
 
 class Opening(NamedTuple):
@@ -61,13 +70,21 @@ class Opening(NamedTuple):
     @property
     def iptables(self) -> str:
         """The matches as arguments of iptables."""
-        values = (self.source, self.destination, self.interface_in, self.interface_out)
-        words = [f"-{flag} {value}" for flag, value in zip("sdio", values, strict=True) if value]
-        sockets = {"": [], "bound": ["-m socket"], "transparent": ["-m socket --transparent"]}
+        options = {
+            "-s": self.source,
+            "-d": self.destination,
+            "-i": self.interface_in,
+            "-o": self.interface_out,
+        }
+        words = [f"{flag} {value}" for flag, value in options.items() if value]
         if self.drops:
             outside = "" if self.interface_out else f" ! -o {ANY_BRIDGE}"
             words.append(f"! -d {self.source}{outside} -m conntrack --ctdir ORIGINAL")
-        return " ".join(words + sockets[self.socket])
+        if self.socket == "bound":
+            words.append("-m socket")
+        elif self.socket == "transparent":
+            words.append("-m socket --transparent")
+        return " ".join(words)
 
     @property
     def expressions(self) -> bytes:
@@ -78,6 +95,7 @@ class Opening(NamedTuple):
             (nft.META_OIFNAME, self.interface_out),
         ):
             if name:
+                # Without its final NUL, a name is compared as a prefix.
                 value = name[:-1] if name.endswith("+") else name + "\0"
                 parts.append(nft.meta(key) + nft.compare(value.encode()))
         if self.source:
@@ -109,11 +127,13 @@ class Rule(NamedTuple):
         return self._actions() <= {b"reject", b"drop", b"limit"}
 
     def _actions(self) -> set[bytes]:
+        """Return the names of the rule's expressions, except those that only count or log."""
         names = set()
         for _, element in nft.decode(self.expressions):
             parts = dict(nft.decode(element))
-            name = parts[1].rstrip(b"\0")
-            names.add(b"drop" if name == b"immediate" and parts[2].endswith(_DROP) else name)
+            name = parts[nfta.EXPR_NAME].rstrip(b"\0")
+            is_drop = name == b"immediate" and parts[nfta.EXPR_DATA].endswith(_DROP)
+            names.add(b"drop" if is_drop else name)
         return names - {b"counter", b"log"}
 
 
@@ -130,7 +150,7 @@ class Chain(NamedTuple):
     @property
     def denies(self) -> bool:
         """Whether it denies by default, on a hook that we have rules for."""
-        denies = self.has_drop_policy or any(each.denies for each in self.rules)
+        denies = self.has_drop_policy or any(rule.denies for rule in self.rules)
         return denies and self.hook in HOOKS.values()
 
     @property
@@ -147,44 +167,54 @@ class Chain(NamedTuple):
 def required_openings(
     pods: IPv4Network, local: Iterable[IPv4Network], bridge: str
 ) -> list[Opening]:
-    """Return a cluster's rules. It listens in `pods` and `local`.
+    """Return the openings of a cluster whose services listen in the networks `pods` and `local`.
 
     Without a `bridge`, the cluster is open to other machines, whose pods arrive on any interface.
     """
     interface = bridge or ANY_BRIDGE
     return [
-        Opening(nft.INPUT, pods, pods, bridge, socket="bound"),
-        *(Opening(nft.INPUT, pods, each, interface, socket="bound") for each in local),
-        Opening(nft.INPUT, pods, None, interface, socket="transparent"),
-        Opening(nft.FORWARD, pods, pods, bridge),
-        Opening(nft.FORWARD, pods, interface_in=bridge, is_last=True),
-        Opening(nft.FORWARD, None, pods, interface_out=bridge, is_last=True),
-        Opening(nft.OUTPUT, None, pods, interface_out=bridge),
+        Opening(nft.INPUT, source=pods, destination=pods, interface_in=bridge, socket="bound"),
+        *(
+            Opening(
+                nft.INPUT, source=pods, destination=network, interface_in=interface, socket="bound"
+            )
+            for network in local
+        ),
+        Opening(nft.INPUT, source=pods, interface_in=interface, socket="transparent"),
+        Opening(nft.FORWARD, source=pods, destination=pods, interface_in=bridge),
+        Opening(nft.FORWARD, source=pods, interface_in=bridge, is_last=True),
+        Opening(nft.FORWARD, destination=pods, interface_out=bridge, is_last=True),
+        Opening(nft.OUTPUT, destination=pods, interface_out=bridge),
     ]
 
 
 def kill_switch(listing: Sequence[str]) -> dict[str, bool]:
-    """Return whether iptables denies the host each interface; empty if it denies none.
+    """Return, by interface, whether the host's connections are denied; empty if none are.
 
     A name overrides the patterns before it, such as `tun+` and ANY_INTERFACE.
     """
     chains = _general_rules(listing)
     policy = "DROP" if "-P OUTPUT DROP" in listing else "ACCEPT"
-    names = {x["interface"] or ANY_INTERFACE for rules in chains.values() for x in rules}
+    names = {rule["interface"] or ANY_INTERFACE for rules in chains.values() for rule in rules}
+    patterns_first = sorted(
+        names | {ANY_INTERFACE}, key=lambda name: (not name.endswith("+"), name)
+    )
     denies = {
         name: (_verdict(chains, "OUTPUT", name) or policy) != "ACCEPT"
-        for name in sorted(names | {ANY_INTERFACE}, key=lambda x: (not x.endswith("+"), x))
+        for name in patterns_first
         if name != "lo" and not name.startswith("pyb")
     }
-    return {
-        name: is_denied
-        for name, is_denied in denies.items()
-        if (is_denied and name == ANY_INTERFACE)
-        or any(_covers(each, name) and denies[each] != is_denied for each in denies)
-    }
+
+    def differs_from_default(name: str) -> bool:
+        if name == ANY_INTERFACE:
+            return denies[name]
+        return any(_covers(pattern, name) and denies[pattern] != denies[name] for pattern in denies)
+
+    return {name: is_denied for name, is_denied in denies.items() if differs_from_default(name)}
 
 
 def _general_rules(listing: Iterable[str]) -> dict[str, list[re.Match[str]]]:
+    """Return the rules that match `_GENERAL`, by chain."""
     chains: dict[str, list[re.Match[str]]] = {}
     for rule in filter(None, map(_GENERAL.match, listing)):
         chains.setdefault(rule["chain"], []).append(rule)
@@ -194,12 +224,15 @@ def _general_rules(listing: Iterable[str]) -> dict[str, list[re.Match[str]]]:
 def _verdict(chains: Mapping[str, Sequence[re.Match[str]]], chain: str, interface: str) -> str:
     """Return the target that ends a new connection's way through a chain; empty if it returns."""
     for rule in chains.get(chain, ()):
-        if _covers(rule["interface"] or ANY_INTERFACE, interface) == bool(rule["negated"]):
+        is_covered = _covers(rule["interface"] or ANY_INTERFACE, interface)
+        applies = not is_covered if rule["negated"] else is_covered
+        if not applies:
             continue
         if (target := rule["target"]) in ("ACCEPT", "DROP", "REJECT"):
             return target
         verdict = _verdict(chains, target, interface)  # the kernel refuses loops
-        if verdict or target == "RETURN" or rule["jump"] == "g":
+        is_goto = rule["jump"] == "g"  # it does not come back to this chain
+        if verdict or target == "RETURN" or is_goto:
             return verdict
     return ""
 
@@ -220,96 +253,128 @@ def allows_egress(listing: Sequence[str], pods: IPv4Network, bridge: str) -> boo
     chain = egress_chain(listing, bridge).replace("FORWARD", "(FORWARD|ufw-user-forward)")
     sources = "|".join(map(re.escape, (f"-s {pods}", f"-i {ANY_BRIDGE}", f"-i {bridge}")))
     rule = re.compile(rf"-A {chain} ({sources}) (?!-o pyb)(.* )?-j ACCEPT")
-    return any(rule.fullmatch(each) and not _tag_in(each) for each in listing)
+    return any(rule.fullmatch(line) and not _tag_in(line) for line in listing)
 
 
 def _egress_limits(
     listing: Sequence[str], pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[Opening]:
     """Return the rules that apply a kill switch to pods, in reverse order of evaluation."""
-    if not openings or not (denies := kill_switch(listing)):
+    denies = kill_switch(listing) if openings else {}
+    if not denies:
         return []
-    local = {x.destination for x in openings if x.hook == nft.INPUT and x.destination} - {pods}
-    return [
-        *(
-            Opening(nft.FORWARD, pods, interface_out=name.lstrip("+"), is_last=True, drops=drops)
-            for name, drops in denies.items()
-        ),
-        # a worker routes the addresses of gateways to another machine
-        *(Opening(nft.FORWARD, pods, each, is_last=True) for each in sorted(local)),
+    limits = [
+        Opening(nft.FORWARD, source=pods, interface_out=name.lstrip("+"), is_last=True, drops=drops)
+        for name, drops in denies.items()
     ]
+    # The cluster's own networks stay open: a worker routes gateways' addresses to another machine.
+    local_networks = {
+        opening.destination
+        for opening in openings
+        if opening.hook == nft.INPUT and opening.destination
+    }
+    for network in sorted(local_networks - {pods}):
+        limits.append(Opening(nft.FORWARD, source=pods, destination=network, is_last=True))
+    return limits
 
 
 def iptables_changes(
     listing: Sequence[str], chain: str, pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[str]:
-    """Return the commands that give a chain its `openings`; `listing` is from `iptables -S`."""
-    lines = [each for each in listing if each.startswith(f"-A {chain} ")]
-    # Earlier releases wrote these without a comment.
-    old = [f"-A FORWARD {item} -j ACCEPT" for item in (f"-s {pods}", f"-d {pods}")]
-    old.append(f"-A FORWARD -s {pods} -d {pods} -j ACCEPT")
-    tags = [_prefix(pods) if each in old else _tag_in(each) for each in lines]
-    owned = [line for line, tag in zip(lines, tags, strict=True) if tag.startswith(_prefix(pods))]
-    if chain == "DOCKER":
-        to_pods = (each for each in openings if each.is_last and each.destination)
-        desired = [each._replace(is_last=False) for each in to_pods if not each.interface_out]
-        denies = any(map(_DOCKER_DENIES.match, lines))
-    elif chain == "DOCKER-USER":
-        bridge = next((each.interface_in for each in openings if each.hook == nft.FORWARD), "")
-        denies = egress_chain(listing, bridge) == chain
-        desired = _egress_limits(listing, pods, openings) if denies else []
-    else:
-        desired = [each for each in openings if each.hook == HOOKS[chain]]
-        denies = f"-P {chain} DROP" in listing or any(map(_DENIES.match, lines))
-        denies |= chain == "FORWARD" and not all(each.endswith(" -j ACCEPT") for each in lines)
-        if chain != "INPUT" and (limits := _egress_limits(listing, pods, openings)):
-            desired = desired + limits if chain == "FORWARD" else desired
-            denies = True
-    # Rules stay while a chain is open, as it is during `ufw reload`.
-    desired = desired if denies or owned else []
-    end = _catch_all_index(tags, [bool(_ENDS.match(each)) for each in lines])
-    is_shadowed = False
-    if desired and chain == "OUTPUT":
-        above = takewhile(lambda each: each not in owned, lines)
-        chains = _general_rules([*above, *(x for x in listing if not x.startswith("-A OUTPUT "))])
-        is_shadowed = _verdict(chains, chain, ANY_BRIDGE) in ("DROP", "REJECT")
+    """Return the iptables commands that give a chain its openings; none if it is up to date."""
+    lines = [line for line in listing if line.startswith(f"-A {chain} ")]
+    our_prefix = _tag_prefix(pods)
+    # Earlier releases wrote these rules without a tag.
+    legacy_matches = (f"-s {pods}", f"-d {pods}", f"-s {pods} -d {pods}")
+    legacy_lines = [f"-A FORWARD {match} -j ACCEPT" for match in legacy_matches]
+    tags = [our_prefix if line in legacy_lines else _tag_in(line) for line in lines]
+    our_lines = [line for line, tag in zip(lines, tags, strict=True) if tag.startswith(our_prefix)]
+
+    desired, are_needed = _openings_for_chain(listing, chain, lines, pods, openings)
+    # Rules that we have written stay while a chain is open, as it is during `ufw reload`.
+    if not are_needed and not our_lines:
+        desired = []
+    end = _catch_all_index(tags, [bool(_ENDS.match(line)) for line in lines])
+    is_shadowed = chain == "OUTPUT" and bool(desired) and _denies_first(listing, lines, our_lines)
     if _is_up_to_date(tags, end, pods, desired) and not is_shadowed:
         return []
-    commands = ["-D" + each.removeprefix("-A") for each in owned]
-    last = 1 + sum(not each.startswith(_prefix(pods)) for each in tags[:end])
-    for each in sorted(desired, key=lambda each: not each.is_last):
-        rule = f"{each.iptables} -m comment --comment {_tag(pods, each)}"
-        target = "DROP" if each.drops else "ACCEPT"
-        commands.append(f"-I {chain} {last if each.is_last else 1} {rule} -j {target}")
+
+    commands = ["-D" + line.removeprefix("-A") for line in our_lines]
+    # Positions count from 1. The `is_last` rules are inserted first, while theirs is still valid.
+    last_position = 1 + sum(not tag.startswith(our_prefix) for tag in tags[:end])
+    for opening in sorted(desired, key=lambda opening: not opening.is_last):
+        position = last_position if opening.is_last else 1
+        rule = f"{opening.iptables} -m comment --comment {_tag(pods, opening)}"
+        target = "DROP" if opening.drops else "ACCEPT"
+        commands.append(f"-I {chain} {position} {rule} -j {target}")
     return commands
+
+
+def _openings_for_chain(
+    listing: Sequence[str],
+    chain: str,
+    lines: Sequence[str],
+    pods: IPv4Network,
+    openings: Sequence[Opening],
+) -> tuple[list[Opening], bool]:
+    """Return the openings that belong in a chain with these `lines`, and whether it needs them."""
+    if chain == "DOCKER":
+        to_pods = [
+            opening._replace(is_last=False)
+            for opening in openings
+            if opening.is_last and opening.destination and not opening.interface_out
+        ]
+        return to_pods, any(map(_DOCKER_DENIES.match, lines))
+    if chain == "DOCKER-USER":
+        bridges = (opening.interface_in for opening in openings if opening.hook == nft.FORWARD)
+        if egress_chain(listing, next(bridges, "")) != chain:
+            return [], False
+        return _egress_limits(listing, pods, openings), True
+    desired = [opening for opening in openings if opening.hook == HOOKS[chain]]
+    denies = f"-P {chain} DROP" in listing or any(map(_DENIES.match, lines))
+    if chain == "INPUT":
+        return desired, denies
+    limits = _egress_limits(listing, pods, openings)
+    if chain == "OUTPUT":
+        return desired, denies or bool(limits)
+    only_accepts = all(line.endswith(" -j ACCEPT") for line in lines)
+    return desired + limits, denies or bool(limits) or not only_accepts
+
+
+def _denies_first(listing: Sequence[str], lines: Sequence[str], our_lines: Sequence[str]) -> bool:
+    """Return whether OUTPUT, which has these `lines`, denies packets to pods above our rules."""
+    above_ours = takewhile(lambda line: line not in our_lines, lines)
+    other_chains = (line for line in listing if not line.startswith("-A OUTPUT "))
+    chains = _general_rules([*above_ours, *other_chains])
+    return _verdict(chains, "OUTPUT", ANY_BRIDGE) in ("DROP", "REJECT")
 
 
 def nftables_changes(
     chain: Chain, pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[nft.Message]:
     """Return the messages that give a chain its `openings`."""
-    desired = [each for each in openings if each.hook == chain.hook and chain.denies]
-    tags = [_tag_in(each.user_data.decode(errors="replace")) for each in chain.rules]
-    end = _catch_all_index(tags, [each.is_unconditional_end for each in chain.rules])
+    desired = [opening for opening in openings if opening.hook == chain.hook and chain.denies]
+    tags = [_tag_in(rule.user_data.decode(errors="replace")) for rule in chain.rules]
+    end = _catch_all_index(tags, [rule.is_unconditional_end for rule in chain.rules])
     if _is_up_to_date(tags, end, pods, desired):
         return []
-    location: nft.Attributes = {1: chain.table, 2: chain.name}
+    location: nft.Attributes = {nfta.RULE_TABLE: chain.table, nfta.RULE_CHAIN: chain.name}
     messages: list[nft.Message] = [
-        (nft.DELETE_RULE, 0, location | {3: rule.handle})
+        (nft.DELETE_RULE, 0, location | {nfta.RULE_HANDLE: rule.handle})
         for rule, tag in zip(chain.rules, tags, strict=True)
-        if tag.startswith(_prefix(pods))
+        if tag.startswith(_tag_prefix(pods))
     ]
     # In a table of the family `ip`, this match would crash `nft list`.
     is_ipv4 = nft.meta(nft.META_NFPROTO) + nft.compare(bytes([nft.IPV4]))
     head = is_ipv4 if chain.family == nft.INET else b""
-    for each in desired:
-        comment = _tag(pods, each).encode() + b"\0"
-        flags = nft.CREATE
-        content = location | {7: bytes([0, len(comment)]) + comment}
-        content[4] = head + each.expressions + nft.verdict(nft.ACCEPT)
-        if each.is_last and end < len(tags):
-            content[6] = chain.rules[end].handle
-        elif each.is_last:
+    for opening in desired:
+        comment = _tag(pods, opening).encode() + b"\0"
+        flags = nft.CREATE  # without a position or APPEND, the rule goes to the top
+        content = location | {nfta.RULE_USERDATA: bytes([_COMMENT_TYPE, len(comment)]) + comment}
+        content[nfta.RULE_EXPRESSIONS] = head + opening.expressions + nft.verdict(nft.ACCEPT)
+        if opening.is_last and end < len(tags):
+            content[nfta.RULE_POSITION] = chain.rules[end].handle
+        elif opening.is_last:
             flags |= nft.APPEND
         messages.append((nft.NEW_RULE, flags, content))
     return messages
@@ -318,13 +383,16 @@ def nftables_changes(
 def guard(table: str, pods: IPv4Network, openings: Iterable[Opening]) -> list[nft.Message]:
     """Return a table that limits pods to the `openings`, where firewalld trusts their bridge."""
     accept = nft.verdict(nft.ACCEPT)
-    inputs = [item for item in openings if item.hook == nft.INPUT]
+    inputs = [opening for opening in openings if opening.hook == nft.INPUT]
     bridge = inputs[0].interface_in
-    from_pods = Opening(nft.INPUT, None if bridge else pods, None, bridge or ANY_BRIDGE)
+    if bridge:
+        from_pods = Opening(nft.INPUT, interface_in=bridge)
+    else:
+        from_pods = Opening(nft.INPUT, source=pods, interface_in=ANY_BRIDGE)
     rules = [
         nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + accept,
         nft.protocol(ICMP_PROTOCOL) + accept,
-        *(each.expressions + accept for each in inputs),
+        *(opening.expressions + accept for opening in inputs),
         from_pods.expressions + nft.verdict(nft.DROP),
     ]
     chain = nft.base_chain(table, "input", "filter", nft.INPUT, nft.PRIORITY_FILTER, rules)
@@ -340,12 +408,12 @@ def manual_rules(chains: Iterable[Chain], bridge: str) -> Iterator[str]:
             yield f'insert rule {chain.table_name} {chain.name} {key} "{name}" accept'
 
 
-def _prefix(pods: IPv4Network) -> str:
+def _tag_prefix(pods: IPv4Network) -> str:
     return f"pybernetes-{pods.network_address}-".replace(".", "-")
 
 
 def _tag(pods: IPv4Network, opening: Opening) -> str:
-    return f"{_prefix(pods)}{crc32(opening.iptables.encode()):08x}"
+    return f"{_tag_prefix(pods)}{crc32(opening.iptables.encode()):08x}"
 
 
 def _tag_in(text: str) -> str:
@@ -355,16 +423,17 @@ def _tag_in(text: str) -> str:
 
 def _catch_all_index(tags: Sequence[str], is_ending: Sequence[bool]) -> int:
     """Return the index of a chain's trailing catch-all rules, which log or deny."""
-    foreign = [index for index, tag in enumerate(tags) if not tag]
-    return min(takewhile(is_ending.__getitem__, reversed(foreign)), default=len(tags))
+    host_rules = [index for index, tag in enumerate(tags) if not tag]
+    trailing = takewhile(lambda index: is_ending[index], reversed(host_rules))
+    return min(trailing, default=len(tags))
 
 
 def _is_up_to_date(
     tags: Sequence[str], end: int, pods: IPv4Network, desired: Sequence[Opening]
 ) -> bool:
     """Whether a chain has exactly the desired rules, with the `is_last` ones right before `end`."""
-    owned = sorted(each for each in tags if each.startswith(_prefix(pods)))
-    before_end = set(takewhile(bool, reversed(tags[:end])))
-    return owned == sorted(_tag(pods, each) for each in desired) and all(
-        _tag(pods, each) in before_end for each in desired if each.is_last
-    )
+    our_tags = sorted(tag for tag in tags if tag.startswith(_tag_prefix(pods)))
+    if our_tags != sorted(_tag(pods, opening) for opening in desired):
+        return False
+    tags_before_end = set(takewhile(bool, reversed(tags[:end])))  # back to the last host rule
+    return all(_tag(pods, opening) in tags_before_end for opening in desired if opening.is_last)

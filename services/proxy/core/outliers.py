@@ -17,6 +17,7 @@ class Outliers:
     """The ejected backends and their deadlines. `retain` keeps this bounded by the table."""
 
     def __init__(self) -> None:
+        # By backend: its consecutive failures, and the time until which it is ejected.
         self._failures: dict[Backend, tuple[int, float]] = {}
 
     def __bool__(self) -> bool:
@@ -42,10 +43,13 @@ class Outliers:
 
     def is_ejected(self, backend: Backend, now_s: float) -> bool:
         """Return whether the backend is currently ejected."""
-        entry = self._failures.get(backend)
-        return entry is not None and now_s < entry[1]
+        if backend not in self._failures:
+            return False
+        _, ejected_until_s = self._failures[backend]
+        return now_s < ejected_until_s
 
     def retain(self, backends: Collection[Backend]) -> None:
         """Drop the state of backends that are no longer in the table."""
-        for backend in [each for each in self._failures if each not in backends]:
-            del self._failures[backend]
+        for backend in list(self._failures):
+            if backend not in backends:
+                del self._failures[backend]

@@ -32,10 +32,12 @@ class Answer(NamedTuple):
 
 
 RecordSets = dict[int, Answer]
-"""The records of one name, by type. Empty for an empty non-terminal."""
+"""The records of one name, by type. Empty for a name that only has names below it."""
 
 
 class _Target(NamedTuple):
+    """What a name leads to: an address and, if it has a port, an SRV record for `host`."""
+
     host: str
     address: bytes
     port: int = 0
@@ -46,7 +48,7 @@ def names_of(
 ) -> dict[bytes, RecordSets]:
     """Return the records of the Service's name, `fqdn`, and of all names below it."""
     if service.spec.type == "ExternalName":
-        return _alias(service.spec.external_name, fqdn)
+        return _cname_records(service.spec.external_name, fqdn)
     targets: dict[str, list[_Target]] = {}
     for name, target in _targets(service, slices, fqdn):
         targets.setdefault(name, []).append(target)
@@ -54,8 +56,8 @@ def names_of(
     for name, name_targets in targets.items():
         try:
             encoded = wire.encode_name(name)
-            sets = address_records(t.address for t in name_targets)
-            if with_port := [each for each in name_targets if each.port]:
+            sets = address_records(target.address for target in name_targets)
+            if with_port := [target for target in name_targets if target.port]:
                 sets[wire.SRV] = _srv(with_port)
         except ValueError:  # too long for DNS: a port name may have 63 characters without its "_"
             continue
@@ -97,7 +99,7 @@ def _cluster_ip(service: Service) -> bytes:
     return packed(cluster_ips.preferred(service.spec.cluster_ip, service.spec.cluster_ips))
 
 
-def _alias(external_name: str, fqdn: str) -> dict[bytes, RecordSets]:
+def _cname_records(external_name: str, fqdn: str) -> dict[bytes, RecordSets]:
     try:
         cname = wire.record(wire.CNAME, TTL_S, wire.encode_name(external_name))
         return {wire.encode_name(fqdn): {wire.CNAME: Answer((cname,))}}
@@ -116,18 +118,20 @@ def _targets(
                 fqdn, port.name, port.protocol, _Target(fqdn, cluster_ip, port.port)
             )
     for endpoint_slice, host, address in _endpoints(service, slices, fqdn):
-        for name in (host,) if cluster_ip else (host, fqdn):
-            yield name, _Target(host, address)
-        for each in endpoint_slice.ports:
-            target = _Target(host, address, each.port or 0)
+        yield host, _Target(host, address)
+        if not cluster_ip:  # a headless Service's name leads to all its endpoints
+            yield fqdn, _Target(host, address)
+        for slice_port in endpoint_slice.ports:
+            target = _Target(host, address, slice_port.port or 0)
             yield host, target
             if not cluster_ip:
-                yield from _with_port(fqdn, each.name, each.protocol, target)
+                yield from _with_port(fqdn, slice_port.name, slice_port.protocol, target)
 
 
 def _with_port(
     fqdn: str, name: str | None, protocol: str | None, target: _Target
 ) -> Iterator[tuple[str, _Target]]:
+    """Yield a port's target under the Service's name, and under the port's own SRV name."""
     yield fqdn, target
     if name:
         yield f"_{name}._{protocol or 'TCP'}.{fqdn}", target
@@ -152,14 +156,17 @@ def _endpoints(
 
 def _srv(targets: list[_Target]) -> Answer:
     """Return SRV records, with the targets' addresses as additional records."""
-    hosts = {host: wire.encode_name(host) for host in dict.fromkeys(t.host for t in targets)}
-    distinct = dict.fromkeys((each.host, each.port) for each in targets)
+    hosts = {
+        host: wire.encode_name(host) for host in dict.fromkeys(target.host for target in targets)
+    }
+    distinct = dict.fromkeys((target.host, target.port) for target in targets)
     weight = max(1, 100 // len(distinct))
+    priority = 0
     records = (
-        wire.record(wire.SRV, TTL_S, struct.pack(">HHH", 0, weight, port) + hosts[host])
+        wire.record(wire.SRV, TTL_S, struct.pack(">HHH", priority, weight, port) + hosts[host])
         for host, port in distinct
     )
-    additional = (hosts[each.host] + _address_record(each.address) for each in targets)
+    additional = (hosts[target.host] + _address_record(target.address) for target in targets)
     return Answer(tuple(records), tuple(dict.fromkeys(additional)))
 
 

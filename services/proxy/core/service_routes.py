@@ -1,4 +1,7 @@
-"""Compiles one Service into its routes.
+"""Compiles one Service into routes: one for each address and port at which it is served.
+
+A route is only *requested* here. If two want the same address, the routing table picks one by its
+`Rank`. A route that cannot be served at all becomes a `Refusal`, which the user sees as an Event.
 
 Source: kube-proxy, pkg/proxy/serviceport.go and nftables/proxier.go.
 
@@ -41,10 +44,10 @@ SPECIAL = tuple(map(IPv4Network, ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", 
 class Rank(IntEnum):
     """Priority in a frontend conflict: the lowest rank wins, then the older Service."""
 
-    ALLOCATED = 0
+    ALLOCATED = 0  # a cluster IP or a node port
     LOAD_BALANCER = 1
     HOST_PORT = 2
-    PUBLISHED = 3
+    PUBLISHED = 3  # by the annotation pybernetes.io/publish
     EXTERNAL_IP = 4
 
 
@@ -66,7 +69,7 @@ class ServiceRoutes:
         self._service = service
         self._nodes = nodes
         self._networks = networks
-        self._is_local = service.spec.external_traffic_policy == "Local"
+        self._is_external_policy_local = service.spec.external_traffic_policy == "Local"
         meta = service.metadata
         created = meta.creation_timestamp.isoformat() if meta.creation_timestamp else ""
         self._name = f"{meta.namespace}/{meta.name}"
@@ -78,31 +81,33 @@ class ServiceRoutes:
         spec = self._service.spec
         if not _is_proxied(self._service):
             return []
-        published = self._published()
+        published = self._parse_published_ports()
         self.uses_nodes = bool(published or spec.external_ips) or spec.type != "ClusterIP"
-        ready: dict[str, set[str]] = {}
+        ready_ips_by_node: dict[str, set[str]] = {}
         for port in spec.ports:
             if (port.protocol or TCP) not in PROTOCOLS:
                 continue
             endpoints = Endpoints(port, slices, self._nodes)
-            self._cluster_ip(port, endpoints)
+            self._add_cluster_ip(port, endpoints)
             if port.node_port and spec.type in ("NodePort", "LoadBalancer"):
-                self._node_port(port, endpoints)
+                self._add_node_port(port, endpoints)
             if self.uses_nodes:
-                self._external_addresses(port, endpoints)
+                self._add_external_addresses(port, endpoints)
             for address, host_port, number in published:
                 if number == port.port and address not in self._nodes.other_machines:
                     clients = self._by_client(endpoints.cluster)
                     self._add(Rank.PUBLISHED, port, address, host_port, clients, Origin.HOST)
-            for name in self._nodes.local_names if spec.health_check_node_port else ():
-                ready.setdefault(name, set()).update(x.address for x in endpoints.ready_on([name]))
+            if spec.health_check_node_port:
+                for name in self._nodes.local_names:
+                    ready_ips = ready_ips_by_node.setdefault(name, set())
+                    ready_ips.update(backend.address for backend in endpoints.ready_on([name]))
         if spec.health_check_node_port:
-            self._health_checks(ready)
+            self._add_health_checks(ready_ips_by_node)
         return self._results
 
-    def _cluster_ip(self, port: ServicePort, endpoints: Endpoints) -> None:
+    def _add_cluster_ip(self, port: ServicePort, endpoints: Endpoints) -> None:
         spec = self._service.spec
-        clients = endpoints.cluster(self._nodes.local_names)
+        backends = endpoints.cluster(self._nodes.local_names)
         is_local = spec.internal_traffic_policy == "Local"
         address = cluster_ips.preferred(spec.cluster_ip, spec.cluster_ips)
         is_outside_service_cidr = _parse_ipv4(address) not in self._networks.services
@@ -112,23 +117,27 @@ class ServiceRoutes:
             by_client = self._by_client(endpoints.local if is_local else endpoints.cluster)
             self._add(Rank.ALLOCATED, port, address, port.port, by_client, origin)
         else:
-            self._add(Rank.ALLOCATED, port, address, port.port, clients, origin)
+            self._add(Rank.ALLOCATED, port, address, port.port, backends, origin)
 
-    def _node_port(self, port: ServicePort, endpoints: Endpoints) -> None:
+    def _add_node_port(self, port: ServicePort, endpoints: Endpoints) -> None:
         for name, node in self._nodes.by_name.items():
             clients: Clients | Backends = endpoints.cluster([name])
-            if self._is_local:  # the traffic policy never blocks the node's own pods or its host
+            if (
+                self._is_external_policy_local
+            ):  # the traffic policy never blocks the node's own pods or its host
                 local = endpoints.local([name])
                 cluster = endpoints.cluster([name])
-                clients = Clients(self._nodes, {name: cluster, HOST: local or cluster}, local)
+                clients = Clients(
+                    self._nodes, by_node={name: cluster, HOST: local or cluster}, others=local
+                )
             self._add(Rank.ALLOCATED, port, node.address, port.node_port, clients)
         external = self._external_clients(endpoints)
         for address in self._nodes.machine:
             self._add(Rank.ALLOCATED, port, address, port.node_port, external)
 
-    def _external_addresses(self, port: ServicePort, endpoints: Endpoints) -> None:
+    def _add_external_addresses(self, port: ServicePort, endpoints: Endpoints) -> None:
         ingress = self._service.status.load_balancer.ingress
-        load_balancer_ips = [each.ip for each in ingress if each.ip and each.ip_mode != "Proxy"]
+        load_balancer_ips = [entry.ip for entry in ingress if entry.ip and entry.ip_mode != "Proxy"]
         clients = self._external_clients(endpoints)
         restricted = replace(clients, source_ranges=_source_ranges(self._service))
         for address in dict.fromkeys((*load_balancer_ips, *self._service.spec.external_ips)):
@@ -140,6 +149,7 @@ class ServiceRoutes:
                 self._add(rank, port, address, port.port, allowed, Origin.EXTERNAL)
 
     def _address_problem(self, text: str, rank: Rank) -> str:
+        """Return why an external or load balancer IP must not be served, or "" if it may be."""
         address = _parse_ipv4(text)
         networks = self._networks
         if text in self._nodes.addresses:
@@ -150,11 +160,14 @@ class ServiceRoutes:
             return "" if rank is Rank.LOAD_BALANCER else "the cluster allocates this range"
         if address in networks.pods:
             return "it is in the pod network"
-        if any(address in each for each in SPECIAL):
+        if any(address in network for network in SPECIAL):
             return "it is a loopback, link-local, multicast or reserved address"
         return ""
 
-    def _health_checks(self, ready: Mapping[str, Collection[str]]) -> None:
+    def _add_health_checks(self, ready: Mapping[str, Collection[str]]) -> None:
+        """Request the healthCheckNodePort, which reports the ready endpoints of a node or
+        machine.
+        """
         counts = dict.fromkeys(self._nodes.machine, sum(map(len, ready.values())))
         for name in self._nodes.local_names:
             counts[self._nodes.by_name[name].address] = len(ready.get(name, ()))
@@ -162,26 +175,34 @@ class ServiceRoutes:
             front = Front(address, self._service.spec.health_check_node_port)
             self._request(Rank.ALLOCATED, "healthCheckNodePort", front, (), local_endpoints=count)
 
-    def _published(self) -> list[published_ports.PublishedPort]:
+    def _parse_published_ports(self) -> list[published_ports.PublishedPort]:
         text = self._service.metadata.annotations.get(published_ports.ANNOTATION)
         try:
             ports = [] if text is None else published_ports.parse(text)
         except ValueError as error:
             self._results.append(Refusal(self._name, f"{published_ports.ANNOTATION}: {error}"))
             return []
-        for missing in {x.port for x in ports} - {x.port for x in self._service.spec.ports}:
+        for missing in {port.port for port in ports} - {
+            port.port for port in self._service.spec.ports
+        }:
             reason = f"{published_ports.ANNOTATION}: the Service has no port {missing}"
             self._results.append(Refusal(self._name, reason))
         return ports
 
     def _by_client(self, select: Callable[[Collection[str]], Backends]) -> Clients:
-        here = self._nodes.local_names
-        return Clients(self._nodes, {name: select([name]) for name in here}, select(here))
+        """Give the pods of each local node the backends that `select` picks for that node."""
+        local_nodes = self._nodes.local_names
+        return Clients(
+            self._nodes, {name: select([name]) for name in local_nodes}, select(local_nodes)
+        )
 
     def _external_clients(self, endpoints: Endpoints) -> Clients:
-        """The external traffic policy applies only to clients outside the cluster."""
+        """Return the backends at an external address.
+
+        Its traffic policy spares pods and the host.
+        """
         clients = self._by_client(endpoints.cluster)
-        if not self._is_local:
+        if not self._is_external_policy_local:
             return clients
         by_node = {**clients.by_node, HOST: clients.others}
         return Clients(self._nodes, by_node, endpoints.local(self._nodes.local_names))
@@ -199,19 +220,25 @@ class ServiceRoutes:
         if rank is not Rank.ALLOCATED and (address, number) in self._nodes.agents:
             self._results.append(Refusal(self._name, f"{front} is the port of a node agent"))
             return
-        backends, client_rules = (
-            clients.split() if isinstance(clients, Clients) else (clients, None)
+        client_rules = None
+        if isinstance(clients, Clients):
+            backends, client_rules = clients.split()
+        else:
+            backends = clients
+        self._request(
+            rank,
+            port.name,
+            front,
+            backends,
+            affinity_s=_affinity_s(self._service),
+            clients=client_rules,
+            origin=origin,
         )
-        options = {
-            "affinity_s": _affinity_s(self._service),
-            "clients": client_rules,
-            "origin": origin,
-        }
-        self._request(rank, port.name, front, backends, **options)
 
     def _request(
         self, rank: Rank, port_name: str, front: Front, backends: Backends, **options: Any
     ) -> None:
+        """Record the request for a route, or a refusal if the route is invalid."""
         try:
             route = Route(self._name, port_name, front, backends, **options)
         except Inconsistent as error:
@@ -240,7 +267,9 @@ def _parse_ipv4(text: str) -> IPv4Address:
 def _source_ranges(service: Service) -> tuple[IPv4Network, ...] | None:
     """Return the Service's loadBalancerSourceRanges, or None if it is unrestricted."""
     annotation = service.metadata.annotations.get(well_known.SOURCE_RANGES, "").strip()
-    texts = service.spec.load_balancer_source_ranges or (annotation and annotation.split(","))
+    texts = list(service.spec.load_balancer_source_ranges)
+    if not texts and annotation:
+        texts = annotation.split(",")
     if not texts:
         return None
     networks = []

@@ -1,4 +1,8 @@
-"""The routing table: one route per frontend. An update costs only the frontends that it changes."""
+"""The routing table, which has one route, with its backends, for each address that is served.
+
+Such an address is called a frontend. Services and pods *request* frontends, and `Table` picks one
+winner for each. An update costs only as much as the frontends that it changes.
+"""
 
 import heapq
 import ipaddress
@@ -60,6 +64,7 @@ class Clients:
     by_node: Mapping[str, Backends]
     """Backends by node name, for clients on this machine's nodes and for HOST."""
     others: Backends
+    """The backends for all other clients."""
     source_ranges: tuple[ipaddress.IPv4Network, ...] | None = None
     """Clients outside these ranges get no backends."""
 
@@ -69,14 +74,16 @@ class Clients:
         node = HOST if client_ip == front.address else self.nodes.locate(client_ip)
         if (ranges := self.source_ranges) is not None:
             address = ipaddress.IPv4Address(client_ip)
-            is_within = any(address in each for each in ranges)
-            if not is_within and not (node == HOST and self.nodes.is_host_within(ranges)):
+            is_within = any(address in network for network in ranges)
+            is_allowed = is_within or (node == HOST and self.nodes.is_host_within(ranges))
+            if not is_allowed:
                 return ()
         return self.others if node is None else self.by_node.get(node, self.others)
 
     def split(self) -> "tuple[Backends, Clients | None]":
-        """Return all backends, and these rules unless they treat all clients alike."""
-        if self.source_ranges is None and all(x == self.others for x in self.by_node.values()):
+        """Return all backends, and these rules; None for the rules if all clients are alike."""
+        are_all_alike = all(backends == self.others for backends in self.by_node.values())
+        if are_all_alike and self.source_ranges is None:
             return self.others, None
         return tuple(sorted(set(self.others).union(*self.by_node.values()))), self
 
@@ -103,7 +110,7 @@ class Route:
 
     @property
     def needs_listener(self) -> bool:
-        """Without a listener, the kernel refuses connections at once."""
+        """Whether to listen at all. Without a listener, the kernel refuses connections at once."""
         return bool(self.backends) or self.local_endpoints is not None
 
     def __post_init__(self) -> None:
@@ -120,6 +127,7 @@ class Route:
 
 @memoized
 def _address_problem(address: str) -> str:
+    """Return why a text is not an IPv4 address, or "" if it is one."""
     try:
         ipaddress.IPv4Address(address)
     except ValueError as error:
@@ -173,14 +181,17 @@ class Table:
             del self._requests[front][owner]
             self._stale[front] = None
         refusals = set()
-        for each in items:
-            if isinstance(each, Refusal):
-                refusals.add(each)
-            elif owner not in (requests := self._requests.setdefault(each.route.front, {})):
-                requests[owner] = each
-                self._fronts.setdefault(owner, []).append(each.route.front)
-                self._stale[each.route.front] = None
-        self._refuse(owner, refusals)
+        for item in items:
+            if isinstance(item, Refusal):
+                refusals.add(item)
+                continue
+            front = item.route.front
+            requests = self._requests.setdefault(front, {})
+            if owner not in requests:
+                requests[owner] = item
+                self._fronts.setdefault(owner, []).append(front)
+                self._stale[front] = None
+        self._set_refusals(owner, refusals)
 
     def commit(self) -> Changes:
         """Update `routes`, and return the changes since the last commit."""
@@ -200,17 +211,22 @@ class Table:
         return Changes(changed, refusals)
 
     def _resolve(self, front: Front) -> Route | None:
-        routes = [each.route for each in sorted(self._requests[front].values(), key=_rank)]
+        """Return the route that wins a frontend, if any, and refuse the others."""
+        routes = [request.route for request in sorted(self._requests[front].values(), key=_rank)]
         if not routes:
             del self._requests[front]
         winner = routes.pop(0) if routes and front not in self._reserved else None
-        self._refuse(
+        self._set_refusals(
             front,
-            {Refusal(each.service, f"{front} is already in use", each.pod_uid) for each in routes},
+            {
+                Refusal(loser.service, f"{front} is already in use", loser.pod_uid)
+                for loser in routes
+            },
         )
         return winner
 
-    def _refuse(self, cause: Hashable, refusals: set[Refusal]) -> None:
+    def _set_refusals(self, cause: Hashable, refusals: set[Refusal]) -> None:
+        """Replace the refusals of an owner or frontend, and note those that are new."""
         self._new_refusals += refusals.difference(self._refusals.pop(cause, ()))
         if refusals:
             self._refusals[cause] = refusals
@@ -230,12 +246,12 @@ def page(routes: Iterable[Route], token: str, limit: int) -> tuple[list[Route], 
     limit = min(limit or PAGE_ROUTES_MAX, PAGE_ROUTES_MAX)
     later = ((key, route) for route in routes if (key := _key(route)) > token)
     page_routes: list[Route] = []
-    backends = 0
+    backend_count = 0
     for _, route in heapq.nsmallest(limit + 1, later):
-        if len(page_routes) == limit or backends >= PAGE_BACKENDS_MAX:
+        if len(page_routes) == limit or backend_count >= PAGE_BACKENDS_MAX:
             return page_routes, _key(page_routes[-1])
         page_routes.append(route)
-        backends += len(route.backends)
+        backend_count += len(route.backends)
     return page_routes, ""
 
 

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from pybernetes.primitives.dataclass import dataclass
 
+# Record types, and the only class.
 A = 1
 NS = 2
 CNAME = 5
@@ -24,9 +25,11 @@ IXFR = 251
 AXFR = 252
 CLASS_IN = 1
 
+# Response codes.
 NO_ERROR, FORMAT_ERROR, SERVER_FAILURE, NAME_ERROR, NOT_IMPLEMENTED, REFUSED = range(6)
 BAD_VERSION = 16
 
+# Bits of the header's flags, which are its bytes 2 and 3; bytes 0 and 1 are the message's ID.
 RESPONSE = 0x8000
 OPCODE = 0x7800
 AUTHORITATIVE = 0x0400
@@ -34,10 +37,12 @@ TRUNCATED = 0x0200
 RECURSION_DESIRED = 0x0100
 RECURSION_AVAILABLE = 0x0080
 CHECKING_DISABLED = 0x0010
-DNSSEC_OK = 0x8000
+RESPONSE_CODE = 0x000F
+DNSSEC_OK = 0x8000  # this one is in the flags of EDNS
 
 IPV4_BYTES = 4
 HEADER_BYTES = 12
+TYPE_AND_CLASS_BYTES = 4
 UDP_BYTES_MIN = 512
 """The UDP size that every resolver accepts. Source: RFC 1035, 4.2.1."""
 
@@ -57,6 +62,9 @@ RECORD_HEAD = struct.Struct(">HHIH")
 """The fixed fields between a record's owner name and its RDATA: type, class, TTL, length."""
 _OPT = struct.Struct(">BHHBBHH")
 """The EDNS OPT record: owner, type, UDP size, extended RCODE, version, flags, length."""
+_OPT_START = b"\0" + OPT.to_bytes(2)
+_POINTER = 0xC0
+"""In a label's length byte, these bits mark a pointer to the rest of the name (compression)."""
 _NAMES_IN_DATA = {NS: (0, 1), CNAME: (0, 1), PTR: (0, 1), SOA: (0, 2), MX: (2, 1), SRV: (6, 1)}
 """The offset and count of compressible names in the RDATA, by record type."""
 
@@ -148,14 +156,14 @@ def parse_query(message: bytes, *, by_tcp: bool) -> Query:
     name, end = decode_name(message, HEADER_BYTES)
     if end != HEADER_BYTES + len(name):
         raise Malformed("the first name cannot be compressed")
-    if end + 4 > len(message):
+    if end + TYPE_AND_CLASS_BYTES > len(message):
         raise Malformed("no type and class")
     qtype, qclass = struct.unpack_from(">HH", message, end)
-    end += 4
+    end += TYPE_AND_CLASS_BYTES
     udp_bytes = 0
     version = None
     edns_flags = 0
-    if additional and message.startswith(b"\0\0\x29", end):
+    if additional and message.startswith(_OPT_START, end):
         if len(message) < end + _OPT.size:
             raise Malformed("truncated OPT record")
         _, _, udp_bytes, _, version, edns_flags, _ = _OPT.unpack_from(message, end)
@@ -177,7 +185,8 @@ def parse_header(message: bytes) -> Header:
     """Parse the header of a response. Raises Malformed."""
     if len(message) < HEADER_BYTES:
         raise Malformed("message shorter than a DNS header")
-    return Header(message[3] & 0x0F, bool(message[2] << 8 & TRUNCATED))
+    flags = int.from_bytes(message[2:4])
+    return Header(code=flags & RESPONSE_CODE, is_truncated=bool(flags & TRUNCATED))
 
 
 def responds_to(query: bytes, message: bytes) -> bool:
@@ -192,7 +201,8 @@ def parse_answers(message: bytes) -> list[Record]:
         questions, answers = struct.unpack_from(">4xHH", message)
         offset = HEADER_BYTES
         for _ in range(questions):
-            offset = decode_name(message, offset)[1] + 4
+            _, name_end = decode_name(message, offset)
+            offset = name_end + TYPE_AND_CLASS_BYTES
         records = []
         for _ in range(answers):
             name, offset = decode_name(message, offset)
@@ -200,7 +210,7 @@ def parse_answers(message: bytes) -> list[Record]:
             offset += RECORD_HEAD.size
             if offset + length > len(message):
                 raise Malformed("truncated record")
-            data = _expanded(message, rtype, offset, offset + length)
+            data = _decompress_data(message, rtype, offset, offset + length)
             records.append(Record(name.lower(), rtype, ttl_s, data))
             offset += length
     except struct.error as error:
@@ -209,18 +219,18 @@ def parse_answers(message: bytes) -> list[Record]:
 
 
 def decode_name(message: bytes, offset: int) -> tuple[bytes, int]:
-    """Return the name at `position` without compression, and where it ends. Raises Malformed."""
+    """Return the name at `offset` without compression, and where it ends. Raises Malformed."""
     wire = bytearray()
-    end = 0
+    end = 0  # set at the first pointer: the message goes on behind that
     for _ in range(JUMPS_MAX + LABEL_BYTES_MAX * 2):
         if offset >= len(message):
             break
         length = message[offset]
-        if length & 0xC0 == 0xC0:
+        if length & _POINTER == _POINTER:
             if offset + 1 >= len(message):
                 break
             end = end or offset + 2
-            offset = (length & 0x3F) << 8 | message[offset + 1]
+            offset = (length & ~_POINTER) << 8 | message[offset + 1]
             continue
         if length > LABEL_BYTES_MAX:
             break
@@ -235,8 +245,9 @@ def decode_name(message: bytes, offset: int) -> tuple[bytes, int]:
 
 def build_query(ident: bytes, name: bytes, qtype: int) -> bytes:
     """Return a query to a resolver, recursion desired, with EDNS."""
-    header = ident + struct.pack(">5H", RECURSION_DESIRED, 1, 0, 0, 1)
-    return header + name + struct.pack(">HH", qtype, CLASS_IN) + _opt(NO_ERROR, 0)
+    counts = (1, 0, 0, 1)  # one question, and one additional record for EDNS
+    header = ident + struct.pack(">5H", RECURSION_DESIRED, *counts)
+    return header + name + struct.pack(">HH", qtype, CLASS_IN) + _opt_record(NO_ERROR, 0)
 
 
 def build_answer(
@@ -252,12 +263,12 @@ def build_answer(
     If it is too long, it has TC set and as many answers as fit, because some clients, such as musl
     before 1.2.4, do not retry over TCP. Additional records are left out without TC.
     """
-    edns = [] if query.edns_version is None else [_opt(code, query.edns_flags & DNSSEC_OK)]
-    flags |= RESPONSE | RECURSION_AVAILABLE | code & 0x0F
+    edns = [] if query.edns_version is None else [_opt_record(code, query.edns_flags & DNSSEC_OK)]
+    flags |= RESPONSE | RECURSION_AVAILABLE | (code & RESPONSE_CODE)
     flags |= query.flags & (OPCODE | RECURSION_DESIRED | CHECKING_DISABLED)
     room = query.bytes_max - HEADER_BYTES - len(query.question) - _OPT.size * len(edns)
-    for count, each in enumerate((*answers, *authority)):
-        room -= len(each)
+    for count, encoded_record in enumerate((*answers, *authority)):
+        room -= len(encoded_record)
         if room < 0:
             flags |= TRUNCATED
             answers = answers[:count]
@@ -272,17 +283,19 @@ def build_answer(
 
 def build_error(message: bytes, code: int) -> bytes | None:
     """Return an error response to an unparsable message, or None if it must be dropped."""
-    if len(message) < HEADER_BYTES or message[2] & 0x80:
+    query_flags = int.from_bytes(message[2:4])
+    if len(message) < HEADER_BYTES or query_flags & RESPONSE:
         return None
-    flags = bytes((0x80 | message[2] & 0x79, 0x80 | code))
-    return message[:2] + flags + bytes(8)
+    flags = RESPONSE | RECURSION_AVAILABLE | code | (query_flags & (OPCODE | RECURSION_DESIRED))
+    return message[:2] + struct.pack(">5H", flags, 0, 0, 0, 0)
 
 
-def _opt(code: int, flags: int) -> bytes:
+def _opt_record(code: int, flags: int) -> bytes:
+    """Return an EDNS record, which carries the upper bits of the response code."""
     return _OPT.pack(0, OPT, UDP_BYTES_MAX, code >> 4, 0, flags, 0)
 
 
-def _expanded(message: bytes, rtype: int, start: int, end: int) -> bytes:
+def _decompress_data(message: bytes, rtype: int, start: int, end: int) -> bytes:
     """Return a record's data without compression pointers. Raises Malformed."""
     offset, count = _NAMES_IN_DATA.get(rtype, (0, 0))
     data = message[start : start + offset]

@@ -23,6 +23,7 @@ from .records import TTL_S, Answer, RecordSets, address_records, names_of, packe
 
 SCHEMA_VERSION = b"1.1.0"
 SOA_TIMERS_S = (7200, 1800, 86_400, TTL_S)
+"""The SOA record's refresh, retry and expire times, and the TTL of negative responses."""
 IPV6_NIBBLES = 32
 HOST_WIRE_NAMES = tuple(map(wire.encode_name, HOST_NAMES))
 
@@ -39,7 +40,7 @@ class Missing(Enum):
 
 
 class Target(NamedTuple):
-    """What users' rules make of a name."""
+    """What to look up for a name, after the user's rules in the CoreDNS ConfigMaps."""
 
     name: bytes
     forwarded_as: bytes
@@ -52,9 +53,7 @@ class Zone:
     """The records of cluster DNS."""
 
     def __init__(self, domain: str, server_address: str) -> None:
-        """`domain` is e.g. `cluster.local`; `server_address` is the DNS server's, for the NS
-        record.
-        """
+        """Create a zone such as `cluster.local`, whose NS record leads to `server_address`."""
         self.serial = 0
         """The zone's serial number, incremented per update; 0 until the Services are loaded."""
         self.soa = b""
@@ -74,7 +73,7 @@ class Zone:
         self._localhost = LocalhostNames()
         self._nodes: Mapping[str, str] = {}
         self._host_address = b""
-        self._server = self._name("ns.dns")
+        self._server = self._wire_name("ns.dns")
         glue = address_records([packed(server_address)])
         version = bytes((len(SCHEMA_VERSION),)) + SCHEMA_VERSION
         name_server = wire.record(wire.NS, TTL_S, self._server)
@@ -83,8 +82,10 @@ class Zone:
                 wire.NS: Answer((name_server,), (self._server + glue[wire.A].records[0],))
             },
             self._server: glue,
-            self._name("dns-version"): {wire.TXT: Answer((wire.record(wire.TXT, TTL_S, version),))},
-            **{self._name(label): {} for label in ("dns", "svc", "pod")},
+            self._wire_name("dns-version"): {
+                wire.TXT: Answer((wire.record(wire.TXT, TTL_S, version),))
+            },
+            **{self._wire_name(label): {} for label in ("dns", "svc", "pod")},
         }
 
     def update(
@@ -98,7 +99,7 @@ class Zone:
         self.responses.clear()
         self.serial += 1
         numbers = struct.pack(">5I", self.serial & 0xFFFF_FFFF, *SOA_TIMERS_S)
-        soa = wire.record(wire.SOA, TTL_S, self._server + self._name("hostmaster") + numbers)
+        soa = wire.record(wire.SOA, TTL_S, self._server + self._wire_name("hostmaster") + numbers)
         self._fixed[self._apex][wire.SOA] = Answer((soa,))
         self.soa = self._apex + soa
 
@@ -107,7 +108,8 @@ class Zone:
 
         A node's name with dots is left to the upstream servers.
         """
-        self._nodes, self._host_address = addresses, packed(host_address)
+        self._nodes = addresses
+        self._host_address = packed(host_address)
         self.responses.clear()
 
     def update_rules(self, target_of: Callable[[bytes], Target] | None) -> None:
@@ -116,7 +118,9 @@ class Zone:
         self.responses.clear()
 
     def lookup(self, name: bytes) -> RecordSets | Missing:
-        """Return the records of a lower-case wire name."""
+        """Return the records of a lower-case wire name; an empty result if it exists without
+        any.
+        """
         labels = wire.labels_of(name)
         depth = len(self._apex_labels)
         if labels[-depth:] != self._apex_labels:
@@ -129,7 +133,7 @@ class Zone:
             return self._reverse(labels)
         match labels[:-depth]:
             case [*_, service, namespace, "svc"]:
-                return self._names((namespace, service)).get(name, Missing.NO_NAME)
+                return self._service_names((namespace, service)).get(name, Missing.NO_NAME)
             case [namespace, "svc"] if namespace in self._namespaces:
                 return {}
             case [_, "pod"]:
@@ -139,21 +143,28 @@ class Zone:
                 return address_records([address]) if address else Missing.NO_NAME
         return self._fixed.get(name, Missing.NO_NAME)
 
-    def _names(self, key: Key) -> dict[bytes, RecordSets]:
+    def _service_names(self, key: Key) -> dict[bytes, RecordSets]:
+        """Return the names of a Service with their records, and build them on first use."""
         if key not in self._built and key in self._sources:
             self._built[key] = names_of(*self._sources[key], self._fqdn(key))
         return self._built.get(key, {})
 
     def _reverse(self, labels: list[str]) -> RecordSets | Missing:
+        """Return the PTR records for a reverse lookup.
+
+        A ClusterIP's name hides those of endpoints.
+        """
         by_host = self._hosts.get(_address_in(labels), {})
         hosts = [host for host, is_service in by_host.items() if is_service] or sorted(by_host)
-        records = tuple(wire.record(wire.PTR, TTL_S, name) for name in _encodable(hosts))
+        records = tuple(wire.record(wire.PTR, TTL_S, name) for name in _wire_names(hosts))
         return {wire.PTR: Answer(records)} if records else Missing.OUTSIDE
 
     def _add(self, key: Key, source: Source) -> None:
+        namespace, _ = key
+        service, _ = source
         self._sources[key] = source
-        self._localhost.add(key, source[0])
-        self._namespaces[key[0]] += 1
+        self._localhost.add(key, service)
+        self._namespaces[namespace] += 1
         fqdn = self._fqdn(key)
         for address, host in pointers_of(*source, fqdn):
             self._hosts.setdefault(address, {})[host] = host == fqdn
@@ -161,20 +172,23 @@ class Zone:
     def _remove(self, key: Key) -> None:
         if (source := self._sources.pop(key, None)) is None:
             return
+        namespace, _ = key
+        service, _ = source
         self._built.pop(key, None)
-        self._localhost.remove(key, source[0])
-        self._namespaces[key[0]] -= 1
-        if not self._namespaces[key[0]]:
-            del self._namespaces[key[0]]
+        self._localhost.remove(key, service)
+        self._namespaces[namespace] -= 1
+        if not self._namespaces[namespace]:
+            del self._namespaces[namespace]
         for address, host in set(pointers_of(*source, self._fqdn(key))):
             del self._hosts[address][host]
             if not self._hosts[address]:
                 del self._hosts[address]
 
     def _fqdn(self, key: Key) -> str:
-        return f"{key[1]}.{key[0]}.svc.{self._domain}"
+        namespace, name = key
+        return f"{name}.{namespace}.svc.{self._domain}"
 
-    def _name(self, prefix: str) -> bytes:
+    def _wire_name(self, prefix: str) -> bytes:
         return wire.encode_name(f"{prefix}.{self._domain}")
 
 
@@ -183,13 +197,14 @@ def _address_in(labels: list[str]) -> bytes:
     match labels:
         case [d, c, b, a, "in-addr", "arpa"]:
             return packed(f"{a}.{b}.{c}.{d}")
-        case [*nibbles, "ip6", "arpa"] if [*map(len, nibbles)] == [1] * IPV6_NIBBLES:
-            with suppress(ValueError):
-                return bytes.fromhex("".join(reversed(nibbles)))
+        case [*nibbles, "ip6", "arpa"] if len(nibbles) == IPV6_NIBBLES:
+            if all(len(nibble) == 1 for nibble in nibbles):
+                with suppress(ValueError):
+                    return bytes.fromhex("".join(reversed(nibbles)))
     return b""
 
 
-def _encodable(hosts: Iterable[str]) -> Iterator[bytes]:
+def _wire_names(hosts: Iterable[str]) -> Iterator[bytes]:
     for host in hosts:
         with suppress(ValueError):  # too long for DNS, so it has no address record either
             yield wire.encode_name(host)

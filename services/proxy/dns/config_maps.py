@@ -1,4 +1,4 @@
-"""Applies the ConfigMaps kube-dns, coredns and coredns-custom in kube-system.
+"""Configures cluster DNS from the ConfigMaps kube-dns, coredns and coredns-custom in kube-system.
 
 The last valid content is kept on disk, so it also applies after a restart while the API server is
 down or a ConfigMap is invalid.
@@ -43,25 +43,25 @@ class DnsConfig:
     ) -> None:
         self._cluster_domain = config.cluster_domain
         self._own_server = config.dns_address, config.dns_port
-        self._saved = saved
+        self._saved_paths = saved
         self._maps = maps
         self._zone = zone
         self._forwarder = forwarder
         self._events = events
         self._blocks = {name: list[tuple[str, coredns.Block]]() for name in COREDNS_CONFIG_MAPS}
-        self._forwarding: dict[str, Forwarding] = {each: {} for each in (*self._blocks, *maps)}
-        """By ConfigMap; a later one has priority."""
+        self._forwarding: dict[str, Forwarding] = {name: {} for name in (*self._blocks, *maps)}
+        """The servers by domain that each ConfigMap asks for; a later ConfigMap has priority."""
         self._changed = asyncio.Event()
         for name, informer in maps.items():
             self._restore(name)
-            informer.add_handler(partial(self._apply, name))
+            informer.add_handler(partial(self._on_change, name))
 
     async def run(self) -> None:
         """Look for forwarding loops after each change, until cancelled."""
         for name, informer in self._maps.items():
             await informer.synced.wait()
             if not informer.list():  # it may have been deleted while the proxy was down
-                self._apply(name, None, None)
+                self._on_change(name, None, None)
         while True:
             await self._changed.wait()
             self._changed.clear()
@@ -69,9 +69,10 @@ class DnsConfig:
                 for config_map in informer.list():
                     await self._report_loops(config_map)
 
-    def _apply(self, name: str, old: ConfigMap | None, new: ConfigMap | None) -> None:
+    def _on_change(self, name: str, old: ConfigMap | None, new: ConfigMap | None) -> None:
+        """Apply and save a changed ConfigMap, or report why it is invalid."""
         try:
-            warnings = self._use(name, new.data if new else {})
+            warnings = self._apply_data(name, new.data if new else {})
         except ValueError as error:
             assert new is not None
             self._warn(new, "InvalidDNSConfig", f"{error}; the last valid settings stay in use")
@@ -81,8 +82,11 @@ class DnsConfig:
         self._save(name, new.data if new else {})
         self._changed.set()
 
-    def _use(self, name: str, data: Mapping[str, str]) -> list[str]:
-        """Return what is ignored. Raises ValueError, and then changes nothing."""
+    def _apply_data(self, name: str, data: Mapping[str, str]) -> list[str]:
+        """Put a ConfigMap's data into effect; return a warning for each part that is ignored.
+
+        Raises ValueError, and then changes nothing.
+        """
         warnings: list[str] = []
         if name in self._blocks:
             self._blocks[name], warnings = coredns.parse(data)
@@ -91,12 +95,12 @@ class DnsConfig:
             self._forwarding[name] = stub_domains.parse(
                 data, self._cluster_domain, self._own_server
             )
-        blocks = [each for of_map in self._blocks.values() for each in of_map]
+        blocks = [block for map_blocks in self._blocks.values() for block in map_blocks]
         self._zone.update_rules(CustomNames(blocks).target_of if blocks else None)
         self._forwarder.forwarding = {
             domain: servers
-            for each in self._forwarding.values()
-            for domain, servers in each.items()
+            for forwarding in self._forwarding.values()
+            for domain, servers in forwarding.items()
         }
         log.info("settings applied", config_map=name, domains=len(self._forwarding[name]))
         return warnings
@@ -105,7 +109,7 @@ class DnsConfig:
         for domain, servers in self._forwarding[subject.metadata.name].items():
             for address, port in servers:
                 if self._changed.is_set():
-                    return
+                    return  # `run` starts over with the new settings
                 if await self._forwarder.detects_loop(domain, (address, port)):
                     names = ".".join(wire.labels_of(domain)) or "external names"
                     text = f"{address} port {port} forwards queries for {names} back to cluster DNS"
@@ -118,13 +122,13 @@ class DnsConfig:
 
     def _restore(self, name: str) -> None:
         try:
-            if (path := self._saved.get(name)) and path.exists():
-                self._use(name, msgspec.json.decode(path.read_bytes(), type=dict[str, str]))
+            if (path := self._saved_paths.get(name)) and path.exists():
+                self._apply_data(name, msgspec.json.decode(path.read_bytes(), type=dict[str, str]))
         except (OSError, ValueError, msgspec.MsgspecError) as error:
             log.warning("saved settings are unreadable", config_map=name, error=str(error))
 
     def _save(self, name: str, data: Mapping[str, str]) -> None:
-        if (path := self._saved.get(name)) is None:
+        if (path := self._saved_paths.get(name)) is None:
             return
         try:
             if data:

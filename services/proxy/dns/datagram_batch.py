@@ -51,15 +51,19 @@ class DatagramBatch:
         slot_bytes = ADDRESS_BYTES + DATAGRAM_BYTES_MAX
         self._memory = mmap(-1, DATAGRAMS_MAX * slot_bytes, MAP_PRIVATE)
         self._headers = (_Mmsghdr * DATAGRAMS_MAX)()
+        # For each slot: the offset of its datagram in `_memory`, and its two C structures.
         self._slots: list[tuple[int, _Mmsghdr, _Iovec]] = []
         base = ctypes.addressof(c_char.from_buffer(self._memory))
         for number, header in enumerate(self._headers):
-            at = number * slot_bytes + ADDRESS_BYTES
-            vector = _Iovec(base + at, DATAGRAM_BYTES_MAX)
+            offset = number * slot_bytes + ADDRESS_BYTES
+            vector = _Iovec(base + offset, DATAGRAM_BYTES_MAX)
             header.hdr = _Msghdr(
-                base + at - ADDRESS_BYTES, ADDRESS_BYTES, ctypes.pointer(vector), 1
+                name=base + offset - ADDRESS_BYTES,
+                namelen=ADDRESS_BYTES,
+                iov=ctypes.pointer(vector),
+                iovlen=1,
             )
-            self._slots.append((at, header, vector))
+            self._slots.append((offset, header, vector))
 
     def receive(self) -> list[bytes]:
         """Return the waiting datagrams, up to `DATAGRAMS_MAX`. Raises OSError."""
@@ -69,32 +73,35 @@ class DatagramBatch:
                 return []
             raise OSError(code, os.strerror(code))
         memory = self._memory
-        return [memory[at : at + header.len] for at, header, _ in self._slots[:count]]
+        return [memory[offset : offset + header.len] for offset, header, _ in self._slots[:count]]
 
     def sender(self, number: int) -> Address:
         """Return the source of a datagram of the last `receive`."""
-        at = self._slots[number][0] - ADDRESS_BYTES
-        address = self._memory[at : at + ADDRESS_BYTES]
+        offset, _, _ = self._slots[number]
+        address = self._memory[offset - ADDRESS_BYTES : offset]
+        # A `sockaddr_in` starts with 2 bytes of family, 2 of port and 4 of IP address.
         return socket.inet_ntoa(address[4:8]), int.from_bytes(address[2:4])
 
     def reply(self, replies: Sequence[bytes | None]) -> None:
         """Send each datagram's reply, if it has one. A reply that cannot be sent is dropped."""
         memory = self._memory
+        # One system call sends a run of adjacent slots, so a missing reply ends the run.
         first = 0
         for number, reply in enumerate(replies):
             if reply is None:
                 self._send(first, number)
                 first = number + 1
             else:
-                at, _, vector = self._slots[number]
+                offset, _, vector = self._slots[number]
                 vector.len = size = len(reply)
-                memory[at : at + size] = reply
+                memory[offset : offset + size] = reply
         self._send(first, len(replies))
 
     def _send(self, first: int, end: int) -> None:
         slots = self._slots[first:end]
         while first < end:
-            headers = ctypes.byref(self._slots[first][1])
+            _, first_header, _ = self._slots[first]
+            headers = ctypes.byref(first_header)
             sent = libc.sendmmsg(self._sock.fileno(), headers, end - first, 0)
             if sent < 0:
                 log.debug("response dropped", error=os.strerror(ctypes.get_errno()))

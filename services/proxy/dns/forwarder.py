@@ -34,6 +34,8 @@ log = get_logger("dns")
 
 
 class _Request(NamedTuple):
+    """An upstream exchange. Queries that lead to equal requests share one."""
+
     body: bytes
     """The query without its ID."""
     by_tcp: bool
@@ -78,50 +80,59 @@ class Forwarder:
     ) -> None:
         self.forwarding: Forwarding = {}
         """Servers by domain. Other names go to the host's servers."""
-        self._host = host
+        self._host_resolvers = host
         self._tasks = tasks
         self._rng = rng
         self._network = network
         self._waiting: dict[_Request, list[tuple[Forward | Chase, Send]]] = {}
-        self._count = 0
+        self._in_flight = 0
         self._probes: dict[bytes, bool] = {}
         """The name of each running loop probe, and whether this server has received it."""
 
     def forward(self, verdict: Forward | Chase, message: bytes, send: Send) -> None:
-        """Forward a query and respond through `send`, possibly asynchronously."""
+        """Forward a query and respond through `send`, possibly asynchronously.
+
+        `Forward` passes the client's message on. `Chase` asks for another name instead, such as a
+        CNAME's target.
+        """
         query = verdict.query
         name = query.name
         timeout_s = RESOLVER_TIMEOUT_S
         if isinstance(verdict, Chase):
             name = verdict.forwarded_as
             message = wire.build_query(query.ident, verdict.target, query.qtype)
-        servers = resolvers.servers_for(self.forwarding, name) or tuple(self._host.addresses())
+        servers = resolvers.servers_for(self.forwarding, name) or tuple(
+            self._host_resolvers.addresses()
+        )
         if isinstance(verdict, Chase) and verdict.fallback:
             servers = servers[:1]
             timeout_s = FALLBACK_TIMEOUT_S
         if name in self._probes:
             self._probes[name] = True
-            send(_response(verdict, None))
+            send(_client_response(verdict, None))
+        elif not servers and isinstance(verdict, Forward):
+            send(wire.build_answer(query, wire.REFUSED))
         elif not servers:
-            is_refused = isinstance(verdict, Forward)
-            send(wire.build_answer(query, wire.REFUSED) if is_refused else _response(verdict, None))
-        elif self._count >= FORWARDS_MAX:
-            log.warning("too many forwarded queries", forwards=self._count)
-            send(_response(verdict, None))
+            send(_client_response(verdict, None))
+        elif self._in_flight >= FORWARDS_MAX:
+            log.warning("too many forwarded queries", forwards=self._in_flight)
+            send(_client_response(verdict, None))
         else:
             request = _Request(message[2:], query.by_tcp, servers, timeout_s)
             if request not in self._waiting:
                 self._waiting[request] = []
                 self._tasks.create_task(self._resolve(request), name="dns-forward")
             self._waiting[request].append((verdict, send))
-            self._count += 1
+            self._in_flight += 1
 
     async def detects_loop(self, domain: bytes, server: Server) -> bool:
         """Return whether a server forwards a random name in `domain` back to cluster DNS."""
-        name = wire.encode_name(self._rng.randbytes(8).hex())[:-1] + domain
+        random_label = wire.encode_name(self._rng.randbytes(8).hex()).removesuffix(resolvers.ROOT)
+        name = random_label + domain
         self._probes[name] = False
         body = wire.build_query(b"", name, wire.TXT)
-        await self._exchange(server, _Request(body, False, (server,), RESOLVER_TIMEOUT_S))
+        request = _Request(body, by_tcp=False, servers=(server,), timeout_s=RESOLVER_TIMEOUT_S)
+        await self._exchange(server, request)
         return self._probes.pop(name)
 
     async def _resolve(self, request: _Request) -> None:
@@ -131,20 +142,24 @@ class Forwarder:
             if response := await self._exchange(server, request):
                 break
         for verdict, send in self._waiting.pop(request):
-            self._count -= 1
-            send(_response(verdict, response))
+            self._in_flight -= 1
+            send(_client_response(verdict, response))
 
     async def _exchange(self, server: Server, request: _Request) -> bytes | None:
-        """Send a query with a random ID from a new source port, to resist spoofing."""
+        """Query one server; return None if that fails.
+
+        The query has a random ID and a new source port, to resist spoofing.
+        """
         query = self._rng.randbytes(2) + request.body
-        by_tcp = request.by_tcp
-        kind = socket.SOCK_STREAM if by_tcp else socket.SOCK_DGRAM
+        server_ip, _ = server
+        kind = socket.SOCK_STREAM if request.by_tcp else socket.SOCK_DGRAM
+        ask = _query_by_tcp if request.by_tcp else _query_by_udp
         try:
-            with self._socket(server[0], kind) as sock:
+            with self._socket(server_ip, kind) as sock:
                 async with asyncio.timeout(request.timeout_s):
-                    return await (_by_tcp if by_tcp else _by_udp)(sock, _address(server), query)
+                    return await ask(sock, _address(server), query)
         except (OSError, EOFError) as error:  # TimeoutError is an OSError
-            log.debug("resolver failed", address=server[0], error=repr(error))
+            log.debug("resolver failed", address=server_ip, error=repr(error))
             return None
 
     def _socket(self, address: str, kind: int) -> socket.socket:
@@ -153,7 +168,8 @@ class Forwarder:
         return self._network.socket_for(address, kind)
 
 
-def _response(verdict: Forward | Chase, response: bytes | None) -> bytes:
+def _client_response(verdict: Forward | Chase, response: bytes | None) -> bytes:
+    """Return what the client gets for an upstream response, which is None after a failure."""
     if response is not None:
         if isinstance(verdict, Forward):
             return verdict.query.ident + response[2:]
@@ -168,12 +184,14 @@ def _response(verdict: Forward | Chase, response: bytes | None) -> bytes:
 
 def _address(server: Server) -> _Address:
     """Return a socket address, with the scope of one such as `fe80::1%wlan0`. Raises OSError."""
-    if "%" not in server[0]:
+    ip, port = server
+    if "%" not in ip:
         return server
-    return socket.getaddrinfo(*server, socket.AF_INET6, flags=socket.AI_NUMERICHOST)[0][4]
+    *_, address = socket.getaddrinfo(ip, port, socket.AF_INET6, flags=socket.AI_NUMERICHOST)[0]
+    return address
 
 
-async def _by_udp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
+async def _query_by_udp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
     sock.connect(server)
     sock.send(query)
     while True:
@@ -182,15 +200,19 @@ async def _by_udp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
             return response
 
 
-async def _by_tcp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
+async def _query_by_tcp(sock: socket.socket, server: _Address, query: bytes) -> bytes:
     loop = asyncio.get_running_loop()
     received = b""
     await loop.sock_connect(sock, server)
+    # Over TCP, each message is preceded by its length in two bytes.
     await loop.sock_sendall(sock, len(query).to_bytes(2) + query)
-    while len(received) < (end := 2 + int.from_bytes(received[:2])):
-        if not (chunk := await loop.sock_recv(sock, wire.TCP_BYTES_MAX)):
+    end = 2
+    while len(received) < end:
+        chunk = await loop.sock_recv(sock, wire.TCP_BYTES_MAX)
+        if not chunk:
             raise EOFError("the server closed the connection")
         received += chunk
+        end = 2 + int.from_bytes(received[:2])
     if not wire.responds_to(query, received[2:end]):
         raise EOFError("the server sent no response to our query")
     return received[2:end]

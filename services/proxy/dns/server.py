@@ -62,7 +62,7 @@ def configure_dns(
     saved = {name: directory / file for name, file in SETTINGS_FILES.items()} if directory else {}
 
     async def configure() -> None:
-        if not any(each.exists() for each in saved.values()):
+        if not any(path.exists() for path in saved.values()):
             await first_object(*maps.values())
         from .config_maps import DnsConfig
 
@@ -122,16 +122,21 @@ class DnsServer:
         self._is_replaced.set()
 
     def _read_datagrams(self, sock: socket.socket, batch: DatagramBatch) -> None:
+        """Handle the waiting UDP queries. Cached responses are sent together, others one by one."""
         cached = self._zone.responses.get
         responses: list[bytes | None] = []
         for number, message in enumerate(batch.receive()):
-            if (response := cached(message[2:])) is None:
+            response = cached(message[2:])  # the cache ignores the first two bytes, the ID
+            if response is None:
                 send = partial(_send_datagram, sock, batch.sender(number))
                 self.receive(message, send, by_tcp=False)
-            responses.append(response and message[:2] + response)
+                responses.append(None)
+            else:
+                responses.append(message[:2] + response)
         batch.reply(responses)
 
     async def _bind(self) -> tuple[socket.socket, socket.socket]:
+        """Return a UDP and a TCP socket on the same port, retrying until both can be bound."""
         last_error = ""
         network = self._network
         place = Place(self.address, self.port, partial(network.socket_for, self.address))
@@ -139,7 +144,7 @@ class DnsServer:
             try:
                 tcp_sock = network.listen_directly(place)
                 try:
-                    port = tcp_sock.getsockname()[1]
+                    _, port = tcp_sock.getsockname()  # the kernel chooses it if `self.port` is 0
                     udp_sock = network.listen_for_datagrams(
                         place._replace(port=port), RECEIVE_BYTES
                     )

@@ -17,9 +17,7 @@ ADDRESSES_MAX: Final = 16_384
 
 class _Address(NamedTuple):
     priority: bytes
-    """The encoded socket priority; empty for a local address, which a backend sees as its node's
-    IP.
-    """
+    """The address as a socket priority; empty for the host's, which appears as the node's IP."""
     is_in_pod_network: bool
     is_remote_pod: bool
 
@@ -45,7 +43,7 @@ class ClientAddresses:
         if not client.priority or not backend.is_in_pod_network or client_ip == backend_ip:
             return
         if backend.is_remote_pod and (client.is_remote_pod or not client.is_in_pod_network):
-            return
+            return  # the replies would not come back through this machine
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, client.priority)
         except PermissionError:  # without CAP_NET_ADMIN there is no rule either, which is logged
@@ -54,7 +52,7 @@ class ClientAddresses:
     def _classify_uncached(self, text: str) -> _Address:
         address = IPv4Address(text)
         return _Address(
-            b"" if self._is_host(text) else struct.pack("=I", int(address)),
-            address in self._pods,
-            any(address in each for each in self._remote),
+            priority=b"" if self._is_host(text) else struct.pack("=I", int(address)),
+            is_in_pod_network=address in self._pods,
+            is_remote_pod=any(address in network for network in self._remote),
         )

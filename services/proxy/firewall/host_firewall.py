@@ -1,4 +1,11 @@
-"""Opens iptables, nftables and firewalld for a cluster; `core.openings` has the rules.
+"""Opens the host's own firewall for a cluster's packets: iptables, nftables or firewalld.
+
+An `Opening` is one rule that we add to another program's chain. `core.openings` decides what to
+change, and this module reads and writes the rules. What cannot be opened becomes a `Restriction`,
+which tells the user the cause and a fix.
+
+A *backend* is a variant of iptables, "legacy" or "nft". A *kill switch* is a firewall that denies
+the host's own outgoing connections, as VPN clients do; pods must not bypass it.
 
 Everything here blocks.
 """
@@ -18,7 +25,7 @@ from typing import Final
 from pybernetes.logs import get_logger
 from pybernetes.machinery.host_restrictions import Restriction
 
-from ..core import nft, openings
+from ..core import nft, nfta, openings
 from ..core.openings import ANY_BRIDGE, Chain, Opening
 from .nftables import NO_NFTABLES, Nftables
 
@@ -28,6 +35,7 @@ LEGACY_TABLES: Final = Path("/proc/thread-self/net/ip_tables_names")
 INCOMPATIBLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
 PROGRAM_TIMEOUT_S: Final = 60.0
 INTERFACE_NAME_BYTES: Final = 16
+BRIDGE_PREFIX: Final = ANY_BRIDGE.removesuffix("+")
 
 log = get_logger("firewall")
 
@@ -39,10 +47,10 @@ class HostFirewall:
         self._pods = pods
         self._bridge = bridge
         self._nftables = Nftables()
-        self._guard = f"pybernetes-firewalld-{pods.network_address}"
+        self._guard_table = f"pybernetes-firewalld-{pods.network_address}"
         self._guarded: Sequence[Opening] = ()
         self._pods_in_rule = b"\1\0" + pods.network_address.packed[:2]
-        """The byte pattern of a comparison with the pod network in a rule."""
+        """Occurs in a rule that names the pod network: NFTA_DATA_VALUE, and its first two bytes."""
 
     def apply(self, desired: Sequence[Opening]) -> list[Restriction]:
         """Replace the cluster's rules; return the remaining restrictions. Raises OSError."""
@@ -50,38 +58,37 @@ class HostFirewall:
         restrictions: list[Restriction] = []
         for backend in _backends(chains):
             try:
-                restrictions += self._apply_iptables(backend, _iptables(backend), desired)
+                restrictions += self._apply_iptables(backend, _list_iptables(backend), desired)
             except OSError as error:
                 if INCOMPATIBLE.search(str(error)):
                     # Only nft can edit this table. On other tables its rules would break iptables.
                     continue
-                if desired and (
-                    backend == "legacy" or any(x.is_iptables and x.denies for x in chains)
-                ):
+                has_denying_chain = any(chain.is_iptables and chain.denies for chain in chains)
+                if desired and (backend == "legacy" or has_denying_chain):
                     cause = f"cannot open the host's iptables-{backend} rules for pods: {error}"
                     restrictions.append(
                         Restriction(cause, "install iptables where the cluster runs")
                     )
             if backend == "nft":
-                chains = [each for each in chains if not each.is_iptables]
-        for (_, table), group in groupby(chains, lambda each: (each.family, each.table)):
+                chains = [chain for chain in chains if not chain.is_iptables]
+        for (_, table), group in groupby(chains, lambda chain: (chain.family, chain.table)):
             if table == FIREWALLD:
                 restrictions += self._apply_firewalld(desired)
             elif not table.startswith(FIREWALLD):
                 restrictions += self._apply_nftables([*group], desired)
-        if not any(each.table.startswith(FIREWALLD) for each in chains):
+        if not any(chain.table.startswith(FIREWALLD) for chain in chains):
             self._set_guard(())
         return restrictions
 
     def remove(self) -> None:
         """Delete all our rules. Raises OSError."""
         if failures := self.apply(()):
-            raise OSError("; ".join(each.cause for each in failures))
+            raise OSError("; ".join(failure.cause for failure in failures))
 
     def _apply_iptables(
         self, backend: str, listing: Sequence[str], desired: Sequence[Opening]
     ) -> Iterator[Restriction]:
-        if desired and (restriction := self._kill_switch(backend, listing)):
+        if desired and (restriction := self._kill_switch_restriction(backend, listing)):
             yield restriction
         for chain in (*openings.HOOKS, "DOCKER", "DOCKER-USER"):
             if commands := openings.iptables_changes(listing, chain, self._pods, desired):
@@ -90,13 +97,15 @@ class HostFirewall:
                     _run(f"{_iptables_program(backend)}-restore", "-w", "--noflush", stdin=script)
                     log.info("changed iptables rules", chain=chain)
                 except OSError as error:
-                    flags = {"INPUT": "i", "FORWARD": "io"}.get(chain, "o")
-                    rules = [f"{chain} -{x} {self._bridge or ANY_BRIDGE} -j ACCEPT" for x in flags]
-                    if not desired or any(f"-A {each}" not in listing for each in rules):
-                        fix = " && ".join(f"sudo iptables-{backend} -I {each}" for each in rules)
+                    flags = {"INPUT": ["-i"], "FORWARD": ["-i", "-o"]}.get(chain, ["-o"])
+                    interface = self._bridge or ANY_BRIDGE
+                    rules = [f"{chain} {flag} {interface} -j ACCEPT" for flag in flags]
+                    is_fixed_by_user = all(f"-A {rule}" in listing for rule in rules)
+                    if not desired or not is_fixed_by_user:
+                        fix = " && ".join(f"sudo iptables-{backend} -I {rule}" for rule in rules)
                         yield Restriction(f"cannot change the iptables chain {chain}: {error}", fix)
 
-    def _kill_switch(self, backend: str, listing: Sequence[str]) -> Restriction | None:
+    def _kill_switch_restriction(self, backend: str, listing: Sequence[str]) -> Restriction | None:
         """Return the restriction if a kill switch leaves pods no way out."""
         denies = openings.kill_switch(listing)
         if openings.ANY_INTERFACE not in denies or not all(denies.values()):
@@ -113,17 +122,20 @@ class HostFirewall:
     def _apply_nftables(
         self, chains: Sequence[Chain], desired: Sequence[Opening]
     ) -> Iterator[Restriction]:
+        """Update our rules in the chains of one table; yield a restriction if it stays closed."""
         first = chains[0]
-        denying = [each for each in chains if each.denies]
+        denying = [chain for chain in chains if chain.denies]
         script = "; ".join(openings.manual_rules(denying, self._bridge))
         cause = ""
         fix = f"sudo nft {shlex.quote(script)}"
-        is_kill_switch = any(each.hook == nft.OUTPUT for each in denying)
+        is_kill_switch = any(chain.hook == nft.OUTPUT for chain in denying)
         if is_kill_switch and desired:  # pods must not bypass the host's own egress restrictions
             cause = "is left unchanged because it also restricts the host's own connections"
         allowed = () if is_kill_switch else desired
         changes = [
-            x for chain in chains for x in openings.nftables_changes(chain, self._pods, allowed)
+            message
+            for chain in chains
+            for message in openings.nftables_changes(chain, self._pods, allowed)
         ]
         if changes:
             try:
@@ -136,7 +148,8 @@ class HostFirewall:
                 if isinstance(error, PermissionError):
                     cause = "can be changed only by the program that owns it"
                     fix = f"add these rules to that program's configuration: {script}"
-        patterns = (self._pods_in_rule, (self._bridge or ANY_BRIDGE[:-1]).encode())
+        # A table that names the pod network or the bridge is taken to be opened by the user.
+        patterns = (self._pods_in_rule, (self._bridge or BRIDGE_PREFIX).encode())
         if cause and not any(self._nftables.mentions(first.family, first.table, *patterns)):
             name = f"the nftables table {first.table_name}"
             yield Restriction(f"{name} drops the packets of pods, and {cause}", fix)
@@ -146,14 +159,13 @@ class HostFirewall:
 
         As a pattern, the name does not conflict with the zone that Docker gives its bridges.
         """
-        name = (self._bridge or ANY_BRIDGE[:-1]).encode()
-        patterns = (
-            nft.encode({1: each}) for each in (name, name.ljust(INTERFACE_NAME_BYTES, b"\0"))
+        name = (self._bridge or BRIDGE_PREFIX).encode()
+        name_as_pattern = nft.encode({nfta.DATA_VALUE: name})
+        exact_name = nft.encode({nfta.DATA_VALUE: name.ljust(INTERFACE_NAME_BYTES, b"\0")})
+        is_trusted, bridge_has_zone, pods_have_zone = self._nftables.mentions(
+            nft.INET, FIREWALLD, name_as_pattern, exact_name, self._pods_in_rule
         )
-        is_trusted, *has_zone = self._nftables.mentions(
-            nft.INET, FIREWALLD, *patterns, self._pods_in_rule
-        )
-        should_open = bool(desired) and not any(has_zone)
+        should_open = bool(desired) and not bridge_has_zone and not pods_have_zone
         try:
             self._set_guard(desired if should_open else ())
             if (should_open and not is_trusted) or (is_trusted and not desired):
@@ -166,11 +178,14 @@ class HostFirewall:
             yield Restriction(cause, f"{fix} && sudo firewall-cmd --reload")
 
     def _set_guard(self, desired: Sequence[Opening]) -> None:
-        exists = self._nftables.has_table(self._guard)
+        """Write our own table that limits a trusted bridge to the openings; with none, delete
+        it.
+        """
+        exists = self._nftables.has_table(self._guard_table)
         if desired and not (exists and desired == self._guarded):
-            self._nftables.commit(openings.guard(self._guard, self._pods, desired))
+            self._nftables.commit(openings.guard(self._guard_table, self._pods, desired))
         elif exists and not desired:
-            self._nftables.remove(self._guard)
+            self._nftables.remove(self._guard_table)
         self._guarded = desired
 
 
@@ -178,11 +193,15 @@ def active() -> list[str]:
     """Return the names of the firewalls that deny by default. Raises PermissionError."""
     chains = filter_chains()
     names = []
-    if "legacy" in _backends(chains) and any(x.endswith(" DROP") for x in _iptables("legacy")):
+    if "legacy" in _backends(chains) and any(
+        line.endswith(" DROP") for line in _list_iptables("legacy")
+    ):
         names.append("iptables-legacy")
-    for chain in (each for each in chains if each.denies):
+    for chain in chains:
+        if not chain.denies:
+            continue
         if chain.is_iptables:
-            is_ufw = any(b"ufw-before-" in each.expressions for each in chain.rules)
+            is_ufw = any(b"ufw-before-" in rule.expressions for rule in chain.rules)
             names.append("ufw" if is_ufw else "iptables")
         else:
             is_firewalld = chain.table.startswith(FIREWALLD)
@@ -192,11 +211,13 @@ def active() -> list[str]:
 
 def remove_unused_iptables() -> None:
     """Delete the table that iptables created for a FORWARD rule, if nothing else is in it."""
-    table: nft.Attributes = {1: "filter"}
-    chain = (nft.DELETE_CHAIN, nft.IF_EMPTY, table | {3: "FORWARD"})
+    table: nft.Attributes = {nfta.TABLE_NAME: "filter"}
+    chain: nft.Attributes = {nfta.CHAIN_TABLE: "filter", nfta.CHAIN_NAME: "FORWARD"}
+    deletions = [(nft.DELETE_CHAIN, nft.IF_EMPTY, chain), (nft.DELETE_TABLE, nft.IF_EMPTY, table)]
+    empty_chain = Chain(nft.IPV4, "filter", "FORWARD", nft.FORWARD, has_drop_policy=False, rules=())
     try:
-        if Chain(nft.IPV4, "filter", "FORWARD", nft.FORWARD, False, ()) in filter_chains():
-            Nftables().commit([chain, (nft.DELETE_TABLE, nft.IF_EMPTY, table)])
+        if empty_chain in filter_chains():
+            Nftables().commit(deletions)
     except OSError as error:  # EBUSY: it has other chains
         log.debug("the table ip filter stays", error=str(error))
 
@@ -221,25 +242,25 @@ def _backends(chains: Sequence[Chain]) -> Iterator[str]:
     with suppress(FileNotFoundError, PermissionError):  # no such module, or a user namespace
         if "filter" in LEGACY_TABLES.read_text().split():
             yield "legacy"
-    if any(each.is_iptables for each in chains):
+    if any(chain.is_iptables for chain in chains):
         yield "nft"
 
 
-def _iptables(backend: str) -> list[str]:
+def _list_iptables(backend: str) -> list[str]:
     return _run(_iptables_program(backend), "-w", "-S").splitlines()
 
 
 def _iptables_program(backend: str) -> str:
-    return f"iptables-{backend}" if _find(f"iptables-{backend}") else "iptables"
+    return f"iptables-{backend}" if _find_program(f"iptables-{backend}") else "iptables"
 
 
-def _find(program: str) -> str | None:
+def _find_program(program: str) -> str | None:
     return shutil.which(program, path=os.pathsep.join((*os.get_exec_path(), "/usr/sbin", "/sbin")))
 
 
 def _run(program: str, *arguments: str, stdin: str = "") -> str:
     """Run a program and return its stdout. Raises OSError."""
-    if (path := _find(program)) is None:
+    if (path := _find_program(program)) is None:
         raise OSError(f"{program} is not installed")
     try:
         result = subprocess.run(

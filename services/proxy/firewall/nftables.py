@@ -25,12 +25,14 @@ from pybernetes.linux.netlink import (
     messages_in,
 )
 
-from ..core import nft
+from ..core import nft, nfta
 from ..core.openings import Chain, Rule
 
 NETLINK_NETFILTER = 12
 SUBSYSTEM = 10
+"""NFNL_SUBSYS_NFTABLES: the upper byte of the type of every nftables message."""
 NOTIFICATIONS = 7
+"""NFNLGRP_NFTABLES: the multicast group for changes of the ruleset."""
 BATCH_BEGIN = 16
 BATCH_END = 17
 SOL_NETLINK = 270
@@ -42,6 +44,7 @@ NFGENMSG: Final = struct.Struct(">BBH")
 TABLE_PREFIX: Final = "pybernetes"
 """The name prefix of our tables."""
 NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL)
+"""The errors of a kernel that has no nftables."""
 
 
 def _host_socket() -> socket.socket:
@@ -66,28 +69,37 @@ class Nftables:
         """Return the base chains of other programs that can drop IPv4 packets. Blocks."""
         base_chains = []
         for family, chain in self._dump(nft.GET_CHAIN, {}):
-            table = _text(chain[1])
-            name = _text(chain[3])
-            is_filter = family in nft.FAMILIES and _text(chain.get(7, b"")) == "filter"
-            if is_filter and not table.startswith(TABLE_PREFIX):
-                hook = int.from_bytes(attributes_in(chain[4])[1])
-                rules = self._dump(nft.GET_RULE, {1: table, 2: name}, family)
-                chain_rules = tuple(
-                    Rule(rule[3], rule.get(4, b""), rule.get(7, b"")) for _, rule in rules
-                )
-                drops = int.from_bytes(chain[5]) == nft.DROP
-                base_chains.append(Chain(family, table, name, hook, drops, chain_rules))
+            table = _text(chain[nfta.CHAIN_TABLE])
+            name = _text(chain[nfta.CHAIN_NAME])
+            is_filter = _text(chain.get(nfta.CHAIN_TYPE, b"")) == "filter"
+            if family in nft.FAMILIES and is_filter and not table.startswith(TABLE_PREFIX):
+                hook = int.from_bytes(attributes_in(chain[nfta.CHAIN_HOOK])[nfta.HOOK_HOOKNUM])
+                rules = self._list_rules(family, {nfta.RULE_TABLE: table, nfta.RULE_CHAIN: name})
+                has_drop_policy = int.from_bytes(chain[nfta.CHAIN_POLICY]) == nft.DROP
+                base_chains.append(Chain(family, table, name, hook, has_drop_policy, rules))
         return sorted(base_chains)
+
+    def _list_rules(self, family: int, selector: nft.Attributes) -> tuple[Rule, ...]:
+        return tuple(
+            Rule(
+                handle=rule[nfta.RULE_HANDLE],
+                expressions=rule.get(nfta.RULE_EXPRESSIONS, b""),
+                user_data=rule.get(nfta.RULE_USERDATA, b""),
+            )
+            for _, rule in self._dump(nft.GET_RULE, selector, family)
+        )
 
     def mentions(self, family: int, table: str, *texts: bytes) -> list[bool]:
         """Return for each of `texts` whether a rule of a table contains it. Blocks."""
-        rules = [each.get(4, b"") for _, each in self._dump(nft.GET_RULE, {1: table}, family)]
-        return [any(text in each for each in rules) for text in texts]
+        rules = self._list_rules(family, {nfta.RULE_TABLE: table})
+        return [any(text in rule.expressions for rule in rules) for text in texts]
 
     def has_table(self, name: str) -> bool:
         """Return whether a table exists. Blocks."""
         try:
-            self._request(_frame(SUBSYSTEM << 8 | nft.GET_TABLE, NLM_F_ACK, {1: name}))
+            self._request(
+                _frame(SUBSYSTEM << 8 | nft.GET_TABLE, NLM_F_ACK, {nfta.TABLE_NAME: name})
+            )
         except OSError as error:
             if error.errno not in (errno.ENOENT, *NO_NFTABLES):
                 raise
@@ -102,11 +114,11 @@ class Nftables:
             if error.errno not in NO_NFTABLES:
                 raise
 
-    async def missing(self, *tables: str) -> None:
+    async def wait_until_missing(self, *tables: str) -> None:
         """Return once one of these tables does not exist, as after `nft flush ruleset`."""
         with self.notifications() as events:
             while all(map(self.has_table, tables)):
-                await _notified(events, lambda kind, _: kind == nft.DELETE_TABLE)
+                await _wait_for_notification(events, lambda kind, _: kind == nft.DELETE_TABLE)
 
     @contextmanager
     def notifications(self) -> Iterator[socket.socket]:
@@ -124,7 +136,8 @@ class Nftables:
         with self._connect() as kernel:
             kernel.send(_frame(SUBSYSTEM << 8 | kind, NLM_F_DUMP, selector, family))
             while True:
-                _raise_errors(received := kernel.recv(RESPONSE_BYTES_MAX))
+                received = kernel.recv(RESPONSE_BYTES_MAX)
+                _raise_errors(received)
                 for message_type, body in messages_in(received):
                     if message_type == NLMSG_DONE:
                         return
@@ -135,7 +148,7 @@ class Nftables:
         with self._connect() as kernel:
             kernel.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
             if len(frames) >= RESPONSE_BYTES_MAX:
-                _allow_sending(kernel, len(frames))
+                _enlarge_send_buffer(kernel, len(frames))
             kernel.send(frames)
             with suppress(BlockingIOError):
                 while True:
@@ -153,7 +166,7 @@ def _frame(
     return NLMSGHDR.pack(NLMSGHDR.size + len(body), kind, flags | NLM_F_REQUEST, 0, 0) + body
 
 
-def _allow_sending(kernel: socket.socket, size: int) -> None:
+def _enlarge_send_buffer(kernel: socket.socket, size: int) -> None:
     try:
         kernel.setsockopt(socket.SOL_SOCKET, SO_SNDBUFFORCE, size)
     except PermissionError:  # in a user namespace, net.core.wmem_max is the limit
@@ -162,23 +175,28 @@ def _allow_sending(kernel: socket.socket, size: int) -> None:
 
 def _raise_errors(received: bytes) -> None:
     for kind, body in messages_in(received):
-        if kind == NLMSG_ERROR and (code := -NLMSGERR.unpack_from(body)[0]):
-            raise OSError(code, os.strerror(code))
+        if kind == NLMSG_ERROR:
+            code = -NLMSGERR.unpack_from(body)[0]
+            if code:  # 0 is an acknowledgement
+                raise OSError(code, os.strerror(code))
 
 
-async def foreign_change(events: socket.socket) -> None:
+async def wait_for_foreign_change(events: socket.socket) -> None:
     """Return once a table was deleted, or another program's table, chain or rule has changed."""
 
     def is_relevant(kind: int, body: bytes) -> bool:
-        if kind > nft.DELETE_RULE:
+        if kind > nft.DELETE_RULE:  # the lower types are about tables, chains and rules
             return False
-        table = _text(attributes_in(body[NFGENMSG.size :])[1])
+        # All three name their table in the same attribute.
+        table = _text(attributes_in(body[NFGENMSG.size :])[nfta.TABLE_NAME])
         return kind == nft.DELETE_TABLE or not table.startswith(TABLE_PREFIX)
 
-    await _notified(events, is_relevant)
+    await _wait_for_notification(events, is_relevant)
 
 
-async def _notified(events: socket.socket, is_relevant: Callable[[int, bytes], bool]) -> None:
+async def _wait_for_notification(
+    events: socket.socket, is_relevant: Callable[[int, bytes], bool]
+) -> None:
     """Return after a relevant notification, or if notifications were lost."""
     loop = asyncio.get_running_loop()
     while True:
@@ -188,5 +206,7 @@ async def _notified(events: socket.socket, is_relevant: Callable[[int, bytes], b
             if error.errno != errno.ENOBUFS:
                 raise
             return
-        if any(is_relevant(kind ^ SUBSYSTEM << 8, body) for kind, body in messages_in(received)):
-            return
+        for message_type, body in messages_in(received):
+            kind = message_type ^ (SUBSYSTEM << 8)
+            if is_relevant(kind, body):
+                return

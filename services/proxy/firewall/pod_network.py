@@ -1,4 +1,8 @@
-"""Maintains the host's firewall rules for the pod network; `core.firewall` builds them.
+"""Maintains the host's firewall rules for the pod network, and restores them if they are deleted.
+
+There are two nftables tables of our own, which `core.firewall` builds: one isolates the cluster
+from other machines, and one does NAT. In addition, `HostFirewall` adds rules to the host's own
+firewall, so that it lets the cluster's packets through.
 
 Like the routes, the tables outlive the process, so pods stay connected while it restarts.
 """
@@ -20,7 +24,7 @@ from pybernetes.tasks import TaskGroup
 from ..config import Config, cluster_networks, has_host_bridge, protected_networks
 from ..core import firewall, nft, openings
 from .host_firewall import HostFirewall, modprobe
-from .nftables import Nftables, foreign_change
+from .nftables import Nftables, wait_for_foreign_change
 
 CHECK_S: Final = 30.0
 """The interval for polling state that sends no notifications, and for retries."""
@@ -61,12 +65,14 @@ class Firewall:
                 table = firewall.isolation_table(self._config.local_bridge)
                 consequence = "other machines with a route can reach pods and Services"
                 tasks.create_task(
-                    _maintain_table(self._nftables, table, self._isolation, consequence)
+                    _maintain_table(self._nftables, table, self._isolation_messages, consequence)
                 )
             if has_host_bridge(self._config):
                 consequence = "pods cannot reach other machines, and backends do not see client IPs"
                 table = firewall.nat_table(self._pods)
-                tasks.create_task(_maintain_table(self._nftables, table, self._nat, consequence))
+                tasks.create_task(
+                    _maintain_table(self._nftables, table, self._nat_messages, consequence)
+                )
                 tasks.create_task(self._watch_host())
                 tasks.create_task(self._maintain_openings())
                 tasks.create_task(_maintain_sysctls())
@@ -80,7 +86,7 @@ class Firewall:
             self._extra_networks = extra_networks
             self._changed.set()
             if protected_networks(self._config):
-                self._nftables.commit(self._isolation())
+                self._nftables.commit(self._isolation_messages())
 
     def remove(self) -> None:
         """Delete the rules. Forwarding stays on: others may rely on it by now. Raises OSError."""
@@ -91,29 +97,29 @@ class Firewall:
             self._report([])
             self._host.remove()
 
-    def _isolation(self) -> list[nft.Message]:
+    def _isolation_messages(self) -> list[nft.Message]:
         networks = (*protected_networks(self._config), *sorted(self._extra_networks))
         return firewall.isolation(self._config.local_bridge, networks)
 
-    def _nat(self) -> list[nft.Message]:
+    def _nat_messages(self) -> list[nft.Message]:
         services, _, load_balancers = cluster_networks(self._config)
         # A worker routes the addresses of gateways to another machine.
-        exempt = (*self._exempt, services, *([load_balancers] if load_balancers else ()))
+        exempt = [*self._exempt, services]
+        if load_balancers:
+            exempt.append(load_balancers)
         return firewall.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
 
     async def _watch_host(self) -> None:
         try:
             with self._nftables.notifications() as events:
                 while True:
-                    await foreign_change(events)
+                    await wait_for_foreign_change(events)
                     self._changed.set()
         except OSError as error:
             log.warning("cannot watch the host's firewall", error=str(error), check_s=CHECK_S)
 
     async def _maintain_openings(self) -> None:
-        """Add the allow rules to the host firewall, and again after each change, until
-        cancelled.
-        """
+        """Add our rules to the host's firewall, and again after each change, until cancelled."""
         services, pods, load_balancers = cluster_networks(self._config)
         last_error = ""
         reported = None
@@ -138,8 +144,9 @@ class Firewall:
             await asyncio.sleep(PAUSE_S)
 
     def _report(self, restrictions: list[Restriction]) -> None:
-        for each in restrictions:
-            log.error(each.cause, fix=each.fix)
+        """Log what the host's firewall still blocks, and save that in the data directory."""
+        for restriction in restrictions:
+            log.error(restriction.cause, fix=restriction.fix)
         if (directory := self._config.data_dir) is None:
             return
         if restrictions:
@@ -154,14 +161,14 @@ class Firewall:
 async def _maintain_table(
     nftables: Nftables, table: str, messages: Callable[[], list[nft.Message]], consequence: str
 ) -> None:
-    """Write a table now and whenever it is missing, until cancelled."""
+    """Write a table now and whenever it is missing; after a failure, log the `consequence`."""
     last_error = ""
     while True:
         try:
             nftables.commit(messages())
             log.info("installed nftables table", table=table)
             last_error = ""
-            await nftables.missing(table)
+            await nftables.wait_until_missing(table)
         except OSError as error:
             if str(error) != last_error:
                 hint = "this needs CAP_NET_ADMIN, and a kernel with nf_tables and NAT"

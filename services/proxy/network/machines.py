@@ -68,15 +68,18 @@ class Machines:
             is_watching = False
             while True:
                 self._changed.clear()
-                sites = [machines.site_of(each) for each in self._nodes.list()]
-                if not is_watching and any(each.machine for each in sites):
+                sites = [machines.site_of(node) for node in self._nodes.list()]
+                if not is_watching and any(site.machine for site in sites):
                     is_watching = True
                     # route changes occur when the bridge appears, for example
                     groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE
                     resources.enter_context(watching(groups, self._changed.set))
                 await self._sync(sites if is_watching else [])
                 await asyncio.sleep(PAUSE_S)
-                await self._wait(RETRY_S if self._error else CHECK_S if is_watching else None)
+                if self._error:
+                    await self._wait(RETRY_S)
+                else:
+                    await self._wait(CHECK_S if is_watching else None)
 
     async def _sync(self, sites: Collection[Site]) -> None:
         try:
@@ -101,6 +104,7 @@ class Machines:
         self._problems = problems
 
     async def _wait(self, timeout_s: float | None) -> None:
+        """Wait for a change, for the deletion of the tunnel's table, or for the timeout."""
         async with TaskGroup() as tasks:
             watcher = tasks.create_task(self._watch_table())
             with suppress(TimeoutError):
@@ -109,7 +113,7 @@ class Machines:
             watcher.cancel()
 
     async def _watch_table(self) -> None:
-        if await self._kernel.table_deleted():
+        if await self._kernel.wait_for_table_deletion():
             self._changed.set()
 
 
@@ -122,14 +126,14 @@ class KernelRoutes:
         self._device = firewall.tunnel_device(self._pods)
         self._table = firewall.tunnel_table(self._pods)
         self._nftables = Nftables()
-        self._admitted: frozenset[IPv4Address] = frozenset()
+        self._admitted_peers: frozenset[IPv4Address] = frozenset()
         """The peers allowed by the tunnel's nftables table, if this process has written it."""
 
     def addresses(self) -> set[IPv4Address]:
         """Return the machine's addresses, without the tunnel's copy of one. Raises OSError."""
         with Netlink() as links:
             tunnel = links.index(self._device)
-            return {each.ip for index, each in links.all_addresses() if index != tunnel}
+            return {address.ip for index, address in links.all_addresses() if index != tunnel}
 
     def apply(self, plan: Plan, relays: Mapping[IPv4Network, Path]) -> list[str]:
         """Reconcile the routes with the plan; return the errors. Raises OSError."""
@@ -140,44 +144,44 @@ class KernelRoutes:
                 tunnel = self._set_tunnel(links, plan)
             except OSError as error:  # directly reachable peers are still routed
                 errors.append(f"VXLAN device {self._device} on UDP port {self._port}: {error}")
-            errors += self._set_routes(links, plan.paths, tunnel, 0)
-            errors += self._set_routes(links, relays, tunnel, int(self._pods.network_address))
+            errors += self._set_routes(links, plan.paths, tunnel, owner=0)
+            errors += self._set_routes(links, relays, tunnel, owner=int(self._pods.network_address))
         return errors
 
     def remove(self) -> None:
         """Delete everything that `apply` has created. Raises OSError."""
-        if errors := self.apply(Plan({}, None, {}), {}):
+        if errors := self.apply(Plan(paths={}, tunnel=None, problems={}), relays={}):
             raise OSError("; ".join(errors))
         self._nftables.remove(self._table)
 
-    async def table_deleted(self) -> bool:
+    async def wait_for_table_deletion(self) -> bool:
         """Wait until the tunnel's table is deleted; return False at once if there is none."""
-        if not self._admitted:
+        if not self._admitted_peers:
             return False
         try:
-            await self._nftables.missing(self._table)
+            await self._nftables.wait_until_missing(self._table)
         except OSError as error:  # the next sync checks it too
             log.warning("cannot watch the nftables table", table=self._table, error=str(error))
             return False
         return True
 
     def _set_tunnel(self, links: Netlink, plan: Plan) -> int:
-        """Return the index of the device; 0 if none is needed."""
+        """Create, update or delete the VXLAN device; return its index, or 0 if none is needed."""
         if plan.tunnel is None:
             index = links.index(self._device)
             if index is not None:
                 links.remove_link(index)
-            if index is not None or self._admitted:
+            if index is not None or self._admitted_peers:
                 self._nftables.remove(self._table)
-                self._admitted = frozenset()
+                self._admitted_peers = frozenset()
             return 0
         from . import vxlan  # most clusters have no tunnel
 
-        peers = frozenset(each.machine for each in plan.paths.values() if each.is_tunneled)
-        if peers != self._admitted or not self._nftables.has_table(self._table):
-            self._admitted = frozenset()
+        peers = frozenset(path.machine for path in plan.paths.values() if path.is_tunneled)
+        if peers != self._admitted_peers or not self._nftables.has_table(self._table):
+            self._admitted_peers = frozenset()
             self._nftables.commit(firewall.tunnel(self._pods, self._port, peers))
-            self._admitted = peers
+            self._admitted_peers = peers
         index = vxlan.ensure_device(links, self._pods, self._port, plan.tunnel)
         vxlan.set_peers(links, index, peers)
         return index
@@ -185,8 +189,10 @@ class KernelRoutes:
     def _set_routes(
         self, links: Netlink, paths: Mapping[IPv4Network, Path], tunnel: int, owner: int
     ) -> Iterator[str]:
-        """Set the routes and yield the errors, so that one failure does not block the other
-        routes.
+        """Set the routes, and yield the errors, so that one failure does not block the others.
+
+        `tunnel` is the index of the VXLAN device, or 0. `owner` marks routes outside the pod
+        network as this cluster's; those inside need no mark.
         """
         existing = links.routes(owner)
         for network in existing.keys() - paths.keys():

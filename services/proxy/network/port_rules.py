@@ -51,14 +51,20 @@ PORT_RANGE: Final = struct.Struct("=HH")
 IP_PROTOCOLS: Final = {TCP: bytes([socket.IPPROTO_TCP]), UDP: bytes([socket.IPPROTO_UDP])}
 
 
-def listed(kernel: Netlink) -> list[Mapping[int, bytes]]:
+def list_rules(kernel: Netlink) -> list[Mapping[int, bytes]]:
     """Return the attributes of all rules. Raises OSError."""
     try:
-        return [attributes_in(each[RTMSG.size :]) for each in kernel.dump(RTM_GETRULE)]
+        return [attributes_in(message[RTMSG.size :]) for message in kernel.dump(RTM_GETRULE)]
     except OSError as error:
         if error.errno not in (errno.EOPNOTSUPP, errno.EAFNOSUPPORT):
             raise
         return []  # a kernel without policy routing
+
+
+def rule_header(destination_bits: int, table: int = 0) -> bytes:
+    """Return the header of a rule that sends a destination prefix to a routing table."""
+    # Family, destination and source prefix lengths, TOS, table, two reserved bytes, action, flags.
+    return RTMSG.pack(socket.AF_INET, destination_bits, 0, 0, table, 0, 0, FR_ACT_TO_TBL, 0)
 
 
 class PortRules:
@@ -81,7 +87,7 @@ class PortRules:
     def restore(self) -> None:
         """Reinstall rules that another program, such as systemd-networkd, has deleted."""
         with Netlink() as kernel:
-            for front in self._fronts - self._installed(kernel):
+            for front in self._fronts - self._installed_fronts(kernel):
                 self._install(kernel, front)
 
     def discard(self, front: Front) -> None:
@@ -89,39 +95,41 @@ class PortRules:
         if front in self._fronts:
             self._fronts.remove(front)
             with Netlink() as kernel, suppress(FileNotFoundError):
-                kernel.change(RTM_DELRULE, 0, self._rule(front))
+                kernel.change(RTM_DELRULE, 0, self._encode_rule(front))
 
     def sweep(self) -> None:
         """Remove stale rules left by an earlier process."""
         with Netlink() as kernel:
-            for front in self._installed(kernel) - self._fronts:
-                kernel.change(RTM_DELRULE, 0, self._rule(front))
+            for front in self._installed_fronts(kernel) - self._fronts:
+                kernel.change(RTM_DELRULE, 0, self._encode_rule(front))
             if not self._fronts and self._has_route(kernel):
-                kernel.change(netlink.RTM_DELROUTE, 0, self._route(kernel))
+                kernel.change(netlink.RTM_DELROUTE, 0, self._encode_route(kernel))
 
     def _install(self, kernel: Netlink, front: Front) -> None:
         flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
-        kernel.change(netlink.RTM_NEWROUTE, flags, self._route(kernel))
+        kernel.change(netlink.RTM_NEWROUTE, flags, self._encode_route(kernel))
         with suppress(FileExistsError):
-            kernel.change(RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, self._rule(front))
+            kernel.change(RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, self._encode_rule(front))
 
     def _has_route(self, kernel: Netlink) -> bool:
-        routes = (attributes_in(each[RTMSG.size :]) for each in kernel.dump(netlink.RTM_GETROUTE))
-        return any(number_in(each, RTA_TABLE) == self._table for each in routes)
+        routes = (
+            attributes_in(message[RTMSG.size :]) for message in kernel.dump(netlink.RTM_GETROUTE)
+        )
+        return any(number_in(route, RTA_TABLE) == self._table for route in routes)
 
-    def _installed(self, kernel: Netlink) -> set[Front]:
+    def _installed_fronts(self, kernel: Netlink) -> set[Front]:
         protocols = {number: name for name, number in IP_PROTOCOLS.items()}
         fronts = set()
-        for rule in listed(kernel):
+        for rule in list_rules(kernel):
             protocol = protocols.get(rule.get(FRA_IP_PROTO, b""))
             if protocol and number_in(rule, FRA_TABLE) == self._table:
                 port, _ = PORT_RANGE.unpack(rule[FRA_DPORT_RANGE])
                 fronts.add(Front(socket.inet_ntoa(rule[FRA_DST]), port, protocol))
         return fronts
 
-    def _rule(self, front: Front) -> bytes:
+    def _encode_rule(self, front: Front) -> bytes:
         return (
-            RTMSG.pack(socket.AF_INET, 32, 0, 0, 0, 0, 0, FR_ACT_TO_TBL, 0)
+            rule_header(destination_bits=32)
             + attribute(FRA_DST, socket.inet_aton(front.address))
             + attribute(FRA_IP_PROTO, IP_PROTOCOLS[front.protocol])
             + attribute(FRA_DPORT_RANGE, PORT_RANGE.pack(front.port, front.port))
@@ -129,7 +137,8 @@ class PortRules:
             + number_attribute(FRA_TABLE, self._table)
         )
 
-    def _route(self, kernel: Netlink) -> bytes:
+    def _encode_route(self, kernel: Netlink) -> bytes:
+        """Encode the table's only route, which delivers every packet locally."""
         kind = (netlink.RTPROT_OURS, netlink.RT_SCOPE_HOST, netlink.RTN_LOCAL)
         return (
             RTMSG.pack(socket.AF_INET, 0, 0, 0, 0, *kind, 0)

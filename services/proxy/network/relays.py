@@ -24,9 +24,7 @@ API_SERVERS: Final = ("default", "kubernetes")
 
 
 class GatewayRelay:
-    """Watches the gateways' Services and the API server endpoints, unless this proxy is a
-    gateway.
-    """
+    """Tracks the gateways' addresses, unless this proxy serves Ingresses and Gateways itself."""
 
     def __init__(self, config: Config, informers: Informers, changed: Callable[[], None]) -> None:
         self._networks = cluster_networks(config)
@@ -50,21 +48,25 @@ class GatewayRelay:
         endpoint_slice = self._slices.get(*API_SERVERS)
         if not self._addresses or endpoint_slice is None or endpoint_slice.address_type != "IPv4":
             return {}
-        ready = (each for each in endpoint_slice.endpoints if is_ready(each.conditions))
-        servers = {IPv4Address(address) for each in ready for address in each.addresses}
-        addresses = (address for each in self._addresses.values() for address in each)
+        ready = (endpoint for endpoint in endpoint_slice.endpoints if is_ready(endpoint.conditions))
+        servers = {IPv4Address(address) for endpoint in ready for address in endpoint.addresses}
+        addresses = (address for service_ips in self._addresses.values() for address in service_ips)
         return dict(machines.relays(addresses, servers, paths, local_addresses))
 
     def _service_changed(self, old: Service | None, new: Service | None) -> None:
         if old is not None and self._addresses.pop(key_of(old), None) is not None:
             self._changed()
         if new is not None and new.metadata.labels.get(well_known.PROXY_NAME) == CONTROLLER_NAME:
-            texts = (new.spec.cluster_ip, *(each.ip for each in new.status.load_balancer.ingress))
-            ips = (IPv4Address(each) for each in texts if "." in each and ":" not in each)
-            networks = (self._networks.services, self._networks.load_balancers or ())
-            self._addresses[key_of(new)] = [x for x in ips if any(x in each for each in networks)]
+            texts = (new.spec.cluster_ip, *(entry.ip for entry in new.status.load_balancer.ingress))
+            ips = (IPv4Address(text) for text in texts if "." in text and ":" not in text)
+            services = self._networks.services
+            load_balancers = self._networks.load_balancers or ()
+            self._addresses[key_of(new)] = [
+                ip for ip in ips if ip in services or ip in load_balancers
+            ]
             self._changed()
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        if self._addresses and any(each and key_of(each) == API_SERVERS for each in (old, new)):
+        keys = (key_of(endpoint_slice) for endpoint_slice in (old, new) if endpoint_slice)
+        if self._addresses and API_SERVERS in keys:
             self._changed()

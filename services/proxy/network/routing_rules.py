@@ -14,7 +14,7 @@ from ipaddress import IPv4Network
 from typing import Final
 
 from pybernetes.linux import netlink
-from pybernetes.linux.netlink import RTMSG, Netlink, attribute, number_attribute, number_in
+from pybernetes.linux.netlink import Netlink, attribute, number_attribute, number_in
 from pybernetes.logs import get_logger
 
 from . import port_rules
@@ -72,31 +72,33 @@ async def maintain(pods: IPv4Network, ports: PortRules) -> None:
 def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
     """Add, move or delete the rule for the pod network. Blocks. Raises OSError."""
     with Netlink() as kernel:
-        owned = set()
-        foreign = set()
-        for rule in port_rules.listed(kernel):
+        our_priorities = set()
+        foreign_priorities = set()
+        for rule in port_rules.list_rules(kernel):
             priority = number_in(rule, FRA_PRIORITY)
             if number_in(rule, FRA_PROTOCOL) == netlink.RTPROT_OURS:
                 if rule.get(FRA_DST) == pods.network_address.packed:
-                    owned.add(priority)
+                    our_priorities.add(priority)
             elif 0 < priority < PRIORITY_MAIN and port_rules.FRA_DPORT_RANGE not in rule:
-                foreign.add(priority)
-        first = max(1, min(port_rules.PRIORITY, min(foreign, default=0) - 1))
-        desired = {first} if foreign and is_wanted else set()
-        for priority in desired - owned:
+                foreign_priorities.add(priority)
+        desired = set()
+        if is_wanted and foreign_priorities:
+            # Lower numbers come first; 0 belongs to the kernel's local table.
+            before_foreign = min(port_rules.PRIORITY, min(foreign_priorities) - 1)
+            desired.add(max(1, before_foreign))
+        for priority in desired - our_priorities:
             with suppress(FileExistsError):  # the previous proxy has already added the rule
                 kernel.change(
-                    port_rules.RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, _rule(pods, priority)
+                    port_rules.RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, _encode_rule(pods, priority)
                 )
-        for priority in owned - desired:
+        for priority in our_priorities - desired:
             with suppress(FileNotFoundError):
-                kernel.change(port_rules.RTM_DELRULE, 0, _rule(pods, priority))
+                kernel.change(port_rules.RTM_DELRULE, 0, _encode_rule(pods, priority))
 
 
-def _rule(pods: IPv4Network, priority: int) -> bytes:
-    lookup = (netlink.RT_TABLE_MAIN, 0, 0, port_rules.FR_ACT_TO_TBL)
+def _encode_rule(pods: IPv4Network, priority: int) -> bytes:
     return (
-        RTMSG.pack(socket.AF_INET, pods.prefixlen, 0, 0, *lookup, 0)
+        port_rules.rule_header(pods.prefixlen, netlink.RT_TABLE_MAIN)
         + attribute(FRA_DST, pods.network_address.packed)
         + attribute(FRA_PROTOCOL, bytes([netlink.RTPROT_OURS]))
         + number_attribute(FRA_PRIORITY, priority)

@@ -1,7 +1,9 @@
 """Makes additional ServiceCIDRs, and a separate load balancer range, local to this machine.
 
-The routes carry the cluster's first Service network as their owner, so that a later process finds
-them. Additional ServiceCIDRs are isolated like the first; the load balancer range is public.
+Each gets a `local` route, so that the proxy can listen on all its addresses. The routes are marked
+with an owner number, the cluster's first Service network, so that a later process finds them.
+Additional ServiceCIDRs are isolated from other machines like the first; the load balancer range
+is public.
 """
 
 import asyncio
@@ -32,13 +34,13 @@ class ServiceNetworks:
         self._firewall = firewall
         self._rules = rules
         self._owner = int(networks.services.network_address)
-        self._open = {networks.load_balancers} if networks.load_balancers else set()
+        self._public_networks = {networks.load_balancers} if networks.load_balancers else set()
 
     def restore(self) -> None:
         """Keep the networks of the last process until the API server responds."""
         try:
             with Netlink() as kernel:
-                self._apply(kernel, self._owned(kernel) - self._open)
+                self._apply(kernel, self._owned_networks(kernel) - self._public_networks)
         except OSError as error:
             log.error("cannot restore the routes of Service networks", error=str(error))
 
@@ -46,7 +48,7 @@ class ServiceNetworks:
         """Delete the routes and the port rules. Raises OSError."""
         self._rules.sweep()
         with Netlink() as kernel:
-            for network in self._owned(kernel):
+            for network in self._owned_networks(kernel):
                 kernel.disown_network(network, self._owner)
 
     async def run(self, synced: asyncio.Event, informers: Informers, events: EventRecorder) -> None:
@@ -68,38 +70,40 @@ class ServiceNetworks:
                 await changed.wait()
 
     def _sync(self, cidrs: list[ServiceCIDR], events: EventRecorder) -> None:
-        services = self._networks.services
-        additional = {
-            network: cidr
-            for cidr in cidrs
-            for text in cidr.spec.cidrs
-            if ":" not in text
-            and not (network := IPv4Network(text, strict=False)).subnet_of(services)
-        }
+        """Route the additional IPv4 ServiceCIDRs, except those that overlap a network in use."""
+        additional: dict[IPv4Network, ServiceCIDR] = {}
+        for cidr in cidrs:
+            for text in cidr.spec.cidrs:
+                if ":" in text:
+                    continue
+                network = IPv4Network(text, strict=False)
+                if not network.subnet_of(self._networks.services):
+                    additional[network] = cidr
         with Netlink() as kernel:
-            in_use = self._taken(kernel) if additional else []
+            in_use = self._networks_in_use(kernel) if additional else []
             for network, cidr in list(additional.items()):
-                if other := next((each for each in in_use if each.overlaps(network)), None):
+                if other := next((used for used in in_use if used.overlaps(network)), None):
                     del additional[network]
                     text = f"{network} overlaps {other}, so only Service ports are routed"
                     events.event(cidr, "Warning", "NotRouted", text)
             self._apply(kernel, additional)
 
-    def _taken(self, kernel: Netlink) -> list[IPv4Network]:
+    def _networks_in_use(self, kernel: Netlink) -> list[IPv4Network]:
         """Return the networks in use on the host, which a local route would shadow."""
         others = [network for network, owner in kernel.local_networks() if owner != self._owner]
-        others += [each.network for each in kernel.specific_routes()]
-        in_use = (*SPECIAL, self._networks.pods, *self._open, *others)
-        return [each for each in in_use if each != self._networks.services]
+        others += [route.network for route in kernel.specific_routes()]
+        in_use = (*SPECIAL, self._networks.pods, *self._public_networks, *others)
+        return [network for network in in_use if network != self._networks.services]
 
     def _apply(self, kernel: Netlink, isolated: Collection[IPv4Network]) -> None:
-        owned = self._owned(kernel)
-        desired = {*isolated, *self._open}
+        """Set the local routes. A network is isolated before it gets its route."""
+        owned = self._owned_networks(kernel)
+        desired = {*isolated, *self._public_networks}
         for network in owned - desired:
             kernel.disown_network(network, self._owner)
         self._firewall.protect(isolated)
         for network in desired - owned:
             kernel.own_network(network, self._owner)
 
-    def _owned(self, kernel: Netlink) -> set[IPv4Network]:
+    def _owned_networks(self, kernel: Netlink) -> set[IPv4Network]:
         return {network for network, owner in kernel.local_networks() if owner == self._owner}

@@ -59,8 +59,8 @@ def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) 
         index = socket.if_nametoindex(name)
         links.omit_ipv6_address(index)
     links.set_mtu(index, underlay_of(links, end.outer).mtu_bytes - VXLAN_OVERHEAD_BYTES)
-    for each in set(links.addresses(index)) - {address}:
-        links.remove_address(index, each)
+    for stale_address in set(links.addresses(index)) - {address}:
+        links.remove_address(index, stale_address)
     with suppress(FileExistsError):
         links.add_address(index, address)
     links.set_up(index)
@@ -69,17 +69,18 @@ def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) 
 
 def set_peers(links: Netlink, index: int, peers: Collection[IPv4Address]) -> None:
     """Sync the device's forwarding and neighbor entries with `peers`. Blocks. Raises OSError."""
-    desired = {(each.packed, _mac(each)) for each in peers}
+    desired = {(peer.packed, _mac(peer)) for peer in peers}
     for family in FAMILIES:
-        current = _entries(links, family, index)
+        current = _list_entries(links, family, index)
         for entry in current - desired:
-            links.change(RTM_DELNEIGH, 0, _entry(family, index, *entry))
+            links.change(RTM_DELNEIGH, 0, _encode_entry(family, index, *entry))
         for entry in desired - current:
             flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
-            links.change(RTM_NEWNEIGH, flags, _entry(family, index, *entry))
+            links.change(RTM_NEWNEIGH, flags, _encode_entry(family, index, *entry))
 
 
-def _entries(links: Netlink, family: int, index: int) -> set[tuple[bytes, bytes]]:
+def _list_entries(links: Netlink, family: int, index: int) -> set[tuple[bytes, bytes]]:
+    """Return the IP and MAC address of each permanent entry of the device in one table."""
     entries = set()
     for message in links.dump(RTM_GETNEIGH, family):
         _, link_index, state, _, _ = NDMSG.unpack_from(message)
@@ -89,7 +90,7 @@ def _entries(links: Netlink, family: int, index: int) -> set[tuple[bytes, bytes]
     return entries
 
 
-def _entry(family: int, index: int, address: bytes, mac: bytes) -> bytes:
+def _encode_entry(family: int, index: int, address: bytes, mac: bytes) -> bytes:
     flags = NTF_SELF if family == socket.AF_BRIDGE else 0
     head = NDMSG.pack(family, index, NUD_PERMANENT, flags, 0)
     return head + attribute(NDA_DST, address) + attribute(NDA_LLADDR, mac)

@@ -1,4 +1,9 @@
-"""Watches policies, pods, namespaces, nodes and routes, and keeps the nftables table in sync."""
+"""Enforces NetworkPolicies: watches the cluster, and keeps the kernel's nftables table in sync.
+
+Each round of `Enforcer.run` has two steps. It applies the changed policies, pods, namespaces and
+nodes to `State`, and then writes the resulting changes to the kernel. For the connections that the
+proxy relays itself, it also installs `State.allows` as the check in `Network`.
+"""
 
 import asyncio
 import time
@@ -56,6 +61,7 @@ class _Watched(Generic[T, V]):
         informer.add_handler(self._on_event)
 
     def take(self) -> list[tuple[Key, V | None]]:
+        """Return and forget the changed objects' keys, each with its relevant part or None."""
         stale = self.stale
         self.stale = set()
         return [(key, self._part_of(self.informer.get(*key))) for key in stale]
@@ -65,7 +71,7 @@ class _Watched(Generic[T, V]):
 
     def _on_event(self, old: T | None, new: T | None) -> None:
         if self._part_of(old) != self._part_of(new):
-            self.stale.update(key_of(each) for each in (old, new) if each is not None)
+            self.stale.update(key_of(obj) for obj in (old, new) if obj is not None)
             self._changed()
 
 
@@ -95,7 +101,8 @@ class Enforcer:
         self._saved = None if path is None else SavedPolicies(path)
         self._changed = asyncio.Event()
         self._is_written = asyncio.Event()
-        self._is_synced = self._is_busy = False
+        self._is_synced = False
+        self._is_busy = False
         self._error = ""
         on_change = self._changed.set
         self._policies = _Watched(informers.of(NetworkPolicy), lambda obj: obj.spec, on_change)
@@ -127,8 +134,11 @@ class Enforcer:
                 await self._changed.wait()
                 self._changed.clear()
                 self._is_busy = True
-                is_read = not synced.done() or await self._read()
-                if not await self._write() or not is_read:
+                is_read = True
+                if synced.done():
+                    is_read = await self._apply_changes()
+                is_written = await self._write_table()
+                if not (is_read and is_written):
                     await asyncio.sleep(RETRY_S)
                     self._changed.set()
                 self._is_busy = False
@@ -139,21 +149,21 @@ class Enforcer:
 
         With a table but no saved state, every pod is unknown, and so blocked.
         """
-        for update in () if self._saved is None else self._saved.load():
-            self._state.apply(update)
+        if self._saved is not None:
+            for update in self._saved.load():
+                self._state.apply(update)
+        # Mark all as stale, to find the objects that were deleted while the proxy was down.
         self._policies.stale.update(self._state.policies)
         self._namespaces.stale.update(self._state.namespaces)
         self._pods.stale.update(self._state.pods)
         self._nodes.stale.update(self._state.nodes)
         self._gateways.stale.update(self._state.gateways)
-        with suppress(OSError):  # `_write` reports it
+        with suppress(OSError):  # `_write_table` reports it
             if self._state.policies or self._table.exists():
                 self._network.allows = self._state.allows
 
     def _fronts_changed(self, fronts: Iterable[Front]) -> None:
-        """Update `allows` immediately: the listeners are already open, so it cannot wait for the
-        next write.
-        """
+        """Tell `State` about changed routes at once, because their listeners are already open."""
         for front in fronts:
             route = self._listeners.routes.get(front)
             self._state.put_route(front, () if route is None else route.backends)
@@ -165,29 +175,31 @@ class Enforcer:
             self._state.put_gateway(key_of(new), fronts)
 
     async def _wait_synced(self, routes_synced: asyncio.Event) -> None:
-        for each in (self._policies, self._namespaces, self._pods):
-            await each.informer.synced.wait()
+        for watched in (self._policies, self._namespaces, self._pods):
+            await watched.informer.synced.wait()
         await routes_synced.wait()  # implies that Services and nodes have synced
         self._changed.set()
 
     async def _watch_table(self) -> None:
+        """Trigger a write whenever the table disappears from the kernel, until cancelled."""
         while True:
             await self._is_written.wait()
             try:
-                await self._table.missing()
+                await self._table.wait_until_missing()
             except OSError as error:
                 log.warning("cannot watch the nftables ruleset", error=str(error))
                 await asyncio.sleep(RETRY_S)
             self._is_written.clear()
             self._changed.set()
 
-    async def _read(self) -> bool:
+    async def _apply_changes(self) -> bool:
         """Apply the changes in the caches; return False if a retry is needed."""
         state = self._state
         pods = self._pods.take()
         is_starting = not self._is_synced or (not state.policies and bool(self._policies.stale))
-        is_opening = bool(state.policies) and any(state.is_new(*each) for each in pods)
-        if (is_starting or is_opening) and not await self._catch_up():
+        unblocks_pod = bool(state.policies) and any(state.is_new(key, pod) for key, pod in pods)
+        # A pod must not be unblocked while a policy that isolates it is still on its way.
+        if (is_starting or unblocks_pod) and not await self._catch_up():
             self._pods.stale.update(key for key, _ in pods)
             return False
         policies = self._policies.take()
@@ -207,12 +219,15 @@ class Enforcer:
         return True
 
     async def _catch_up(self) -> bool:
-        """Wait until all existing policies are in the cache: each watch has its own lag."""
+        """Wait until all existing policies are in the cache; return False if that fails.
+
+        Each watch has its own lag.
+        """
         try:
             async with asyncio.timeout(CATCH_UP_S):
                 revision = int(await self._client.request_progress())
-                for each in (self._policies, self._namespaces):
-                    await self._client.progress.reach(each.informer, revision)
+                for watched in (self._policies, self._namespaces):
+                    await self._client.progress.reach(watched.informer, revision)
         except (ApiError, TimeoutError) as error:
             log.info("new pods wait for the API server", error=str(error) or "timed out")
             return False
@@ -223,22 +238,23 @@ class Enforcer:
         if (policy := self._policies.informer.get(*key)) is not None:
             self._events.event(policy, "Warning", "PolicyTooLarge", error)
 
-    async def _write(self) -> bool:
+    async def _write_table(self) -> bool:
         """Update the kernel's table; return False if a retry is needed."""
         self._state.compile_fronts()
         compiler = self._state.compiler
         try:
             if not self._is_synced and self._table.exists():
-                self._is_written.set()
+                self._is_written.set()  # keep the last run's table
             elif self._state.policies:
                 await self._table.write(compiler)
                 self._is_written.set()
             elif self._is_synced:
-                compiler.elements.take_changes()
+                compiler.elements.take_changes()  # discard them: no policies, no table
                 if self._table.exists():
                     await self._table.remove()
         except OSError as error:
-            if self._error != (text := f"cannot write the nftables table: {error}"):
+            text = f"cannot write the nftables table: {error}"
+            if text != self._error:
                 log.error("NetworkPolicies are not up to date in the kernel", error=str(error))
             self._error = text
             return False

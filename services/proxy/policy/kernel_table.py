@@ -37,21 +37,24 @@ class KernelTable:
         """Return whether the kernel has the table."""
         return self._nftables.has_table(self._name)
 
-    async def missing(self) -> None:
+    async def wait_until_missing(self) -> None:
         """Return once the table does not exist."""
-        await self._nftables.missing(self._name)
+        await self._nftables.wait_until_missing(self._name)
 
     async def write(self, compiler: Compiler) -> None:
         """Write the compiler's changes, or else its whole table.
 
         The compiler must not change meanwhile.
         """
-        before = self._layout
+        old_layout = self._layout
         layout = compiler.layout
         changes = compiler.elements.take_changes()
-        self._layout = None
-        new_layout = None if layout == before else layout
-        if before is None or not await asyncio.to_thread(self._update, new_layout, changes):
+        self._layout = None  # unknown, until the write has succeeded
+        is_updated = False
+        if old_layout is not None:
+            changed_layout = None if layout == old_layout else layout
+            is_updated = await asyncio.to_thread(self._update, changed_layout, changes)
+        if not is_updated:
             await asyncio.to_thread(self._replace, layout, [*compiler.elements.counts])
             log.info("installed nftables table", table=self._name, policies=len(compiler.policies))
         self._layout = layout
@@ -63,7 +66,7 @@ class KernelTable:
         await asyncio.to_thread(self._nftables.remove, self._name)
 
     def _update(self, layout: Layout | None, changes: Changes) -> bool:
-        """Return False if the table has to be replaced instead."""
+        """Apply changes to the existing table; return False if it has to be replaced instead."""
         if not (messages := ruleset.update(self._name, self._pods, layout, changes)):
             return self.exists()
         try:
@@ -74,9 +77,10 @@ class KernelTable:
         return True
 
     def _replace(self, layout: Layout, elements: Sequence[Element]) -> None:
-        """Replace the table.
+        """Replace the table, in one transaction if it fits.
 
-        One too large for a transaction is written twice, so filtering never stops.
+        A larger one is written in parts, and twice. A staging copy comes first, and filters while
+        the real table is incomplete.
         """
         table = ruleset.creation(self._name, self._pods, layout, elements, self._bridge)
         table += nft.deletion(self._staging_name)
@@ -93,6 +97,7 @@ class KernelTable:
 
 
 def _parts(messages: Sequence[nft.Message]) -> Iterator[Sequence[nft.Message]]:
+    """Split messages into batches of at most PART_BYTES_MAX."""
     first = size = 0
     for index, (_, _, content) in enumerate(messages):
         length = len(nft.encode(content))

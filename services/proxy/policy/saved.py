@@ -1,7 +1,8 @@
 """The last known policies and pods on disk, which a restarted proxy enforces until it has synced.
 
-As in `snapshot`, a line with the whole state is followed by updates, and a file from before a
-reboot is ignored. Here the first line is the boot ID.
+The file's first line is the kernel's boot ID: a file from before a reboot is ignored. The second
+line has the whole state, and each further line an update. Once the updates have outgrown the state,
+the file is rewritten.
 """
 
 import os
@@ -26,7 +27,7 @@ class SavedPolicies:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._room_bytes = 0
+        self._room_bytes = 0  # how much more may be appended before a rewrite
 
     def load(self) -> Iterator[Update]:
         """Yield the readable updates; a crash can truncate the last line."""
@@ -42,7 +43,7 @@ class SavedPolicies:
     def save(self, state: State, update: Update) -> None:
         """Record an update that `state` has applied. After a failure, no file is left."""
         room_bytes = self._room_bytes
-        self._room_bytes = 0
+        self._room_bytes = 0  # after a failure, the next call rewrites the file
         try:
             if not state.policies:
                 self._path.unlink(missing_ok=True)

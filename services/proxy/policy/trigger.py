@@ -38,7 +38,10 @@ class Policies:
         network: Network,
         listeners: Listeners,
     ) -> None:
-        """If an earlier run had policies, `network` enforces them from now on. Blocks."""
+        """Create the enforcer at once if an earlier run had policies, so that none lapses.
+
+        Blocks.
+        """
         self._policies: Informer[NetworkPolicy] | None = None
         self._enforcer: Enforcer | None = None
         if (nftables := network.nftables) is None:
@@ -48,7 +51,16 @@ class Policies:
         def create() -> "Enforcer":
             from .enforcer import Enforcer
 
-            return Enforcer(config, client, informers, events, network, listeners, nftables, path)
+            return Enforcer(
+                config,
+                client,
+                informers,
+                events,
+                network=network,
+                listeners=listeners,
+                nftables=nftables,
+                path=path,
+            )
 
         self._create: Callable[[], Enforcer] = create
         self._policies = informers.of(NetworkPolicy)

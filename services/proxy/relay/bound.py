@@ -1,4 +1,8 @@
-"""The proxy's listening sockets, both active and inherited."""
+"""Keeps track of the proxy's listening sockets, so that an upgrade can pass them on.
+
+A new proxy *inherits* the sockets of the old one (see `handover`). Whenever it needs a listener, it
+*claims* the address here, and gets the inherited socket if there is one.
+"""
 
 import asyncio
 import socket
@@ -8,9 +12,10 @@ from weakref import WeakValueDictionary
 
 
 class Key(NamedTuple):
-    """The address that a socket serves; with steering, the socket is bound to another one."""
+    """The address that a socket serves; with eBPF steering, it is bound to another one."""
 
     kind: int
+    """SOCK_STREAM or SOCK_DGRAM."""
     address: str
     port: int
     is_on_host: bool
@@ -36,9 +41,9 @@ class Bound:
     def claim(
         self, key: Key, factory: Callable[[socket.socket | None], socket.socket]
     ) -> socket.socket:
-        """Register the socket that `factory` builds from the inherited one or None.
+        """Return and register the socket that `factory` makes. Raises OSError.
 
-        Raises OSError.
+        `factory` is given the inherited socket for this key, or None.
         """
         inherited = self.inherited.pop(key, None)
         if not self.inherited:
@@ -49,7 +54,8 @@ class Bound:
     def close_inherited(self) -> None:
         """Close the sockets that were not claimed."""
         while self.inherited:
-            self.inherited.popitem()[1].close()
+            _, sock = self.inherited.popitem()
+            sock.close()
 
     def all(self) -> list[tuple[Key, socket.socket]]:
         """Return the open sockets that were claimed."""

@@ -72,18 +72,19 @@ class Predecessor:
         """Wait for `synced`; return False as soon as the old proxy has exited."""
         loop = asyncio.get_running_loop()
 
-        async def watch() -> None:
+        async def wait_for_exit() -> None:
             with suppress(ConnectionResetError):
-                await loop.sock_recv(self._connection, 1)
-            waiting.cancel()
+                await loop.sock_recv(self._connection, 1)  # it sends nothing more, so this is EOF
+            sync_task.cancel()
 
-        async def wait() -> None:
+        async def wait_for_sync() -> None:
             await synced()
-            watching.cancel()
+            exit_task.cancel()
 
         async with TaskGroup() as tasks:
-            watching, waiting = tasks.create_task(watch()), tasks.create_task(wait())
-        return not waiting.cancelled()
+            exit_task = tasks.create_task(wait_for_exit())
+            sync_task = tasks.create_task(wait_for_sync())
+        return not sync_task.cancelled()
 
     async def release(self, settled: Callable[[], Awaitable[object]]) -> None:
         """Release the old proxy once all its sockets are claimed, or else after `settled`."""
@@ -124,7 +125,7 @@ async def wait_for_successor(
 def _send(connection: socket.socket, sockets: list[tuple[Key, socket.socket]]) -> None:
     for first in range(0, len(sockets), SOCKETS_MAX):
         keys, batch = zip(*sockets[first : first + SOCKETS_MAX], strict=True)
-        socket.send_fds(connection, [msgspec.json.encode(keys)], [each.fileno() for each in batch])
+        socket.send_fds(connection, [msgspec.json.encode(keys)], [sock.fileno() for sock in batch])
     connection.send(b"[]")
 
 

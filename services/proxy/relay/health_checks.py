@@ -63,14 +63,17 @@ class HealthChecks:
             self._close_client(next(iter(self._clients)))
         client.setblocking(False)
         self._clients[client] = self._loop.call_later(REQUEST_TIMEOUT_S, self._close_client, client)
-        self._loop.add_reader(client, self._read, client, bytearray(), self._listeners[sock]())
+        current_route = self._listeners[sock]()
+        self._loop.add_reader(client, self._read, client, bytearray(), current_route)
 
     def _read(self, client: socket.socket, request: bytearray, route: Route) -> None:
+        """Read more of a request. Once its head is complete, respond and close the connection."""
         with suppress(OSError):  # the client has disconnected
             try:
-                request += (received := client.recv(REQUEST_BYTES_MAX))
+                received = client.recv(REQUEST_BYTES_MAX)
             except BlockingIOError:
                 return
+            request += received
             if b"\n\r\n" in request or b"\n\n" in request:
                 head, body = _response(route)
                 client.send(head if request.startswith(b"HEAD ") else head + body)

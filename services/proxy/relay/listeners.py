@@ -1,7 +1,8 @@
 """Opens and closes listening sockets to match the routing table.
 
-The table is the desired state and the sockets are the actual state. A frontend that cannot be bound
-(its port is in use) is reported once and retried until it succeeds or leaves the table.
+The table is the desired state and the sockets are the actual state. Each route has a frontend: the
+IP, port and protocol that clients connect to. A frontend that cannot be bound (its port is in use)
+is reported once and retried until it succeeds or leaves the table.
 """
 
 import asyncio
@@ -84,14 +85,16 @@ class Listeners:
         """Count the open connections or flows of each given frontend."""
         counts = Counter(chain(self._engine.choosers(), self._datagrams.balancers()))
         balancers = map(self._balancers.get, fronts)  # a frontend without backends has no balancer
-        return [0 if each is None else counts[each] for each in balancers]
+        return [0 if balancer is None else counts[balancer] for balancer in balancers]
 
     def apply(self, changes: Mapping[Front, Route | None]) -> None:
         """Apply route changes; None removes a route. Established connections stay open."""
         for front, route in changes.items():
-            if front in self._balancers and _listener_of(route) != _listener_of(self.routes[front]):
+            if front in self._balancers and _listener_settings(route) != _listener_settings(
+                self.routes[front]
+            ):
                 self._close(front)
-            self._replace(front, route)
+            self._record_route(front, route)
         for front, route in changes.items():
             if route is None or not route.needs_listener:
                 continue
@@ -116,9 +119,7 @@ class Listeners:
         self._unbound.clear()
 
     async def drain_datagrams(self, grace_s: float) -> None:
-        """Stop receiving datagrams, for the successor proxy, but forward responses for `grace_s`
-        seconds.
-        """
+        """Leave new datagrams to the successor proxy, but forward responses for `grace_s`."""
         self._datagrams.stop_receiving()
         await asyncio.sleep(grace_s)
         self.stop()
@@ -131,7 +132,8 @@ class Listeners:
         if self._retry is not None:
             self._retry.cancel()
 
-    def _replace(self, front: Front, route: Route | None) -> None:
+    def _record_route(self, front: Front, route: Route | None) -> None:
+        """Record a frontend's new route, or its removal, without touching its sockets."""
         old = self.routes.pop(front, None)
         if route is not None:
             self.routes[front] = route
@@ -142,12 +144,15 @@ class Listeners:
         if steering is not None and front.protocol != UDP and steering.covers(front.address):
             is_refused = route is not None and not route.needs_listener
             steering.set_refused(front.address, front.port, is_refused=is_refused)
-        for backend in () if old is None else old.backends:
+        if old is None:
+            return
+        for backend in old.backends:
             self._backends[backend] -= 1
             if not self._backends[backend]:
                 del self._backends[backend]
 
     def _open(self, front: Front) -> None:
+        """Open the sockets that a frontend lacks; on failure, note it for a retry."""
         try:
             for place in self._engine.network.places(front):
                 if place not in self._sockets.get(front, ()):
@@ -161,6 +166,9 @@ class Listeners:
         self._unbound.pop(front, None)
 
     def _listen(self, route: Route, place: Place) -> None:
+        """Bind one socket, and hand it to what serves it: the TCP or UDP relay, or health
+        checks.
+        """
         front = route.front
         if front.protocol == UDP:
             sock = self._engine.network.listen_for_datagrams(place, RECEIVE_BYTES)
@@ -178,12 +186,14 @@ class Listeners:
         else:
             from . import health_checks  # imported lazily: few clusters have a healthCheckNodePort
 
-            carrier = self._health_checks = self._health_checks or health_checks.HealthChecks()
+            if self._health_checks is None:
+                self._health_checks = health_checks.HealthChecks()
+            carrier = self._health_checks
             carrier.open(sock, lambda: self.routes[front])
         self._sockets.setdefault(front, {})[place] = partial(carrier.close, sock)
 
     def _intercept(self, route: Route, sock: socket.socket) -> None:
-        """Redirect a route's packets to its socket. Raises OSError."""
+        """If a route's address is not local, redirect its port to the socket. Raises OSError."""
         if route.origin is Origin.CLUSTER or is_local_address(route.front.address):
             return
         if route.origin is Origin.HOST:
@@ -214,6 +224,8 @@ class Listeners:
         self._retry_later()
 
 
-def _listener_of(route: Route | None) -> object:
+def _listener_settings(route: Route | None) -> object:
     """Return a key that is equal for routes that can share their sockets."""
-    return route and (route.needs_listener, route.origin, route.local_endpoints is None)
+    if route is None:
+        return None
+    return route.needs_listener, route.origin, route.local_endpoints is None

@@ -34,10 +34,10 @@ class Pipes:
         except OSError as error:
             log.warning("no pipe, copying instead", error=str(error))
             return None
+        _, write_end = pipe
         try:
-            fcntl(pipe[1], _F_SETPIPE_SZ, PIPE_BYTES)
-        # over the user's pipe page quota: a smaller pipe works, but slower
-        except OSError as error:
+            fcntl(write_end, _F_SETPIPE_SZ, PIPE_BYTES)
+        except OSError as error:  # over the user's pipe quota: a smaller pipe works, but slower
             log.debug("small pipe", error=str(error))
         return pipe
 
@@ -56,5 +56,5 @@ class Pipes:
 
 
 def _close(pipe: Pipe) -> None:
-    os.close(pipe[0])
-    os.close(pipe[1])
+    for descriptor in pipe:
+        os.close(descriptor)

@@ -77,9 +77,7 @@ class BothNetworks(Network):
     def relay_egress(
         self, engine: Engine, outliers: Outliers, dns_address: str, dns_port: int
     ) -> None:
-        """Relay the connections that leave the pod network; log an error if the kernel lacks
-        support.
-        """
+        """Relay the connections that leave the pod network; log an error if the kernel cannot."""
         dns = Backend(dns_address, dns_port) if dns_address else None
         try:
             listener = self.listen(Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket))
@@ -109,7 +107,7 @@ class _OriginalDestination:
     def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
         """Return the original destination on the first attempt, and None on a retry."""
         if tried:
-            # drop the record: a pod may try any number of addresses
+            # The engine has recorded a failure. Drop that: a pod may try any number of addresses.
             self._outliers.record_success(*tried)
             return None
         try:
@@ -123,17 +121,14 @@ class _OriginalDestination:
 def _table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
     """Return the DNAT table. Queries to other DNS servers go to ours, which forwards them."""
     to_proxy = nft.protocol(socket.IPPROTO_TCP) + nft.dnat(IPv4Address(LOOPBACK), EGRESS_PORT)
+    # Nodes have the same host number in each /24 of the pod network, so one mask matches them all.
     node_mask = rootless.pods.netmask + int(IPv4Network("0.0.0.0/24").hostmask)
     first_node = rootless.pods.network_address + NODE_HOST_NUMBER
+    is_for_node = nft.destination() + nft.masked(node_mask.packed) + nft.compare(first_node.packed)
     rules = [
-        nft.destination()
-        + nft.masked(node_mask.packed)
-        + nft.compare(first_node.packed)
-        + to_proxy,
-        *(
-            nft.destination() + nft.within(each) + nft.verdict(nft.ACCEPT)
-            for each in (rootless.pods, rootless.services)
-        ),
+        is_for_node + to_proxy,
+        nft.destination() + nft.within(rootless.pods) + nft.verdict(nft.ACCEPT),
+        nft.destination() + nft.within(rootless.services) + nft.verdict(nft.ACCEPT),
         to_proxy,
     ]
     if dns is not None:

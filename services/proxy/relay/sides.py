@@ -1,4 +1,4 @@
-"""The engine's state for each socket."""
+"""The state that the TCP relay (`engine` and `streams`) keeps for each socket."""
 
 import socket
 from collections.abc import Callable, Collection
@@ -30,22 +30,26 @@ class Listener(Struct):
 
 
 class Side(Struct, eq=False):
-    """One socket of a connection. The peer of a side that was closed is None."""
+    """One of the two sockets of a relayed connection: the client's or the backend's."""
 
     sock: socket.socket
     fd: int
-    peer: "Side | None" = None
-    pending: memoryview | None = None  # to be written to this socket
-    pipe: Pipe | None = None  # unsent data in a pipe; `piped` is its size
-    piped: int = 0
-    eof: bool = False  # EOF has been read
+    peer: "Side | None" = None  # the other side; None once this one is closed
+    pending: memoryview | None = None  # data to be written to this socket
+    pipe: Pipe | None = None  # the same, when splicing
+    piped_bytes: int = 0  # how much is in the pipe
+    is_at_eof: bool = False  # EOF has been read
     is_ending: bool = False  # its FIN has arrived, perhaps behind unread bytes
-    shut: bool = False  # shut down for writing
-    up: bool = True
-    bulk: bool = False
-    backend: Backend | None = None  # this field and the next are for backend sides only
+    is_shut_down: bool = False  # for writing
+    is_connected: bool = True  # False while the connection to a backend is being set up
+    is_bulk: bool = False  # it sends enough for splice(2) to pay off
+
+    # Only on a backend's side.
+    backend: Backend | None = None
     started_s: float = 0.0
-    chooser: Chooser | None = None  # the remaining fields are for client sides only
+
+    # Only on a client's side.
+    chooser: Chooser | None = None
     client_ip: str = ""
     tried: tuple[Backend, ...] = ()
     timed_out: Backend | None = None  # a backend whose connect timed out: the last resort

@@ -1,4 +1,9 @@
-"""Creates the proxy's sockets."""
+"""Creates the proxy's sockets, both for listening and for connections to backends.
+
+The rest of the proxy asks a `Network` for them, because the right socket depends on the kind of
+cluster. It may belong in another network namespace (`rootless.BothNetworks`), need another port
+(`HighPorts`), or be inherited from the proxy that ran before an upgrade.
+"""
 
 import socket
 from collections.abc import Callable, Collection
@@ -92,7 +97,7 @@ class Network:
         if backend is None or allows is None or allows(client_ip, backend, protocol, via_gateway):
             return backend
         excluded = _Excluded({*tried, backend})
-        excluded.allows = lambda each: allows(client_ip, each, protocol, via_gateway)
+        excluded.allows = lambda candidate: allows(client_ip, candidate, protocol, via_gateway)
         return chooser.pick(client_ip, now_s, excluded)
 
     def socket_to(self, backend_ip: str, client_ip: str, kind: int) -> socket.socket:
@@ -112,7 +117,7 @@ class Network:
         def make(inherited: socket.socket | None) -> socket.socket:
             if self.steering is not None and self.steering.covers(place.address):
                 return self.steering.listen(place.address, place.port, inherited)
-            if inherited is not None and inherited.getsockname() == place[:2]:
+            if inherited is not None and inherited.getsockname() == (place.address, place.port):
                 return inherited
             # the previous proxy used eBPF steering, but this one does not
             if inherited is not None:
@@ -123,13 +128,15 @@ class Network:
 
     def listen_directly(self, place: Place) -> socket.socket:
         """Return a non-blocking TCP listener that holds its port. Raises OSError."""
-        return self.bound.claim(place.key(), lambda old: old or listening_socket(*place))
+        return self.bound.claim(
+            place.key(), lambda inherited: inherited or listening_socket(*place)
+        )
 
     def listen_for_datagrams(self, place: Place, receive_bytes: int) -> socket.socket:
         """Return a non-blocking UDP socket. Raises OSError."""
         return self.bound.claim(
             place.key(socket.SOCK_DGRAM),
-            lambda old: old or datagram_socket(*place, receive_bytes=receive_bytes),
+            lambda inherited: inherited or datagram_socket(*place, receive_bytes=receive_bytes),
         )
 
     def places(self, front: Front) -> list[Place]:
@@ -138,7 +145,7 @@ class Network:
 
 
 class HighPorts(Network):
-    """The host's network, for a cluster that has to move some of its ports."""
+    """The host's network, for a cluster that moves ports which it cannot bind to higher ones."""
 
     def __init__(self, ports: high_ports.Ports, services: IPv4Network, bound: Bound) -> None:
         super().__init__(None, bound)

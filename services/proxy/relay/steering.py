@@ -27,18 +27,57 @@ from pybernetes.logs import get_logger
 from .sockets import listening_socket
 
 SYS_BPF: Final = {"x86_64": 321, "aarch64": 280}
+
+# Commands of bpf(2).
 MAP_CREATE = 0
 MAP_UPDATE = 2
 MAP_DELETE = 3
 PROG_LOAD = 5
 LINK_CREATE = 28
+
+# Their arguments: types of maps and programs, and flags.
 MAP_HASH = 1
-NO_PREALLOC = 1
 MAP_SOCKHASH = 18
 PROG_SK_LOOKUP = 30
 ATTACH_SK_LOOKUP = 36
+NO_PREALLOC = 1
 NOEXIST = 1
+
+# eBPF opcodes. The SKIP ones compare a register with a value, and skip `offset` instructions.
+_MOVE = 0xBF
+_MOVE_VALUE = 0xB7
+_ADD_VALUE = 0x07
+_LOAD = 0x61
+_STORE = 0x63
+_LOAD_WIDE = 0x18
+_SKIP_IF_EQUAL = 0x15
+_SKIP_UNLESS_EQUAL = 0x55
+_CALL = 0x85
+_EXIT = 0x95
+
+# eBPF registers. A call takes its arguments in R1 to R3, returns in R0, and preserves R6 and R7.
+_R0, _R1, _R2, _R3 = range(4)
+_CONTEXT = 6
+_SOCKET = 7
+_STACK = 10
+_MAP_DESCRIPTOR = 1  # as the source of _LOAD_WIDE: the value is a map's file descriptor
+
+# Offsets in the program's context, `struct bpf_sk_lookup`.
+_FAMILY = 8
+_PROTOCOL = 12
+_LOCAL_IP4 = 40
+_LOCAL_PORT = 60
+
+# The kernel functions that the program calls, and the results that it can return.
+_MAP_LOOKUP = 1
+_SK_ASSIGN = 124
+_SK_RELEASE = 86
+_SK_DROP = 0
+_SK_PASS = 1
+
+_INSTRUCTION: Final = struct.Struct("<BBhi")
 KEY: Final = struct.Struct("=4sI")
+"""The key of both maps: an address and a port."""
 LISTENERS_MAX: Final = 32_768
 """Maximum steered listeners; further ones use a plain bind(2)."""
 UNROUTED: Final = IPv4Address("240.0.0.0")
@@ -50,10 +89,15 @@ log = get_logger("steering")
 class Steering:
     """The listeners of the Service network."""
 
-    def __init__(self, services: IPv4Network, table: int, refused: int, port: int) -> None:
+    def __init__(
+        self, services: IPv4Network, listener_map: int, refused_map: int, port: int
+    ) -> None:
+        """Take the descriptors of the two eBPF maps, and the port that all listeners are bound
+        to.
+        """
         self._services = services
-        self._table = table
-        self._refused = refused
+        self._listener_map = listener_map
+        self._refused_map = refused_map
         self._port = port
         self._numbers = itertools.count(1)
 
@@ -70,7 +114,13 @@ class Steering:
         key = _key(address, port)
         value = ctypes.c_uint64(sock.fileno())
         try:
-            _bpf(MAP_UPDATE, "I4xQQQ", self._table, *map(ctypes.addressof, (key, value)), NOEXIST)
+            _bpf(
+                MAP_UPDATE,
+                "I4xQQQ",
+                self._listener_map,
+                *map(ctypes.addressof, (key, value)),
+                NOEXIST,
+            )
         except OSError as error:
             sock.close()
             if error.errno == errno.E2BIG:
@@ -86,9 +136,9 @@ class Steering:
         value = ctypes.c_uint8()
         try:
             if is_refused:
-                _bpf(MAP_UPDATE, "I4xQQ", self._refused, *map(ctypes.addressof, (key, value)))
+                _bpf(MAP_UPDATE, "I4xQQ", self._refused_map, *map(ctypes.addressof, (key, value)))
             else:
-                _bpf(MAP_DELETE, "I4xQ", self._refused, ctypes.addressof(key))
+                _bpf(MAP_DELETE, "I4xQ", self._refused_map, ctypes.addressof(key))
         except OSError as error:
             if error.errno != errno.ENOENT:
                 log.warning("cannot refuse connections", address=address, error=str(error))
@@ -109,14 +159,16 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
 
         steering = None
         try:
-            table = hold(_bpf(MAP_CREATE, "4I", MAP_SOCKHASH, KEY.size, 8, LISTENERS_MAX))
+            # A map has a type, a key size, a value size, a capacity and flags.
+            listener_map = hold(_bpf(MAP_CREATE, "4I", MAP_SOCKHASH, KEY.size, 8, LISTENERS_MAX))
             fields = MAP_HASH, KEY.size, 1, LISTENERS_MAX, NO_PREALLOC
-            refused = hold(_bpf(MAP_CREATE, "5I", *fields))
-            program = hold(_load(_program(table, refused)))
+            refused_map = hold(_bpf(MAP_CREATE, "5I", *fields))
+            program = hold(_load(_program(listener_map, refused_map)))
             namespace = hold(os.open("/proc/thread-self/ns/net", os.O_RDONLY))
             hold(_bpf(LINK_CREATE, "3I", program, namespace, ATTACH_SK_LOOKUP))
             reserved = cleanup.enter_context(listening_socket(str(UNROUTED), 0))
-            steering = Steering(services, table, refused, reserved.getsockname()[1])
+            _, port = reserved.getsockname()
+            steering = Steering(services, listener_map, refused_map, port)
         except OSError as error:
             log.warning(
                 "a Service's port will conflict with host servers that listen on all addresses",
@@ -126,80 +178,81 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
         yield steering
 
 
-def _program(table: int, refused: int) -> bytes:
+def _program(listener_map: int, refused_map: int) -> bytes:
     """Return eBPF code that assigns a TCP connection to its destination's socket, or refuses it."""
-    move = 0xBF
-    move_value = 0xB7
-    add = 0x07
-    load = 0x61
-    store = 0x63
-    load_wide = 0x18
-    skip_if_equal = 0x15
-    skip_unless_equal = 0x55
-    call = 0x85
-    leave = 0x95
-    context = 6
-    stack = 10
-    family = 8
-    protocol = 12
-    local_ip4 = 40
-    local_port = 60
-    map_lookup = 1
-    sk_assign = 124
-    sk_release = 86
-    map_descriptor = 1
-    sk_drop = 0
-    sk_pass = 1
-
-    def op(code: int, to: int = 0, source: int = 0, offset: int = 0, value: int = 0) -> bytes:
-        return struct.pack("<BBhi", code, to | source << 4, offset, value)
-
-    def if_equal(field: int, value: int, body: list[bytes]) -> list[bytes]:
-        return [op(load, 2, context, field), op(skip_unless_equal, 2, 0, len(body), value), *body]
-
-    def if_listed(descriptor: int, body: list[bytes]) -> list[bytes]:
-        return [
-            op(load_wide, 1, map_descriptor, value=descriptor),
-            op(0),
-            op(move, 2, stack),
-            op(add, 2, value=-8),
-            op(call, value=map_lookup),
-            op(skip_if_equal, 0, offset=len(body)),
-            *body,
-        ]
-
-    def result(value: int) -> list[bytes]:
-        return [op(move_value, 0, value=value), op(leave)]
-
-    assign = [
-        op(move, 7, 0),
-        op(move, 1, context),
-        op(move, 2, 7),
-        op(move_value, 3),
-        op(call, value=sk_assign),
-        op(move, 1, 7),
-        op(call, value=sk_release),
+    assign_socket = [
+        _instruction(_MOVE, _SOCKET, _R0),
+        # bpf_sk_assign(context, socket, 0)
+        _instruction(_MOVE, _R1, _CONTEXT),
+        _instruction(_MOVE, _R2, _SOCKET),
+        _instruction(_MOVE_VALUE, _R3, value=0),
+        _instruction(_CALL, value=_SK_ASSIGN),
+        # bpf_sk_release(socket)
+        _instruction(_MOVE, _R1, _SOCKET),
+        _instruction(_CALL, value=_SK_RELEASE),
     ]
     look_up = [
-        op(load, 2, context, local_ip4),
-        op(store, stack, 2, -8),
-        op(load, 2, context, local_port),
-        op(store, stack, 2, -4),
-        *if_listed(table, assign + result(sk_pass)),
-        *if_listed(refused, result(sk_drop)),
+        # Build the key in the last 8 bytes of the stack.
+        _instruction(_LOAD, _R2, _CONTEXT, offset=_LOCAL_IP4),
+        _instruction(_STORE, _STACK, _R2, offset=-8),
+        _instruction(_LOAD, _R2, _CONTEXT, offset=_LOCAL_PORT),
+        _instruction(_STORE, _STACK, _R2, offset=-4),
+        *_if_in_map(listener_map, assign_socket + _return(_SK_PASS)),
+        *_if_in_map(refused_map, _return(_SK_DROP)),
     ]
-    if_tcp = if_equal(family, socket.AF_INET, if_equal(protocol, socket.IPPROTO_TCP, look_up))
-    return b"".join((op(move, context, 1), *if_tcp, *result(sk_pass)))
+    if_tcp = _if_field_equals(_PROTOCOL, socket.IPPROTO_TCP, look_up)
+    if_ipv4_tcp = _if_field_equals(_FAMILY, socket.AF_INET, if_tcp)
+    return b"".join((_instruction(_MOVE, _CONTEXT, _R1), *if_ipv4_tcp, *_return(_SK_PASS)))
+
+
+def _instruction(
+    opcode: int, destination: int = 0, source: int = 0, *, offset: int = 0, value: int = 0
+) -> bytes:
+    return _INSTRUCTION.pack(opcode, destination | (source << 4), offset, value)
+
+
+def _if_field_equals(field: int, value: int, body: list[bytes]) -> list[bytes]:
+    """Return code that runs `body` if a field of the context has this value."""
+    return [
+        _instruction(_LOAD, _R2, _CONTEXT, offset=field),
+        _instruction(_SKIP_UNLESS_EQUAL, _R2, offset=len(body), value=value),
+        *body,
+    ]
+
+
+def _if_in_map(descriptor: int, body: list[bytes]) -> list[bytes]:
+    """Return code that runs `body`, with the entry in R0, if a map has the key on the stack."""
+    return [
+        _instruction(_LOAD_WIDE, _R1, _MAP_DESCRIPTOR, value=descriptor),
+        _instruction(0),  # the second half of the wide instruction
+        _instruction(_MOVE, _R2, _STACK),
+        _instruction(_ADD_VALUE, _R2, value=-KEY.size),
+        _instruction(_CALL, value=_MAP_LOOKUP),
+        _instruction(_SKIP_IF_EQUAL, _R0, offset=len(body), value=0),
+        *body,
+    ]
+
+
+def _return(value: int) -> list[bytes]:
+    return [_instruction(_MOVE_VALUE, _R0, value=value), _instruction(_EXIT)]
 
 
 def _load(code: bytes) -> int:
-    buffers = ctypes.create_string_buffer(code), ctypes.create_string_buffer(b"Apache-2.0")
-    fields = PROG_SK_LOOKUP, len(code) // 8, *map(ctypes.addressof, buffers), ATTACH_SK_LOOKUP
+    """Load a program into the kernel, and return its descriptor."""
+    code_buffer = ctypes.create_string_buffer(code)
+    license_buffer = ctypes.create_string_buffer(b"Apache-2.0")
+    fields = (
+        PROG_SK_LOOKUP,
+        len(code) // _INSTRUCTION.size,
+        ctypes.addressof(code_buffer),
+        ctypes.addressof(license_buffer),
+        ATTACH_SK_LOOKUP,
+    )
     return _bpf(PROG_LOAD, "IIQQ44xI", *fields)
 
 
 def _bpf(command: int, layout: str, *fields: int) -> int:
-    """Call bpf(2). Raises OSError."""
+    """Call bpf(2) with a `union bpf_attr` of this struct layout. Raises OSError."""
     if (number := SYS_BPF.get(os.uname().machine)) is None:
         raise OSError(errno.ENOSYS, "bpf(2) is not known on this architecture")
     attributes = struct.pack(f"={layout}", *fields)

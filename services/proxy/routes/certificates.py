@@ -29,14 +29,15 @@ log = get_logger("certificates")
 def parse_secret(secret: Secret) -> TlsSecret | str:
     """Return a Secret's certificate, or why TLS cannot be served with it."""
     try:
-        chain, key = (base64.b64decode(secret.data.get(x, "")) for x in ("tls.crt", "tls.key"))
-        certificate = _checked(Certificate(chain=chain, key=key))
+        chain = base64.b64decode(secret.data.get("tls.crt", ""))
+        key = base64.b64decode(secret.data.get("tls.key", ""))
+        certificate = _check_loadable(Certificate(chain=chain, key=key))
         leaf = x509.load_pem_x509_certificate(chain)
         names = [
             name.lower()
-            for each in leaf.extensions
-            if isinstance(each.value, x509.SubjectAlternativeName)
-            for name in each.value.get_values_for_type(x509.DNSName)
+            for extension in leaf.extensions
+            if isinstance(extension.value, x509.SubjectAlternativeName)
+            for name in extension.value.get_values_for_type(x509.DNSName)
         ]
     except (
         ssl.SSLError,
@@ -53,7 +54,7 @@ def parse_secret(secret: Secret) -> TlsSecret | str:
     return TlsSecret(certificate, tuple(names))
 
 
-def _checked(certificate: Certificate) -> Certificate:
+def _check_loadable(certificate: Certificate) -> Certificate:
     """Load a certificate as the gateway will, without writing the key to disk.
 
     Raises ssl.SSLError.
@@ -67,8 +68,10 @@ def default_certificate(data_dir: Path | None, now: datetime) -> Certificate:
     if data_dir is None:
         return self_signed(now)
     with suppress(OSError):  # missing or damaged: replace it
-        chain, mark, key = (data_dir / DEFAULT_FILE).read_bytes().partition(b"-----BEGIN PRIVATE")
-        return _checked(Certificate(chain=chain, key=mark + key))
+        chain, key_header, key = (
+            (data_dir / DEFAULT_FILE).read_bytes().partition(b"-----BEGIN PRIVATE")
+        )
+        return _check_loadable(Certificate(chain=chain, key=key_header + key))
     certificate = self_signed(now)
     try:
         data_dir.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,7 @@
-"""The route controller, which recompiles changed objects in batches."""
+"""The loop that recompiles changed Ingresses and Gateway API objects, in batches.
+
+`trigger` creates it when the cluster first needs one of the two.
+"""
 
 import asyncio
 from collections.abc import Container, Iterator
@@ -29,6 +32,7 @@ class Controller:
     name = "routes"
 
     def __init__(self, proxy: Proxy, claimed: Container[Front]) -> None:
+        """Start the loop. `claimed` are the addresses that Services and host ports already use."""
         self._proxy = proxy
         self._changed = asyncio.Event()
         self._sources: list[Source] = []
@@ -40,7 +44,7 @@ class Controller:
         proxy.writers.start(self._writer.run(), "route-writer")
 
     def left(self) -> Iterator[str]:
-        """Yield a description if there are changes to compile."""
+        """Describe the work that is left, for the proxy's `Progress`; nothing if it is idle."""
         if self._changed.is_set() or self._lookups.is_loading:
             yield "of Ingresses and Gateways"
 

@@ -1,4 +1,9 @@
-"""The Gateway API controller: serves our classes' Gateways, and writes all related statuses."""
+"""The Gateway API controller: serves our classes' Gateways, and writes all related statuses.
+
+Objects are identified by a `Key`: kind, namespace and name. `Lookups` collects the keys that are
+stale, and `sync` recompiles them: routes first, then their Gateways. `Publisher` opens the ports,
+and `Writer` sends the API writes later, one at a time.
+"""
 
 from functools import partial
 
@@ -30,109 +35,122 @@ class Gateways:
         self._writer = writer
         self._clock = cluster_clock()
         self._routes: dict[Key, Route] = {}
-        self._children: dict[Key, dict[Key, Route]] = {}
+        self._routes_by_gateway: dict[Key, dict[Key, Route]] = {}
         """The routes that reference each Gateway, whether or not the Gateway exists."""
-        self._parents: dict[Key, dict[Key, list[Json]]] = {}
+        self._route_statuses: dict[Key, dict[Key, list[Json]]] = {}
         """For each of our Gateways, its entries in the status of each route."""
         self._statuses: dict[Key, tuple[object, Json]] = {}
-        """For each of our Gateways, the compiled version and the status that it should have."""
+        """For each of our Gateways, the `_spec_version` that was compiled, and its desired
+        status.
+        """
         self._namespaces = lookups.namespaces = proxy.informers.of(Namespace)
-        lookups.follow(self._namespaces, lookups.changed)
-        self._kinds = Kinds(proxy, lookups, writer, self._changed)
+        lookups.follow(self._namespaces, lookups.mark_dependents)
+        self._kinds = Kinds(proxy, lookups, writer, self._on_change)
 
     def sync(self) -> None:
+        """Recompile the stale objects and queue their status writes, once all caches have
+        synced.
+        """
         lookups = self._lookups
         if not (self._kinds.is_synced and self._namespaces.synced.is_set()):
             return
         lookups.reference_grants = self._kinds.informers.get("ReferenceGrant")
-        classes = lookups.take("GatewayClass") | ({BUILTIN_CLASS} if lookups.take("CRD") else set())
+        classes = lookups.take("GatewayClass")
+        if lookups.take("CRD"):  # the GatewayClass CRD may be new, so that ours can be created
+            classes = classes | {BUILTIN_CLASS}
         routes = {key for kind in ROUTE_KINDS for key in lookups.take(kind)}
         for key in routes:
             self._compile_route(key)
         for key in lookups.take("Gateway"):
-            before = self._parents.pop(key, {})
+            before = self._route_statuses.pop(key, {})
             with lookups.reading(key):
                 self._compile_gateway(key)
-            after = self._parents.get(key, {})
-            routes.update(x for x in before.keys() | after.keys() if before.get(x) != after.get(x))
+            after = self._route_statuses.get(key, {})
+            for route_key in before.keys() | after.keys():
+                if before.get(route_key) != after.get(route_key):
+                    routes.add(route_key)
             self._writer.add(key, partial(self._write_gateway, key))
         for key in classes:
             self._writer.add(key, partial(self._write_class, key))
         for key in routes:
             self._writer.add(key, partial(self._write_route, key))
 
-    def _changed(self, key: Key) -> None:
-        if key[0] == "ReferenceGrant":
-            self._lookups.changed((key[0], key[1], ""))
-        elif key in self._statuses and self._statuses[key][0] == _version(self._kinds.get(key)):
-            self._writer.add(key, partial(self._write_gateway, key))  # the spec is unchanged
+    def _on_change(self, key: Key) -> None:
+        """Handle a change of any Gateway API object."""
+        kind, namespace, _ = key
+        if kind == "ReferenceGrant":  # these are looked up by namespace, not by name
+            self._lookups.mark_dependents((kind, namespace, ""))
+        elif self._is_compiled_gateway(key):  # only its status may need repair
+            self._writer.add(key, partial(self._write_gateway, key))
         else:
             self._lookups.mark(key)
-            self._lookups.changed(key)
+            self._lookups.mark_dependents(key)
+
+    def _is_compiled_gateway(self, key: Key) -> bool:
+        """Return whether this is one of our Gateways, and its current spec has been compiled."""
+        if key not in self._statuses:
+            return False
+        compiled_version, _ = self._statuses[key]
+        return compiled_version == _spec_version(self._kinds.get(key))
 
     def _compile_route(self, key: Key) -> None:
+        """Recompile a route. If the result differs, mark its old and new Gateways as stale."""
         route_object = self._kinds.get(key)
         with self._lookups.reading(key):
             new = None if route_object is None else compile_route(route_object, self._lookups)
         if new == self._routes.get(key):
             return
         for parent in _parent_keys(self._routes.pop(key, None)):
-            del self._children[parent][key]
-            if not self._children[parent]:
-                del self._children[parent]
+            del self._routes_by_gateway[parent][key]
+            if not self._routes_by_gateway[parent]:
+                del self._routes_by_gateway[parent]
             self._lookups.mark(parent)
         if new is not None:
             self._routes[key] = new
             for parent in _parent_keys(new):
-                self._children.setdefault(parent, {})[key] = new
+                self._routes_by_gateway.setdefault(parent, {})[key] = new
                 self._lookups.mark(parent)
 
     def _compile_gateway(self, key: Key) -> None:
+        """Recompile a Gateway and serve its ports; withdraw them if it is gone or not ours."""
         _, namespace, name = key
         owner = gateway.owner_of(namespace, name)
         gateway_object = self._kinds.get(key)
         self._statuses.pop(key, None)
-        gateway_class = (
-            self._class_of(gateway_object)
-            if gateway_object and not gateway_object.metadata.deletion_timestamp
-            else None
-        )
-        compiled = None
-        if gateway_object is not None and gateway_class is not None:
-            routes = self._children.get(key, {}).values()
-            compiled = gateway.compile_gateway(gateway_object, gateway_class, routes, self._lookups)
-            self._parents[key] = compiled.parents
-        published = addresses.Published()
-        if gateway_object is not None and compiled is not None and compiled.ports:
-            infrastructure = compiled.spec.infrastructure
+        gateway_class = None
+        if gateway_object and not gateway_object.metadata.deletion_timestamp:
+            gateway_class = self._class_of(gateway_object)
+        if gateway_object is None or gateway_class is None:
+            self._publisher.withdraw(owner)
+            self._publisher.delete_service(namespace, addresses.service_name(name))
+            return
+        routes = self._routes_by_gateway.get(key, {}).values()
+        compiled = gateway.compile_gateway(gateway_object, gateway_class, routes, self._lookups)
+        self._route_statuses[key] = compiled.parents
+        if compiled.ports:
             metadata = addresses.gateway_metadata(
-                gateway_object, gateway_object.resource.api_version, infrastructure
+                gateway_object, gateway_object.resource.api_version, compiled.spec.infrastructure
             )
             published = self._publisher.publish(owner, key, metadata, compiled.ports)
         else:
-            self._publisher.withdraw(owner)
-        if gateway_object is None or compiled is None:  # an invalid Gateway keeps its address
-            self._publisher.delete_service(namespace, addresses.service_name(name))
-        else:
-            self._statuses[key] = (
-                _version(gateway_object),
-                gateway.gateway_status(compiled, published),
-            )
+            self._publisher.withdraw(owner)  # an invalid Gateway keeps its Service and address
+            published = addresses.Published()
+        desired_status = gateway.gateway_status(compiled, published)
+        self._statuses[key] = (_spec_version(gateway_object), desired_status)
 
     def _class_of(self, gateway_object: Object) -> Object | None:
         """Return a Gateway's GatewayClass, if this controller manages it."""
         key = ("GatewayClass", "", str(gateway_object.spec.get("gatewayClassName")))
         self._lookups.depend_on(key)
         gateway_class = self._kinds.get(key)
-        return (
-            gateway_class
-            if gateway_class and gateway_class.spec.get("controllerName") == CONTROLLER
-            else None
-        )
+        if gateway_class and gateway_class.spec.get("controllerName") == CONTROLLER:
+            return gateway_class
+        return None
 
     async def _write_class(self, key: Key) -> None:
+        """Create the built-in GatewayClass if it is missing, or write the status of one of ours."""
         gateway_class = self._kinds.get(key)
-        informer = self._kinds.informers.get(key[0])
+        informer = self._kinds.informers.get("GatewayClass")
         if gateway_class is None and key == BUILTIN_CLASS and informer is not None:
             tree = {"metadata": {"name": CLASS}, "spec": {"controllerName": CONTROLLER}}
             await self._writer.client.create(informer.kind, tree)
@@ -145,21 +163,24 @@ class Gateways:
     async def _write_gateway(self, key: Key) -> None:
         gateway_object = self._kinds.get(key)
         version, desired = self._statuses.get(key, ("", {}))
-        if gateway_object is not None and _version(gateway_object) == version:
+        if gateway_object is not None and _spec_version(gateway_object) == version:
             patch = status.status_patch(gateway_object.status, desired, self._clock.now())
             await self._writer.patch_status(gateway_object, patch)
 
     async def _write_route(self, key: Key) -> None:
-        if (route_object := self._kinds.get(key)) is not None and key in self._routes:
+        route_object = self._kinds.get(key)
+        if route_object is not None and key in self._routes:
             parents = _parent_keys(self._routes[key])
             entries = [
-                entry for each in parents for entry in self._parents.get(each, {}).get(key, ())
+                entry
+                for parent in parents
+                for entry in self._route_statuses.get(parent, {}).get(key, ())
             ]
             patch = status.parents_patch(route_object.status, entries, self._clock.now())
             await self._writer.patch_status(route_object, patch)
 
 
-def _version(obj: Object | None) -> object:
+def _spec_version(obj: Object | None) -> object:
     """Return a value that changes with a Gateway's spec or API version, but not with its status."""
     if obj is None:
         return None
@@ -168,4 +189,7 @@ def _version(obj: Object | None) -> object:
 
 
 def _parent_keys(route: Route | None) -> list[Key]:
-    return [*dict.fromkeys(("Gateway", *each.gateway) for each in route.parents)] if route else []
+    """Return the distinct Gateways that a route names as its parents."""
+    if route is None:
+        return []
+    return list(dict.fromkeys(("Gateway", *parent.gateway) for parent in route.parents))

@@ -1,4 +1,9 @@
-"""The Ingress controller: serves its Ingresses, and writes their status and Events."""
+"""The Ingress controller: serves its Ingresses, and writes their status and Events.
+
+Objects are identified by a `Key`: kind, namespace and name. `Lookups` collects the keys that are
+stale. `sync` recompiles those Ingresses and merges all into one HTTP and one HTTPS port.
+`Publisher` opens the ports, and `Writer` sends the API writes later, one at a time.
+"""
 
 from functools import partial
 from math import inf
@@ -22,9 +27,11 @@ from .publisher import Publisher
 from .wiring import Proxy
 from .writer import Writer
 
-PORTS: Key = ("Ingress ports", "", "")
-"""The key that is marked dirty when the Ingress ports must be republished."""
+PORTS_KIND = "Ingress ports"
+PORTS: Key = (PORTS_KIND, "", "")
+"""The key, of no real object, that is marked stale when the Ingress ports must be republished."""
 SERVING = "Serving"
+"""The reason of the Event that gives an Ingress's URLs."""
 REPEAT_S = 300.0
 """The shortest interval between two Events about the requests of one Ingress."""
 
@@ -40,14 +47,14 @@ class Ingresses:
         self._publisher = publisher
         self._writer = writer
         self._compiled: dict[Key, Compiled] = {}
-        self._hosts: dict[str, Host] = {}
-        self._conflicts: dict[tuple[str, str], list[Problem]] = {}
-        self._reported: dict[Key, tuple[str, set[Problem]]] = {}
-        self._warned_s: dict[Key, float] = {}
-        self._default: Certificate | None = None
+        self._hosts: dict[str, Host] = {}  # the cache of `ingress.merge`
+        self._conflicts: dict[tuple[str, str], list[Problem]] = {}  # by namespace and name
+        self._reported: dict[Key, tuple[str, set[Problem]]] = {}  # a UID, and its current Events
+        self._warned_s: dict[Key, float] = {}  # the time of the last ForbiddenAddress Event
+        self._default_certificate: Certificate | None = None
         self._ports: tuple[Port, ...] = ()
         self._published = Published()
-        # managedFields identify the status writer
+        # The proxy's shared informers drop managedFields, which tell who wrote a status.
         with_managers = Informers(proxy.client, proxy.tasks)
         self._ingresses = with_managers.of(Ingress)
         self._classes = with_managers.of(IngressClass)
@@ -59,37 +66,44 @@ class Ingresses:
         publisher.server.on_forbidden(self._warn_forbidden)
 
     def sync(self) -> None:
+        """Recompile the stale Ingresses and apply the result, once all caches have synced."""
         if not self._lookups.is_synced(self._ingresses, self._classes):
             return
         stale = self._lookups.take("Ingress")
-        has_changed = sum(map(self._compile, stale)) > 0
-        if has_changed:
+        changed_keys = [key for key in stale if self._compile(key)]
+        if changed_keys:
             before = self._conflicts
             self._merge()
             after = self._conflicts
-            stale.update(
-                ("Ingress", *x) for x in {*before, *after} if before.get(x) != after.get(x)
-            )
-        if self._lookups.take(PORTS[0]) or has_changed:
-            published = self._published
+            for namespaced_name in {*before, *after}:
+                if before.get(namespaced_name) != after.get(namespaced_name):
+                    stale.add(("Ingress", *namespaced_name))
+        if self._lookups.take(PORTS_KIND) or changed_keys:
+            previously_published = self._published
             self._published = self._publish()
-            if published != self._published:
+            if previously_published != self._published:
                 stale.update(self._compiled)
         for key in stale:
-            self._report(key)
+            self._record_events(key)
             self._writer.add(key, partial(self._write_status, key))
 
+    def _get_ingress(self, key: Key) -> Ingress | None:
+        _, namespace, name = key
+        return self._ingresses.get(namespace, name)
+
     def _class_changed(self, key: Key) -> None:
-        for each in self._ingresses.list():
-            self._lookups.mark(("Ingress", each.metadata.namespace, each.metadata.name))
-        if key[2] == CLASS:
+        """Mark all Ingresses as stale, and recreate the built-in IngressClass if it is gone."""
+        for obj in self._ingresses.list():
+            self._lookups.mark(("Ingress", obj.metadata.namespace, obj.metadata.name))
+        _, _, class_name = key
+        if class_name == CLASS:
             self._writer.add(key, self._create_class)
 
     def _compile(self, key: Key) -> bool:
         """Recompile one Ingress; return whether the result differs."""
         self._warned_s.pop(key, None)
         old = self._compiled.pop(key, None)
-        obj = self._ingresses.get(*key[1:])
+        obj = self._get_ingress(key)
         with self._lookups.reading(key):
             if obj is not None and ingress.is_managed(obj, self._classes.list()):
                 lookups = self._lookups
@@ -98,12 +112,16 @@ class Ingresses:
         return old != self._compiled.get(key)
 
     def _merge(self) -> None:
+        """Compute the ports and the conflicts from all compiled Ingresses."""
         self._ports = ()
         self._conflicts = {}
         if compiled := self._compiled.values():
             data_dir = self._proxy.config.data_dir
-            self._default = self._default or default_certificate(data_dir, SystemClock().now())
-            self._ports, self._conflicts = ingress.merge(compiled, self._default, self._hosts)
+            if self._default_certificate is None:
+                self._default_certificate = default_certificate(data_dir, SystemClock().now())
+            self._ports, self._conflicts = ingress.merge(
+                compiled, self._default_certificate, self._hosts
+            )
         else:
             self._hosts.clear()
 
@@ -121,28 +139,30 @@ class Ingresses:
             fixed = ingress_ports.parse(self._proxy.config.ingress)
             return self._publisher.publish(ingress.OWNER, PORTS, metadata, self._ports, fixed)
 
-    def _report(self, key: Key) -> None:
+    def _record_events(self, key: Key) -> None:
         """Record an Event for each new problem or URL of an Ingress."""
-        uid, before = self._reported.pop(key, ("", set()))
-        if (obj := self._ingresses.get(*key[1:])) is None:
+        reported_uid, reported_notes = self._reported.pop(key, ("", set()))
+        if (obj := self._get_ingress(key)) is None:
             return
         if (compiled := self._compiled.get(key)) is None:
             notes = [*ingress.missing_class(obj, self._classes.list())]
         else:
             published = self._published
-            notes = [*compiled.problems, *self._conflicts.get(key[1:], ())]
-            notes += (Problem("FailedListen", each) for each in published.unbound.values())
+            conflicts = self._conflicts.get((obj.metadata.namespace, obj.metadata.name), ())
+            notes = [*compiled.problems, *conflicts]
+            notes += (Problem("FailedListen", error) for error in published.unbound.values())
             if published.error:
                 notes.append(Problem("FailedService", published.error))
             if published.urls:
                 notes.append(Problem(SERVING, ingress.access_hint(obj, published.urls)))
         for note in notes:
-            if note not in before or uid != obj.metadata.uid:
+            if note not in reported_notes or reported_uid != obj.metadata.uid:
                 type_ = "Normal" if note.reason == SERVING else "Warning"
                 self._proxy.events.event(obj, type_, *note, component=CONTROLLER_NAME)
         self._reported[key] = (obj.metadata.uid, set(notes))
 
     def _warn_forbidden(self, owner: str, message: str) -> None:
+        """Record an Event about a request whose backend resolved to a forbidden address."""
         namespace, _, name = owner.removeprefix("Ingress ").partition("/")
         key = ("Ingress", namespace, name)
         obj = self._ingresses.get(namespace, name)
@@ -152,7 +172,8 @@ class Ingresses:
             self._proxy.events.event(obj, "Warning", reason, message, component=CONTROLLER_NAME)
 
     async def _write_status(self, key: Key) -> None:
-        obj = self._ingresses.get(*key[1:])
+        """Write our address to an Ingress's status, or remove it if we no longer serve that."""
+        obj = self._get_ingress(key)
         if obj is None:
             return
         # Check again: another controller may have written the status since compilation.
@@ -163,13 +184,14 @@ class Ingresses:
             desired = []
         else:
             return
-        if desired != [each.ip for each in obj.status.load_balancer.ingress]:
-            entries = [{"ip": each} for each in desired] or None
+        if desired != [entry.ip for entry in obj.status.load_balancer.ingress]:
+            entries = [{"ip": ip} for ip in desired] or None
             await self._writer.patch_status(obj, {"loadBalancer": {"ingress": entries}})
 
     async def _create_class(self) -> None:
-        """Create the IngressClass, but not as the default: admission would take Ingresses from
-        other controllers.
+        """Create the built-in IngressClass if it is missing.
+
+        It is not marked as the default, or admission would take Ingresses from other controllers.
         """
         if self._classes.get("", CLASS) is None:
             tree = {"metadata": {"name": CLASS}, "spec": {"controller": CONTROLLER}}

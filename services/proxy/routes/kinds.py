@@ -60,8 +60,8 @@ class Kinds:
         self._proxy = proxy
         self._lookups = lookups
         self._writer = writer
-        self._changed = changed
-        self._unread: set[str] = set()
+        self._on_object_change = changed
+        self._unread: set[str] = set()  # the CRDs that have changed since they were last fetched
         self._crds = proxy.informers.of(CrdMetadata)
         lookups.follow(self._crds, self._crd_changed)
 
@@ -72,47 +72,54 @@ class Kinds:
 
     def get(self, key: Key) -> Object | None:
         """Return an object; None also if its kind is not installed."""
-        informer = self.informers.get(key[0])
-        return informer.get(*key[1:]) if informer else None
+        kind, namespace, name = key
+        informer = self.informers.get(kind)
+        return informer.get(namespace, name) if informer else None
 
     def _crd_changed(self, key: Key) -> None:
-        if key[2] in KINDS:
-            self._unread.add(key[2])
-            self._writer.add(key, partial(self._read, key[2]))
+        _, _, name = key
+        if name in KINDS:
+            self._unread.add(name)
+            self._writer.add(
+                key, partial(self._update_informer, name)
+            )  # the writer's queue retries failures
 
-    async def _read(self, name: str) -> None:
+    async def _update_informer(self, name: str) -> None:
+        """Fetch a CRD, and start, replace or stop the informer of its kind accordingly."""
         try:
-            resource = _served(await self._proxy.client.get(_Crd, name))
+            resource = _served_resource(await self._proxy.client.get(_Crd, name))
         except errors.NotFound:
             resource = None
         self._unread.discard(name)
         kind = KINDS[name]
-        old = self.informers.get(kind)
-        if old is not None and old.kind.resource != resource:
+        old_informer = self.informers.get(kind)
+        if old_informer is not None and old_informer.kind.resource != resource:
             self._proxy.informers.drop(self.informers.pop(kind))
-            self._lookups.unfollow(old)
-            for each in old.list():
-                self._changed((kind, each.metadata.namespace, each.metadata.name))
+            self._lookups.unfollow(old_informer)
+            for obj in old_informer.list():
+                self._on_object_change((kind, obj.metadata.namespace, obj.metadata.name))
         if resource is not None and kind not in self.informers:
-            self.informers[kind] = self._proxy.informers.of(_view(resource))
-            self._lookups.follow(self.informers[kind], self._changed)
+            self.informers[kind] = self._proxy.informers.of(_object_class(resource))
+            self._lookups.follow(self.informers[kind], self._on_object_change)
         self._lookups.mark(("CRD", "", ""))
 
 
-def _served(crd: _Crd) -> Resource | None:
-    served_versions = (
-        {each.name for each in crd.spec.versions if each.served} if crd.spec else set()
-    )
-    version = next((each for each in VERSIONS if each in served_versions), None)
+def _served_resource(crd: _Crd) -> Resource | None:
+    """Return the resource to watch for a CRD; None if it serves no version that we support."""
+    versions = crd.spec.versions if crd.spec else []
+    served_names = {version.name for version in versions if version.served}
+    version = next((name for name in VERSIONS if name in served_names), None)
     is_established = conditions.is_true(crd.status.get("conditions"), "Established")
     if version is None or not is_established or crd.metadata.deletion_timestamp is not None:
         return None
     name = crd.metadata.name
     kind = KINDS[name]
-    return Resource(GROUP, version, kind, name.partition(".")[0], kind != "GatewayClass")
+    plural, _, _ = name.partition(".")
+    return Resource(GROUP, version, kind, plural, namespaced=kind != "GatewayClass")
 
 
-def _view(resource: Resource) -> type[Object]:
+def _object_class(resource: Resource) -> type[Object]:
+    """Return a subclass of `Object` for one resource, because an informer is made for a class."""
     cls = types.new_class(
         resource.kind, (Object,), {"frozen": True}, lambda body: body.update(resource=resource)
     )

@@ -1,4 +1,9 @@
-"""The core's view of the cluster. Tracks dependencies, so a change recompiles only its readers."""
+"""Looks up the objects that Ingresses and routes refer to, and tracks who depends on which.
+
+A controller compiles each object inside `reading(key)`, which makes that object the *reader* of
+everything looked up meanwhile. When one of those changes, its readers are marked as stale. The
+controller then calls `take`, and recompiles only them.
+"""
 
 import asyncio
 import base64
@@ -25,29 +30,27 @@ class Lookups:
     def __init__(
         self, informers: Informers, tasks: asyncio.TaskGroup, wake: Callable[[], None]
     ) -> None:
+        # These two informers are set once Gateway API is in use.
         self.namespaces: Informer[Namespace] | None = None
         self.reference_grants: Informer[Object] | None = None
-        """This informer and the next are set once Gateway API is in use."""
         self._tasks = tasks
         self._wake = wake
-        self._stale: dict[str, set[Key]] = {}
-        self._reader: Key | None = None
-        self._reads: dict[Key, set[Key]] = {}
-        self._readers: dict[Key, set[Key]] = {}
+        self._stale: dict[str, set[Key]] = {}  # by kind
+        self._current_reader: Key | None = None
+        self._reads: dict[Key, set[Key]] = {}  # what each reader has looked up
+        self._readers: dict[Key, set[Key]] = {}  # the reverse: who has looked up each object
         self._unsynced: dict[Informer[Any], asyncio.Task[None]] = {}
-        self._parsed: dict[Key, TlsSecret | str] = {}
+        self._parsed_tls_secrets: dict[Key, TlsSecret | str] = {}
         self._informers = informers
-        self._watched: dict[Key, Informer[Secret]] = {}
+        self._auth_secrets: dict[Key, Informer[Secret]] = {}
         """An informer for each Secret of basic auth; the proxy caches no others but TLS Secrets."""
         self.services = informers.of(Service)
-        self._secrets = informers.of(Secret, field_selector=f"type={well_known.TLS_SECRET}")
-        self.follow(self.services, self.changed)
-        self.follow(self._secrets, self._secret_changed)
+        self._tls_secrets = informers.of(Secret, field_selector=f"type={well_known.TLS_SECRET}")
+        self.follow(self.services, self.mark_dependents)
+        self.follow(self._tls_secrets, self._secret_changed)
 
     def follow(self, informer: Informer[Any], changed: Callable[[Key], None]) -> None:
-        """Call `changed` for each changed object, and wake the controller when the cache has
-        synced.
-        """
+        """Call `changed` for each changed object, and wake the controller after the first list."""
         kind = informer.kind.resource.kind
 
         def on_change(old: Any, new: Any) -> None:
@@ -57,8 +60,9 @@ class Lookups:
         async def synced() -> None:
             await informer.synced.wait()
             del self._unsynced[informer]
-            for key in [x for x, each in self._watched.items() if each is informer]:
-                self.changed(key)
+            for key, secret_informer in self._auth_secrets.items():
+                if secret_informer is informer:  # its readers got Unread so far
+                    self.mark_dependents(key)
             self._wake()
 
         informer.add_handler(on_change)
@@ -77,19 +81,20 @@ class Lookups:
 
     def is_synced(self, *informers: Informer[Any]) -> bool:
         """Return whether these informers, and those of Services and Secrets, have synced."""
-        needed: tuple[Informer[Any], ...] = (self.services, self._secrets, *informers)
-        return all(each.synced.is_set() for each in needed)
+        needed: tuple[Informer[Any], ...] = (self.services, self._tls_secrets, *informers)
+        return all(informer.synced.is_set() for informer in needed)
 
     def mark(self, key: Key) -> None:
         """Mark an object for recompilation."""
-        self._stale.setdefault(key[0], set()).add(key)
+        kind, _, _ = key
+        self._stale.setdefault(kind, set()).add(key)
         self._wake()
 
     def take(self, kind: str) -> set[Key]:
         """Return the objects of a kind that have to be recompiled, and unmark them."""
         return self._stale.pop(kind, set())
 
-    def changed(self, key: Key) -> None:
+    def mark_dependents(self, key: Key) -> None:
         """Mark every object that depends on `key`."""
         for reader in self._readers.get(key, ()):
             self.mark(reader)
@@ -97,57 +102,61 @@ class Lookups:
     @contextmanager
     def reading(self, reader: Key) -> Iterator[None]:
         """Make the lookups in the block the only dependencies of `reader`."""
-        before = self._reads.pop(reader, set())
-        for key in before:
+        old_reads = self._reads.pop(reader, set())
+        for key in old_reads:
             self._readers[key].discard(reader)
             if not self._readers[key]:
                 del self._readers[key]
-        self._reader = reader
+        self._current_reader = reader
         try:
             yield
         finally:
-            self._reader = None
-            for key in before:
+            self._current_reader = None
+            for key in old_reads:
                 if (
-                    key not in self._readers
-                    and (informer := self._watched.pop(key, None)) is not None
-                ):
+                    key not in self._readers and key in self._auth_secrets
+                ):  # a Secret is no longer used
+                    informer = self._auth_secrets.pop(key)
                     self._informers.drop(informer)
                     self.unfollow(informer)
 
     def depend_on(self, key: Key) -> None:
-        """Record a lookup."""
-        assert self._reader is not None
-        self._reads.setdefault(self._reader, set()).add(key)
-        self._readers.setdefault(key, set()).add(self._reader)
+        """Record that the object being compiled depends on the object `key`."""
+        assert self._current_reader is not None
+        self._reads.setdefault(self._current_reader, set()).add(key)
+        self._readers.setdefault(key, set()).add(self._current_reader)
 
     def service(self, namespace: str, name: str) -> Service | None:
-        """Return a Service."""
+        """Return a Service, or None if it does not exist."""
         self.depend_on(("Service", namespace, name))
         return self.services.get(namespace, name)
 
     def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
         """Return a Secret's certificate, which is parsed once for each version, or the error."""
-        self.depend_on(key := ("Secret", namespace, name))
-        secret = self._secrets.get(namespace, name)
+        key = ("Secret", namespace, name)
+        self.depend_on(key)
+        secret = self._tls_secrets.get(namespace, name)
         if secret is None:
             return f"Secret {namespace}/{name} of type {well_known.TLS_SECRET} not found"
-        if key not in self._parsed:
-            self._parsed[key] = parse_secret(secret)
-        return self._parsed[key]
+        if key not in self._parsed_tls_secrets:
+            self._parsed_tls_secrets[key] = parse_secret(secret)
+        return self._parsed_tls_secrets[key]
 
     def secret(self, namespace: str, name: str) -> Mapping[str, bytes] | None:
         """Return the data of a Secret of any type. Raises Unread until its watch has started."""
-        self.depend_on(key := ("Secret", namespace, name))
-        if key not in self._watched:
-            self._watched[key] = self._informers.of(
+        key = ("Secret", namespace, name)
+        self.depend_on(key)
+        if key not in self._auth_secrets:
+            self._auth_secrets[key] = self._informers.of(
                 Secret, namespace=namespace, field_selector=f"metadata.name={name}"
             )
-            self.follow(self._watched[key], self.changed)
-        if not self._watched[key].synced.is_set():
+            self.follow(self._auth_secrets[key], self.mark_dependents)
+        if not self._auth_secrets[key].synced.is_set():
             raise Unread(f"Secret {namespace}/{name} has not been read")
-        secret = self._watched[key].get(namespace, name)
-        return None if secret is None else {x: base64.b64decode(y) for x, y in secret.data.items()}
+        secret = self._auth_secrets[key].get(namespace, name)
+        if secret is None:
+            return None
+        return {data_key: base64.b64decode(value) for data_key, value in secret.data.items()}
 
     def namespace_labels(self, namespace: str) -> Mapping[str, str]:
         """Return the labels of a namespace."""
@@ -161,5 +170,5 @@ class Lookups:
         return self.reference_grants.list(namespace) if self.reference_grants else ()
 
     def _secret_changed(self, key: Key) -> None:
-        self._parsed.pop(key, None)
-        self.changed(key)
+        self._parsed_tls_secrets.pop(key, None)
+        self.mark_dependents(key)

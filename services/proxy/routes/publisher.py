@@ -1,8 +1,14 @@
 """Gives a Gateway or the Ingress controller its Service and localhost ports, and serves them.
 
-Where several machines serve them (`--ingress-address`), each writes the Services and the status.
-These therefore hold nothing machine-specific, and a port that one machine cannot use only causes an
-Event.
+Each Gateway is an *owner* here, and so is the Ingress controller. An owner's ports listen at:
+
+- the IPs of a LoadBalancer Service that is created for it;
+- 127.0.0.1, under another number if the port's own is not free;
+- the machine's address, with `--ingress-address`. Owners compete for these ports: the oldest wins.
+
+Where several machines serve the owners (`--ingress-address`), each writes the Services and the
+status. These therefore hold nothing machine-specific, and a port that one machine cannot use only
+causes an Event.
 """
 
 import random
@@ -45,19 +51,27 @@ log = get_logger("routes")
 
 @dataclass(slots=True)
 class _Owner:
+    """What has been published for one Gateway, or for the Ingress controller."""
+
     key: Key
-    """The key that is marked dirty when the owner must be republished."""
+    """The key that is marked stale when the owner must be republished."""
     ports: tuple[Port, ...] = ()
+    """The ports that the gateway server has been given, with their addresses."""
     on_host: dict[int, int] = field(default_factory=dict)
+    """The port on 127.0.0.1 for each port number."""
     is_fixed: bool = False
+    """Whether the user chose the localhost ports, so that they must not move."""
     service: Service | None = None
     numbers: tuple[int, ...] = ()
+    """The ports that the owner requests at the machine's address."""
     on_machine: tuple[int, ...] = ()
-    """The subset of `numbers` that is served at the machine's address."""
+    """The subset of `numbers` that it gets."""
     warnings: frozenset[str] = frozenset()
     urls: tuple[str, ...] = ()
     unbound: dict[tuple[str, int], str] = field(default_factory=dict)
+    """The error for each IP and port at which the server cannot listen."""
     applied: Json | None = None
+    """The Service as it was last written."""
     error: str = ""
     """Why the last write of the Service failed."""
 
@@ -69,25 +83,25 @@ class Publisher:
         self, proxy: Proxy, claimed: Container[Front], lookups: Lookups, writer: Writer
     ) -> None:
         self._proxy = proxy
-        self._claimed = claimed
+        self._claimed = claimed  # the addresses that Services and host ports use
         self._lookups = lookups
         self._writer = writer
-        self._machine = proxy.config.ingress_address
+        self._machine_ip = proxy.config.ingress_address
         self._reserved = reserved_fronts(proxy.config)
         self._owners: dict[str, _Owner] = {}
         self._claimants: dict[int, dict[str, tuple[str, str]]] = {}
         """For each port of the machine's address, the owners that request it, with their age."""
         selector = f"{well_known.PROXY_NAME}={ingress_ports.CONTROLLER_NAME}"
         self._endpoints = proxy.informers.of(Endpoints, label_selector=selector)
-        lookups.follow(self._endpoints, lookups.changed)
+        lookups.follow(self._endpoints, lookups.mark_dependents)
         self.server = GatewayServer(
-            proxy.engine.network,
-            proxy.informers.of(EndpointSlice),
-            proxy.load,
-            proxy.outliers,
-            random.SystemRandom(),
-            proxy.tasks,
-            self._report,
+            network=proxy.engine.network,
+            slices=proxy.informers.of(EndpointSlice),
+            load=proxy.load,
+            outliers=proxy.outliers,
+            rng=random.SystemRandom(),
+            tasks=proxy.tasks,
+            report=self._on_bind_result,
         )
 
     def publish(
@@ -108,60 +122,63 @@ class Publisher:
         if service is not None and not addresses.is_managed(service):
             self.withdraw(name)
             return Published(error=f"{subject} already exists, and is not managed by Pybernetes")
-        numbers = [each.number for each in ports]
+        numbers = [port.number for port in ports]
         owner.is_fixed = bool(fixed)
-        owner.on_host = fixed or self._localhost_ports(owner, numbers, service)
-        owner.service, ips = service, addresses.addresses_of(service)
-        owner.on_machine = self._machine_ports(name, owner, numbers if service else [])
+        owner.on_host = fixed or self._choose_localhost_ports(owner, numbers, service)
+        owner.service = service
+        ips = addresses.addresses_of(service)
+        owner.on_machine = self._claim_machine_ports(name, owner, numbers if service else [])
         at_service, from_host = self._service_ports(ips, numbers)
         hosts = addresses.localhost_hosts(ports)
-        # Pods resolve these hosts to the ClusterIP, and use the same ports as the browser.
-        on_host = owner.on_host if hosts and not self._machine else {}
-        for_pods = {x: y for x, y in on_host.items() if y not in at_service.values()}
-        bound_ports = (
-            *addresses.with_addresses(ports, ips, at_service, from_host),
-            *(
-                replace(each, is_for_pods=True)
-                for each in addresses.with_addresses(ports, ips[-1:], for_pods, {})
-            ),
-            *addresses.with_addresses(ports, [LOOPBACK], owner.on_host, {}),
-            *addresses.with_addresses(ports, [self._machine], {x: x for x in owner.on_machine}, {}),
-        )
-        listening = {address for port in bound_ports for address in port.addresses}
-        owner.unbound = {x: reason for x, reason in owner.unbound.items() if x in listening}
-        if bound_ports != owner.ports:
-            owner.ports = bound_ports
-            self.server.apply(name, bound_ports)
-        bound = {x: y for x, y in owner.on_host.items() if (LOOPBACK, y) not in owner.unbound}
-        if (urls := tuple(addresses.urls(ports, bound))) != owner.urls:
-            owner.urls = urls
-            self._save_urls()
+
+        listening_ports = list(addresses.with_addresses(ports, ips, at_service, aliases=from_host))
+        if hosts and not self._machine_ip:
+            listening_ports.extend(_ports_for_pods(ports, ips, owner.on_host, at_service))
+        listening_ports.extend(self._ports_on_this_machine(ports, owner))
+        self._serve(name, owner, tuple(listening_ports))
+        self._update_urls(owner, ports)
+
         desired = addresses.service_for(
-            metadata, numbers, None if self._machine else owner.on_host, hosts
+            metadata, numbers, None if self._machine_ip else owner.on_host, hosts
         )
         self._writer.add(_service_key(metadata), partial(self._apply_service, owner, desired))
         if endpoints := addresses.endpoints_for(service, ports, at_service):
             self._set_endpoints(metadata["namespace"], metadata["name"], endpoints)
+
         address = ips[0] if ips else ""
         error = f"cannot write {subject}: {owner.error}" if owner.error else ""
-        if self._machine:
+        if self._machine_ip:
             self._warn(owner)
             return Published(address=address, error=error)
-        unbound = {
-            number: owner.unbound[address]
-            for number in numbers
-            for address in (
-                (LOOPBACK, owner.on_host.get(number, 0)),
-                *((x, at_service[number]) for x in ips),
-            )
-            if address in owner.unbound
+        unbound = _bind_errors_by_number(owner, numbers, ips, at_service)
+        return Published(address=address, urls=owner.urls, error=error, unbound=unbound)
+
+    def _ports_on_this_machine(self, ports: Sequence[Port], owner: _Owner) -> Iterator[Port]:
+        """Yield the ports as they listen on 127.0.0.1, and at the machine's address."""
+        yield from addresses.with_addresses(ports, [LOOPBACK], owner.on_host, aliases={})
+        same_numbers = {number: number for number in owner.on_machine}
+        yield from addresses.with_addresses(ports, [self._machine_ip], same_numbers, aliases={})
+
+    def _serve(self, name: str, owner: _Owner, ports: tuple[Port, ...]) -> None:
+        """Pass changed ports to the server, and forget the errors of addresses no longer wanted."""
+        wanted = {address for port in ports for address in port.addresses}
+        owner.unbound = {
+            address: error for address, error in owner.unbound.items() if address in wanted
         }
-        return Published(address=address, urls=urls, error=error, unbound=unbound)
+        if ports != owner.ports:
+            owner.ports = ports
+            self.server.apply(name, ports)
+
+    def _update_urls(self, owner: _Owner, ports: Sequence[Port]) -> None:
+        urls = tuple(addresses.urls(ports, _bound_localhost_ports(owner)))
+        if urls != owner.urls:
+            owner.urls = urls
+            self._save_urls()
 
     def withdraw(self, name: str) -> None:
         """Close an owner's ports."""
         if (owner := self._owners.pop(name, None)) is not None:
-            self._machine_ports(name, owner, [])
+            self._claim_machine_ports(name, owner, [])
             self.server.apply(name, ())
             if owner.service is not None:
                 self._set_endpoints(*key_of(owner.service), None)
@@ -191,77 +208,89 @@ class Publisher:
         self._writer.add(("Service", namespace, name), delete)
 
     def yield_port(self, front: Front) -> bool:
-        """Move an owner off a conflicting host port; return False if no owner can be moved."""
+        """Make an owner give up a port that a Service or pod needs; False if none can."""
         for owner in self._owners.values():
-            is_held = any(Front(self._machine, each) == front for each in owner.on_machine)
-            is_on_localhost = any(Front(LOOPBACK, each) == front for each in owner.on_host.values())
-            if (is_held or (is_on_localhost and not owner.is_fixed)) and front[
-                :2
-            ] not in owner.unbound:
+            movable = [Front(self._machine_ip, port) for port in owner.on_machine]
+            if not owner.is_fixed:
+                movable.extend(Front(LOOPBACK, port) for port in owner.on_host.values())
+            if front in movable and (front.address, front.port) not in owner.unbound:
                 self._lookups.mark(owner.key)
                 return True
         return False
 
-    def released(self, front: Front) -> None:
+    def on_port_released(self, front: Front) -> None:
         """Republish the owner that waits for a port which a Service or pod has released."""
-        if front.address == self._machine and front.port in self._claimants:
+        if front.address == self._machine_ip and front.port in self._claimants:
             self._lookups.mark(self._owners[_oldest(self._claimants[front.port])].key)
 
-    def _report(self, name: str, address: tuple[str, int], error: OSError | None) -> None:
+    def _on_bind_result(self, name: str, address: tuple[str, int], error: OSError | None) -> None:
+        """Record whether the server could listen at an address, and republish its owner."""
         if (owner := self._owners.get(name)) is None:
             return
         if error is None:
             owner.unbound.pop(address, None)
         else:
-            owner.unbound[address] = f"cannot listen on {address[0]}:{address[1]}: {error.strerror}"
+            ip, port = address
+            owner.unbound[address] = f"cannot listen on {ip}:{port}: {error.strerror}"
         self._lookups.mark(owner.key)
 
-    def _machine_ports(self, name: str, owner: _Owner, numbers: list[int]) -> tuple[int, ...]:
-        """Return the ports that an owner gets at the machine's address: the oldest Service wins."""
-        if not self._machine:
+    def _claim_machine_ports(self, name: str, owner: _Owner, numbers: list[int]) -> tuple[int, ...]:
+        """Replace an owner's claims at the machine's address, and return the ports that it gets.
+
+        The owner with the oldest Service wins. Others that gain or lose a port are republished.
+        """
+        if not self._machine_ip:
             return ()
         age = (str(owner.service.metadata.creation_timestamp) if owner.service else "", name)
         for number in {*owner.numbers, *numbers}:
             claimants = self._claimants.setdefault(number, {})
-            before = _oldest(claimants)
+            old_winner = _oldest(claimants)
             claimants.pop(name, None)
             if number in numbers:
                 claimants[name] = age
-            if before != (after := _oldest(claimants)):
-                for other in {before, after} - {"", name}:
+            new_winner = _oldest(claimants)
+            if old_winner != new_winner:
+                for other in {old_winner, new_winner} - {"", name}:
                     self._lookups.mark(self._owners[other].key)
             if not claimants:
                 del self._claimants[number]
         owner.numbers = tuple(numbers)
-        fronts = (Front(self._machine, x) for x in numbers if _oldest(self._claimants[x]) == name)
-        return tuple(x.port for x in fronts if x not in self._claimed and x not in self._reserved)
+        won = [number for number in numbers if _oldest(self._claimants[number]) == name]
+        fronts = [Front(self._machine_ip, number) for number in won]
+        return tuple(
+            front.port
+            for front in fronts
+            if front not in self._claimed and front not in self._reserved
+        )
 
     def _warn(self, owner: _Owner) -> None:
         """Record an event on the Service for each new port that this machine does not serve."""
-        missing = (each for each in owner.numbers if each not in owner.on_machine)
+        missing = (port for port in owner.numbers if port not in owner.on_machine)
         reason = "it belongs to an older Gateway, to the Ingresses, or to another Service or pod"
-        warnings = {f"cannot listen on {self._machine}:{each}: {reason}" for each in missing}
-        warnings.update(f"on {self._machine}: {each}" for each in owner.unbound.values())
+        warnings = {f"cannot listen on {self._machine_ip}:{port}: {reason}" for port in missing}
+        warnings.update(f"on {self._machine_ip}: {error}" for error in owner.unbound.values())
         if owner.service is not None:
             for text in warnings - owner.warnings:
                 self._proxy.events.event(owner.service, "Warning", "FailedListen", text)
             owner.warnings = frozenset(warnings)
 
-    def _localhost_ports(
+    def _choose_localhost_ports(
         self, owner: _Owner, numbers: list[int], service: Service | None
     ) -> dict[int, int]:
-        """Keep the ports that the Service names while they are free, so that URLs stay the same."""
+        """Return a free port on 127.0.0.1 for each port number.
+
+        The ports in the Service's annotation are kept while they are free, so that URLs stay the
+        same.
+        """
         remembered = addresses.localhost_ports(service)
         assigned = dict[int, int]()
-        bound_ports = {x for x in owner.on_host.values() if (LOOPBACK, x) not in owner.unbound}
+        bound_ports = set(_bound_localhost_ports(owner).values())
         reserved = ingress_ports.parse(self._proxy.config.ingress).values()
-        inherited = self._proxy.engine.network.bound.inherited
+        inherited = self._proxy.engine.network.bound.inherited  # from the proxy before an upgrade
         for number in numbers:
             for port in _candidates(number, remembered.get(number) or owner.on_host.get(number)):
-                if (
-                    port in (*assigned.values(), *reserved)
-                    or Front(LOOPBACK, port) in self._claimed
-                ):
+                is_taken = port in assigned.values() or port in reserved
+                if is_taken or Front(LOOPBACK, port) in self._claimed:
                     continue
                 place = Place(LOOPBACK, port)
                 if port in bound_ports or place.key() in inherited or _bind_error(place) is None:
@@ -276,13 +305,14 @@ class Publisher:
 
         They differ from the Service's own only below 1024 in a rootless cluster.
         """
+        if not ips:
+            return {}, {}
         listening = {}
         from_host = {}
-        for number in numbers if ips else ():
+        for number in numbers:
             places = self._proxy.engine.network.places(Front(ips[0], number))
-            is_denied = port_on_host(number) != number and isinstance(
-                _bind_error(places[0]), PermissionError
-            )
+            is_privileged = port_on_host(number) != number
+            is_denied = is_privileged and isinstance(_bind_error(places[0]), PermissionError)
             listening[number] = port_on_host(number) if is_denied else number
             if places[-1].port != number:
                 from_host[number] = places[-1].port
@@ -330,7 +360,7 @@ class Publisher:
         """Write the URLs for `pybernetes status`."""
         if (directory := self._proxy.config.data_dir) is None:
             return
-        urls = {name: each.urls for name, each in sorted(self._owners.items()) if each.urls}
+        urls = {name: owner.urls for name, owner in sorted(self._owners.items()) if owner.urls}
         try:
             directory.mkdir(parents=True, exist_ok=True)
             replace_file(directory / ingress_ports.URLS_FILE, orjson.dumps(urls), fsync=False)
@@ -338,8 +368,46 @@ class Publisher:
             log.warning("cannot save the URLs", error=str(error))
 
 
+def _ports_for_pods(
+    ports: Sequence[Port], ips: list[str], on_host: dict[int, int], at_service: dict[int, int]
+) -> Iterator[Port]:
+    """Yield the ports as they listen at the ClusterIP under their localhost numbers.
+
+    Pods resolve `.localhost` hosts to the ClusterIP, and use the same ports as the browser.
+    """
+    cluster_ips = ips[-1:]
+    numbers = {number: port for number, port in on_host.items() if port not in at_service.values()}
+    for port in addresses.with_addresses(ports, cluster_ips, numbers, aliases={}):
+        yield replace(port, is_for_pods=True)
+
+
+def _bound_localhost_ports(owner: _Owner) -> dict[int, int]:
+    """Return the part of `owner.on_host` that has no bind error."""
+    return {
+        number: port
+        for number, port in owner.on_host.items()
+        if (LOOPBACK, port) not in owner.unbound
+    }
+
+
+def _bind_errors_by_number(
+    owner: _Owner, numbers: list[int], ips: list[str], at_service: dict[int, int]
+) -> dict[int, str]:
+    """Return an error for each port that cannot listen on 127.0.0.1 or at its Service."""
+    bind_errors = {}
+    for number in numbers:
+        on_localhost = (LOOPBACK, owner.on_host.get(number, 0))
+        on_service = [(ip, at_service[number]) for ip in ips]
+        for address in (on_localhost, *on_service):
+            if address in owner.unbound:
+                bind_errors[number] = owner.unbound[address]
+    return bind_errors
+
+
 def _oldest(claimants: dict[str, tuple[str, str]]) -> str:
-    return min(claimants.values(), default=("", ""))[1]
+    """Return the name of the oldest claimant, or "". Each value is a creation time and a name."""
+    _, name = min(claimants.values(), default=("", ""))
+    return name
 
 
 def _service_key(metadata: Json) -> Key:
@@ -347,12 +415,18 @@ def _service_key(metadata: Json) -> Key:
 
 
 def _candidates(number: int, remembered: int | None) -> Iterator[int]:
-    first = port_on_host(number)
-    ports = (remembered or number, number, *range(first, first + FALLBACK_PORTS_MAX))
-    return (each for each in dict.fromkeys(ports) if each <= PORT_MAX)
+    """Yield the localhost ports to try: the remembered one, the port's own, then fallbacks."""
+    first_fallback = port_on_host(number)
+    ports = (
+        remembered or number,
+        number,
+        *range(first_fallback, first_fallback + FALLBACK_PORTS_MAX),
+    )
+    return (port for port in dict.fromkeys(ports) if port <= PORT_MAX)
 
 
 def _bind_error(place: Place) -> OSError | None:
+    """Try to bind an address; return the error, or None if it is free."""
     try:
         with place.create(socket.SOCK_STREAM) as sock:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

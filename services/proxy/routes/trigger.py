@@ -1,4 +1,8 @@
-"""Starts the controller when the first Ingress or the Gateway CRD appears."""
+"""Starts the route controller when the first Ingress or the Gateway CRD appears.
+
+The rest of the proxy calls `Trigger`, which does nothing while there is no controller. "The L4
+proxy" below is the part that serves Services and host ports; "the gateway" serves HTTP routes.
+"""
 
 from collections.abc import Awaitable, Container, Iterator
 from contextlib import suppress
@@ -43,24 +47,22 @@ class Trigger:
             with suppress(OSError):  # no such file, or a disk error that the controller reports
                 (config.data_dir / URLS_FILE).unlink()
         if serves_ingress(config):
-            self._proxy.writers.start(self._ingresses(), "ingress-trigger")
-            self._proxy.writers.start(self._gateways(), "gateway-trigger")
+            self._proxy.writers.start(self._start_on_first_ingress(), "ingress-trigger")
+            self._proxy.writers.start(self._start_on_gateway_crd(), "gateway-trigger")
 
-    def yielding(self, report: Report) -> Report:
-        """Wrap the L4 proxy's port conflict callback, so the gateway releases its localhost
-        port.
-        """
+    def with_port_yielding(self, report: Report) -> Report:
+        """Wrap the L4 proxy's callback for bind errors: if the gateway has the port, it yields."""
 
-        def reported(route: Route, error: OSError) -> None:
+        def yield_port_or_report(route: Route, error: OSError) -> None:
             if not (self._controller and self._controller.publisher.yield_port(route.front)):
                 report(route, error)
 
-        return reported
+        return yield_port_or_report
 
-    def released(self, front: Front) -> None:
+    def on_port_released(self, front: Front) -> None:
         """Record that the L4 proxy no longer claims a port."""
         if self._controller is not None:
-            self._controller.publisher.released(front)
+            self._controller.publisher.on_port_released(front)
 
     def freeze(self) -> None:
         """Stop opening new ports."""
@@ -79,7 +81,7 @@ class Trigger:
         if self._controller is not None:
             yield from self._controller.publisher.server.metrics()
 
-    async def _ingresses(self) -> None:
+    async def _start_on_first_ingress(self) -> None:
         ingresses = self._proxy.informers.of(IngressMetadata)
         services = self._proxy.informers.of(Service)
         await services.synced.wait()
@@ -90,7 +92,7 @@ class Trigger:
         if controller := self._load_controller(ingresses):
             controller.serve_ingresses()
 
-    async def _gateways(self) -> None:
+    async def _start_on_gateway_crd(self) -> None:
         crds = self._proxy.informers.of(CrdMetadata, field_selector=GATEWAY_CRD)
         await first_object(crds)
         if controller := self._load_controller(crds):

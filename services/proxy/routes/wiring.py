@@ -1,4 +1,7 @@
-"""Types that the trigger and the controller share. Every start imports this, so keep it light."""
+"""The types that the route controller shares with `trigger`, which starts it on demand.
+
+Every start of the proxy imports this module, so it must stay light.
+"""
 
 import asyncio
 from typing import ClassVar, NamedTuple
@@ -29,14 +32,18 @@ class Metadata(msgspec.Struct, frozen=True):
 class IngressMetadata(Metadata, frozen=True):
     """The metadata of an Ingress."""
 
-    resource = Resource("networking.k8s.io", "v1", "Ingress", "ingresses", True)
+    resource = Resource("networking.k8s.io", "v1", "Ingress", "ingresses", namespaced=True)
 
 
 class CrdMetadata(Metadata, frozen=True):
     """The metadata of a CRD."""
 
     resource = Resource(
-        "apiextensions.k8s.io", "v1", "CustomResourceDefinition", "customresourcedefinitions", False
+        "apiextensions.k8s.io",
+        "v1",
+        "CustomResourceDefinition",
+        "customresourcedefinitions",
+        namespaced=False,
     )
 
 

@@ -1,4 +1,4 @@
-"""Performs the controller's API writes one at a time, and retries those that fail."""
+"""Performs the route controller's API writes one at a time, and retries those that fail."""
 
 from collections.abc import Awaitable, Callable, Iterator
 
@@ -54,9 +54,10 @@ class Writer:
                 is_race = isinstance(
                     error, errors.Conflict | errors.NotFound | errors.AlreadyExists
                 )
-                if not is_race and str(self._queue.failure(key)) != str(error):
+                is_new_error = str(self._queue.failure(key)) != str(error)
+                if is_new_error and not is_race:
                     log.warning("write failed, will retry", object=" ".join(key), error=str(error))
-                if key not in self._writes:
+                if key not in self._writes:  # otherwise a newer write has replaced this one
                     self._writes[key] = write
                     self._queue.retry(key, error)
             finally:

@@ -60,6 +60,8 @@ log = get_logger("follower")
 class Follower:
     """Keeps the listeners and DNS in sync with the API server's last known state."""
 
+    name = "table"  # for `Progress`, which also calls `left`
+
     def __init__(
         self,
         informers: Informers,
@@ -78,9 +80,9 @@ class Follower:
         self._nodes: Informer[Node] = informers.of(Node, label_selector=MACHINES)
         self._compiler = compiler
         self._zone = zone
-        self._named_host = _named_host()
+        self._host_address_override = _read_host_address()
         self._listeners = listeners
-        self._refused = refused
+        self._report_refusal = refused
         self._data_dir = data_dir
         self._served: dict[Key, Entry] = {}
         self._served_nodes = Observed()
@@ -100,8 +102,6 @@ class Follower:
         self._nodes.add_handler(self._node_changed)
         self._progress = progress
         progress.add(self)
-
-    name = "table"
 
     def left(self) -> Iterator[str]:
         """Yield a description if there are changes that are not served yet."""
@@ -138,7 +138,7 @@ class Follower:
         self.synced.set()
         self._progress.moved()
         if self._data_dir is not None:
-            self._unsaved.update((each.key, each) for each in update.entries)
+            self._unsaved.update((entry.key, entry) for entry in update.entries)
             self._to_save.set()
 
     async def save(self) -> None:
@@ -169,12 +169,13 @@ class Follower:
                 pause_s = SAVE_RETRY_S
                 self._to_save.set()
             else:
-                last_error, pause_s = "", SAVE_PAUSE_FACTOR * (loop.time() - started_s)
+                last_error = ""
+                pause_s = SAVE_PAUSE_FACTOR * (loop.time() - started_s)
             await asyncio.sleep(min(max(SAVE_PAUSE_MIN_S, pause_s), SAVE_RETRY_S))
 
     def _service_changed(self, old: Service | None, new: Service | None) -> None:
         self._syncs.record_change(self._syncs.services)
-        self._dirty.update(key_of(each) for each in (old, new) if each is not None)
+        self._dirty.update(key_of(service) for service in (old, new) if service is not None)
         self._changed.set()
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
@@ -194,12 +195,14 @@ class Follower:
             self._changed.set()
 
     def _has_new_claims(self, node: Node) -> bool:
-        """Return whether a node with host ports got its address after the last sync, as
-        after `up`.
+        """Return whether a node has host ports on this machine that the last sync did not see.
+
+        After `pybernetes up`, its address can become local without any change to the Node.
         """
-        return any(each not in self._synced_claims for each in local_claims([node]))
+        return any(claims not in self._synced_claims for claims in local_claims([node]))
 
     def _observe(self) -> Update:
+        """Read the dirty objects from the caches, and mark them as clean."""
         dirty = self._dirty
         self._dirty = set()
         are_nodes_dirty = self._are_nodes_dirty
@@ -215,14 +218,20 @@ class Follower:
         return Entry(key, self._services.get(*key), tuple(slices))
 
     def _serve(self, update: Update) -> None:
+        """Apply an update to the routing table, the DNS zone and the listeners."""
         if (nodes := update.nodes) is not None:
             self._served_nodes = nodes
-            infos = {k: NodeInfo(v) if isinstance(v, str) else v for k, v in nodes.nodes.items()}
+            infos = {
+                name: NodeInfo(info) if isinstance(info, str) else info  # a str is from an old file
+                for name, info in nodes.nodes.items()
+            }
             pods = self._compiler.networks.pods
             if self._compiler.networks.services.is_loopback:
                 infos = {name: _in_pod_network(info, pods) for name, info in infos.items()}
             self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
-            host = self._named_host or host_address.of_nodes(infos.values(), nodes.machine, pods)
+            host = self._host_address_override or host_address.of_nodes(
+                infos.values(), nodes.machine, pods
+            )
             self._zone.update_nodes({name: info.address for name, info in infos.items()}, host)
         for entry in update.entries:
             if entry.service is None and not entry.slices:
@@ -230,14 +239,15 @@ class Follower:
             else:
                 self._served[entry.key] = entry
             self._compiler.update(entry.key, entry.service, entry.slices)
-        self._zone.update((each.key, each.service, each.slices) for each in update.entries)
+        self._zone.update((entry.key, entry.service, entry.slices) for entry in update.entries)
         changes = self._compiler.table.commit()
         self._listeners.apply(changes.routes)
         for refusal in changes.refusals:
-            self._refused(refusal)
+            self._report_refusal(refusal)
 
 
-def _named_host() -> str:
+def _read_host_address() -> str:
+    """Return the address of host.docker.internal in /etc/hosts, or ""."""
     try:
         return host_address.in_hosts_file(HOSTS.read_text(errors="replace"))
     except OSError as error:
@@ -246,33 +256,36 @@ def _named_host() -> str:
 
 
 def _service_of(endpoint_slice: EndpointSlice | None) -> list[Key]:
-    if endpoint_slice is None or not (
-        name := endpoint_slice.metadata.labels.get(well_known.SERVICE_NAME)
-    ):
+    """Return the key of a slice's Service as a list, which is empty if there is none."""
+    if endpoint_slice is None:
         return []
-    return [(endpoint_slice.metadata.namespace, name)]
+    name = endpoint_slice.metadata.labels.get(well_known.SERVICE_NAME)
+    return [(endpoint_slice.metadata.namespace, name)] if name else []
 
 
 def _observe_nodes(nodes: list[Node], pods: IPv4Network) -> Observed:
     return Observed(
-        nodes={node.metadata.name: info for node in nodes if (info := _info(node)).address},
+        nodes={node.metadata.name: info for node in nodes if (info := _node_info(node)).address},
         host_ports=tuple(local_claims(nodes_with_valid_ip(nodes, pods))),
         machine=machine(nodes),
     )
 
 
-def _info(node: Node) -> NodeInfo:
+def _node_info(node: Node) -> NodeInfo:
     return NodeInfo(
-        node_ip(node),
-        node.spec.pod_cidr,
-        node.metadata.labels.get(well_known.ZONE, ""),
-        external_ip(node),
-        node.status.daemon_endpoints.kubelet_endpoint.port,
+        address=node_ip(node),
+        pod_cidr=node.spec.pod_cidr,
+        zone=node.metadata.labels.get(well_known.ZONE, ""),
+        external_ip=external_ip(node),
+        agent_port=node.status.daemon_endpoints.kubelet_endpoint.port,
     )
 
 
 def _in_pod_network(info: NodeInfo, pods: IPv4Network) -> NodeInfo:
-    """A rootless cluster's pod range can change while it is down, but a Node's podCIDR cannot."""
+    """Move a rootless node's pod CIDR into the cluster's current pod range.
+
+    That range can change while the cluster is down, but a Node's podCIDR cannot.
+    """
     if info.address.startswith("127.") and "." in info.pod_cidr:
         return msgspec.structs.replace(info, pod_cidr=moved(info.pod_cidr, pods))
     return info
@@ -286,7 +299,7 @@ def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:
 def machine(nodes: Iterable[Node]) -> tuple[str, ...]:
     """Return this machine's addresses on which its nodes' ports are served."""
     external_ips = sorted({external_ip(node) for node in nodes} - {""})
-    return (LOOPBACK, *(each for each in external_ips if is_local_address(each)))
+    return (LOOPBACK, *(ip for ip in external_ips if is_local_address(ip)))
 
 
 def local_claims(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
@@ -301,7 +314,7 @@ def local_claims(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
 
 
 def _routing_fields(node: Node) -> object:
-    return _info(node), node.metadata.annotations.get(host_ports.ANNOTATION)
+    return _node_info(node), node.metadata.annotations.get(host_ports.ANNOTATION)
 
 
 def _age(node: Node) -> tuple[str, str]:

@@ -18,7 +18,7 @@ class ServiceWarnings:
         self._events = events
         self._services = services
 
-    def unbound(self, route: Route, error: OSError) -> None:
+    def report_bind_error(self, route: Route, error: OSError) -> None:
         """Report a frontend that cannot be bound and is being retried."""
         log.error(
             "cannot listen, will retry",
@@ -30,7 +30,7 @@ class ServiceWarnings:
         text = f"cannot listen on {route.front}: {error.strerror}"
         self._warn(route.service, "FailedListen", text, route.pod_uid)
 
-    def refused(self, refusal: Refusal) -> None:
+    def report_refusal(self, refusal: Refusal) -> None:
         """Report a Service or host port that is invalid or conflicts with another."""
         log.error("service refused", service=refusal.service, reason=refusal.reason)
         event = "FailedListen" if refusal.pod_uid else "InconsistentService"

@@ -76,14 +76,16 @@ def load(directory: Path) -> Update | None:
         return None
     if state.boot_id not in ("", boot_id()):
         return None
-    services = {(each.metadata.namespace, each.metadata.name): each for each in state.services}
+    services = {
+        (service.metadata.namespace, service.metadata.name): service for service in state.services
+    }
     slices = by_service(state.slices)
     entries = {key: Entry(key, services.get(key), slices.get(key, ())) for key in services | slices}
     nodes = msgspec.structs.replace(state, services=(), slices=(), boot_id="")
     with suppress(msgspec.MsgspecError):  # a crash can cut off the last line
         for line in lines:
             update = msgspec.json.decode(line, type=Update)
-            entries.update((each.key, each) for each in update.entries)
+            entries.update((entry.key, entry) for entry in update.entries)
             nodes = update.nodes or nodes
     return Update(tuple(entries.values()), nodes)
 
@@ -93,13 +95,11 @@ class Writer:
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / FILE_NAME
-        self._room_bytes = 0
+        self._room_bytes = 0  # how much more may be appended; 0 during a write, in case it fails
 
     @property
     def can_append(self) -> bool:
-        """Whether an update can be appended: not before the first rewrite, after an error, or to an
-        oversized file.
-        """
+        """Whether `append` may be used. A new, damaged or oversized file needs `rewrite`."""
         return self._room_bytes > 0
 
     def rewrite(self, entries: Iterable[Entry], nodes: Observed) -> None:

@@ -44,7 +44,7 @@ class Syncs:
         """Network programming latency: from a pod's change until the table reflects it."""
         self._started_s = 0.0
         self._clock = clock
-        self._triggers: list[str] = []
+        self._trigger_times: list[str] = []
 
     def record_change(self, changes: Changes) -> None:
         """Count a change."""
@@ -56,10 +56,9 @@ class Syncs:
         self.record_change(self.slices)
         if new is not None and self.synced_at_s:  # skip the initial list
             trigger = new.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME, "")
-            if trigger and (
-                old is None or trigger != old.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME)
-            ):
-                self._triggers.append(trigger)
+            old_trigger = old.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME) if old else None
+            if trigger and trigger != old_trigger:
+                self._trigger_times.append(trigger)
 
     def begin(self) -> None:
         """Record the start of a sync."""
@@ -72,8 +71,8 @@ class Syncs:
         self.synced_at_s = monotonic()
         self.duration_s.observe(self.synced_at_s - self._started_s)
         now = self._clock.now()
-        for trigger in self._triggers:
+        for trigger in self._trigger_times:
             with suppress(ValueError):  # the annotation may be malformed
                 latency = now - timestamps.parse(trigger)
                 self.latency_s.observe(max(0.0, latency.total_seconds()))
-        self._triggers.clear()
+        self._trigger_times.clear()

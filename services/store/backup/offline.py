@@ -13,7 +13,7 @@ from ..core.command import UnknownFormat, decode
 from ..core.state import State
 from ..raft import membership
 from ..raft.journal import FIRST_INDEX, Journal
-from ..raft.membership import Batch
+from ..raft.membership import REGULAR, Batch
 from ..storage.directory import WrongDirectory, read_owner
 from ..storage.disk import NoFsyncDisk
 from ..storage.snapshots import BrokenSnapshot, SnapshotFiles

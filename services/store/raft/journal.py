@@ -10,6 +10,7 @@ import time
 from bisect import bisect_left
 from collections.abc import Callable
 from pathlib import Path
+from typing import Final
 
 from pybernetes.component.metrics import Histogram
 
@@ -20,8 +21,10 @@ from ..storage.wal import CorruptLog, Kind, Record, Wal
 Entry = tuple[bytes, int, int]
 """A log entry: (command, index, term). It is a plain tuple, as pysyncobj defines it."""
 
-_COMMAND, _INDEX, _TERM = range(3)
-"""The positions in an `Entry`."""
+# The positions in an `Entry`.
+_COMMAND: Final = 0
+_INDEX: Final = 1
+_TERM: Final = 2
 
 FSYNC_BUCKETS_S = tuple(0.001 * 2**power for power in range(14))
 """The fsync latency histogram buckets, as in etcd."""

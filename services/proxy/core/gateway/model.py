@@ -1,6 +1,8 @@
 """The routing model that Ingress and Gateway API objects compile to, and the gateway serves.
 
-It names Services, not endpoints, so a rollout does not change it. Host names are lower case.
+The gateway is the proxy's HTTP data plane. A request descends from `Port` through `Listener`,
+`VirtualHost` and `Rule` to a `Target`. The model names Services, not endpoints, so a rollout does
+not change it. Host names are lower case.
 """
 
 from collections.abc import Mapping
@@ -43,9 +45,7 @@ class Target:
     """One weighted backend of a rule."""
 
     service: ServicePortRef | ExternalRef | None
-    """The Service port; None if the reference is invalid, so its requests get
-    `Rule.invalid_status`.
-    """
+    """The destination; None if the reference is invalid: requests get `Rule.invalid_status`."""
     weight: int = 1
     protocol: Literal["http", "https", "h2c", "h2"] = "http"
     """Certificates of `https` and `h2` backends are not verified, as in ingress-nginx."""
@@ -235,7 +235,7 @@ class VirtualHost:
     """A name, `*.suffix`, or empty for any host."""
     rules: tuple[Rule, ...] = ()
     locations: tuple[Rule, ...] = ()
-    """Only for a protected host of Ingresses: ingress-nginx's locations, for the decoded path.
+    """Ingress-nginx's locations, for the decoded path; only if an Ingress restricts access.
 
     If the first that matches is protected, it has priority over `rules`. No request for such a
     host goes to a less specific one.

@@ -1,14 +1,23 @@
-"""Compiles policies, pods and Service backends to set elements, one change at a time.
+"""Compiles NetworkPolicies, pods and Service backends to nftables set elements, incrementally.
 
-A change costs only as much as the elements that it affects. To that end, the rules of all policies
-with the same `podSelector` are merged into one *group* per direction, and elements name the group
-instead of its pods. Each named ingress port has a further group, whatever numbers the pods give it.
+A change costs only as much as the elements that it affects. To that end, elements name groups
+instead of pods:
+
+- A *selection* is all policies of one direction that have the same `podSelector`.
+- A *group* is the number under which the kernel knows a selection's rules. It exists while it has
+  pods. Each named ingress port has a further group, whatever numbers the pods give that port.
+- A *grant* allows a group some ports of a peer. It yields elements for each pod that the peer's
+  selector matches.
+
+Rules may overlap, so everything is reference-counted. A `_count_` method adds an object's elements
+with `step` 1, and takes the same ones away with `step` -1. `ruleset` explains how the kernel uses
+them.
 """
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import field
-from itertools import chain, count
+from itertools import count
 from typing import NamedTuple
 
 from pybernetes.machinery.labels import EVERYTHING, Selector
@@ -28,7 +37,7 @@ from .elements import (
     PortKey,
     Shape,
 )
-from .index import Index, add
+from .index import Index, add_count
 from .model import (
     EGRESS,
     INGRESS,
@@ -58,16 +67,19 @@ class _Selection:
 
     policies: dict[str, Policy] = field(default_factory=dict)
     port_names: Counter[PortName] = field(default_factory=Counter)
+    """How many policies need a group for each port name; empty if none has rules."""
     groups: dict[PortName, "_Group"] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
 class _Group:
+    """A selection's rules for one named port, or with UNNAMED, for all other ports."""
+
     id: int
     direction: str
     selection: _Selection
     port_name: PortName
-    pods: int = 0
+    pod_count: int = 0
 
 
 class _Membership(NamedTuple):
@@ -88,12 +100,13 @@ class _Grant(NamedTuple):
     names: frozenset[tuple[str, str]] = frozenset()
     """Named egress ports as (name, protocol), resolved separately for each peer."""
     within: tuple[Prefix, ...] | None = None
+    """If set, only peers in these networks get the grant."""
 
-    def to(self, peer: Endpoint) -> Iterator[Element]:
-        named_ports = [each for each in peer.ports if (each.name, each.protocol) in self.names]
+    def elements_for(self, peer: Endpoint) -> Iterator[Element]:
+        named_ports = [port for port in peer.ports if (port.name, port.protocol) in self.names]
         ports = [
             *self.ports,
-            *(elements.port_key(each.protocol, each.number) for each in named_ports),
+            *(elements.port_key(port.protocol, port.number) for port in named_ports),
         ]
         if ports and (self.within is None or covers(self.within, peer.address)):
             peer_prefix = elements.host(peer.address)
@@ -109,7 +122,7 @@ class Compiler:
         self.backends: dict[Front, tuple[Backend, ...]] = {}
         self._index = Index()
         self._selections: dict[str, dict[Selector, _Selection]] = {INGRESS: {}, EGRESS: {}}
-        self._grants: dict[Selector, Counter[_Grant]] = {}
+        self._grants: dict[Selector, Counter[_Grant]] = {}  # by the selector of their peers
         self._memberships: dict[tuple[str, str], _Membership] = {}
         """Group memberships by (direction, pod IP)."""
         self._ids = count(FIRST_GROUP)
@@ -121,7 +134,9 @@ class Compiler:
     def layout(self) -> Layout:
         """The layout that the current elements need."""
         shapes = frozenset(self.elements.shapes)
-        return Layout(shapes, _rounded(max(self._steps, default=1)), self._backends_per_front)
+        return Layout(
+            shapes, _round_up_to_power_of_two(max(self._steps, default=1)), self._backends_per_front
+        )
 
     def pod(self, address: str) -> Endpoint | None:
         """Return the pod with the given IP."""
@@ -129,12 +144,15 @@ class Compiler:
 
     def selecting(self, pod: Endpoint) -> Iterable[Policy]:
         """Return the policies that select a pod."""
-        memberships = (self._memberships.get((each, pod.address)) for each in (INGRESS, EGRESS))
-        groups = (group for each in memberships if each is not None for group in each.groups)
-        policy_items = (
-            item.selection.policies.items() for item in groups if item.port_name == UNNAMED
-        )
-        return dict(chain(*policy_items)).values()
+        policies: dict[str, Policy] = {}
+        for direction in (INGRESS, EGRESS):
+            membership = self._memberships.get((direction, pod.address))
+            if membership is None:
+                continue
+            for group in membership.groups:
+                if group.port_name == UNNAMED:
+                    policies.update(group.selection.policies)
+        return policies.values()
 
     def count_node(self, address: str, step: int) -> None:
         """Add (1) or remove (-1) an address of a node."""
@@ -147,7 +165,9 @@ class Compiler:
             self.backends[front] = backends
             self.elements.count(elements.backends_of(front, backends), 1)
             if len(backends) <= BACKENDS_MAX:
-                self._backends_per_front = max(self._backends_per_front, _rounded(len(backends)))
+                self._backends_per_front = max(
+                    self._backends_per_front, _round_up_to_power_of_two(len(backends))
+                )
 
     def put_pod(self, address: str, pod: Endpoint | None) -> None:
         """Set or remove the pod with the given IP."""
@@ -171,25 +191,29 @@ class Compiler:
         if old == policy:
             return
         for direction in (INGRESS, EGRESS):
-            steps = [
-                (each, step)
-                for each, step in ((old, -1), (policy, 1))
-                if each is not None and direction in each.rules
+            versions = [
+                (version, step)
+                for version, step in ((old, -1), (policy, 1))
+                if version is not None and direction in version.rules
             ]
-            before = {each.pods: self._grouping(direction, each.pods) for each, _ in steps}
-            for each, step in steps:
-                self._count_policy(direction, each, step)
-            for selector, grouping in before.items():
-                self._reselect(direction, selector, grouping)
+            old_groupings = {
+                version.pods: self._grouping(direction, version.pods) for version, _ in versions
+            }
+            for version, step in versions:
+                self._count_policy(direction, version, step)
+            for selector, grouping in old_groupings.items():
+                self._update_selection(direction, selector, grouping)
 
     def _count_pod(self, pod: Endpoint, step: int) -> None:
+        """Count a pod's own elements, and those of the grants that have it as a peer."""
         if pod.uid:
             self.elements.count(elements.pod_elements(pod), step)
         for selector in self._index.matching[pod.address]:
             for grant in self._grants.get(selector, ()):
-                self.elements.count(grant.to(pod), step)
+                self.elements.count(grant.elements_for(pod), step)
 
     def _count_policy(self, direction: str, policy: Policy, step: int) -> None:
+        """Add a policy to its selection and to the existing groups of that, or remove it."""
         self._index.add_selector(policy.pods)
         selection = self._selections[direction].setdefault(policy.pods, _Selection())
         if step > 0:
@@ -197,23 +221,22 @@ class Compiler:
         else:
             del selection.policies[policy.name]
         for name in port_names(policy, direction):
-            add(selection.port_names, name, step)
+            add_count(selection.port_names, name, step)
         for rule in policy.rules[direction]:
             for group in selection.groups.values():
                 self._count_rule(group, rule, step)
 
     def _grouping(self, direction: str, selector: Selector) -> frozenset[PortName] | None:
-        """Return the port names that determine the groups of a selector's pods."""
+        """Return the port names that determine a selection's groups; None if it has no policy."""
         selection = self._selections[direction].get(selector)
-        return (
-            frozenset(selection.port_names)
-            if selection is not None and selection.policies
-            else None
-        )
+        if selection is None or not selection.policies:
+            return None
+        return frozenset(selection.port_names)
 
-    def _reselect(
+    def _update_selection(
         self, direction: str, selector: Selector, before: frozenset[PortName] | None
     ) -> None:
+        """Regroup a selection's pods if its `_grouping` has changed, and drop it if it is empty."""
         after = self._grouping(direction, selector)
         if after != before:
             for address in self._index.members[selector]:
@@ -228,39 +251,45 @@ class Compiler:
         pod = self.pod(address)
         if pod is not None and pod.uid:
             new = self._memberships[direction, address] = self._join_all(direction, pod)
-            add(self._steps, new.steps, 1)
+            add_count(self._steps, new.steps, 1)
             self.elements.count(new.elements, 1)
         if old is not None:
-            add(self._steps, old.steps, -1)
+            add_count(self._steps, old.steps, -1)
             self.elements.count(old.elements, -1)
             for group in old.groups:
-                group.pods -= 1
-                if not group.pods:
+                group.pod_count -= 1
+                if not group.pod_count:
                     del group.selection.groups[group.port_name]
                     self._count_group(group, -1)
 
     def _join_all(self, direction: str, pod: Endpoint) -> _Membership:
-        """Groups without rules share one step, so refused policies do not lengthen the chains."""
+        """Add a pod to the groups of all selections that match it."""
         groups = list[_Group]()
         named_ports = list[Element]()
         for selector in [*self._index.matching[pod.address]]:  # joining can add selectors
-            if (selection := self._selections[direction].get(selector)) and selection.policies:
-                groups.append(self._join(direction, selection, UNNAMED))
-                for port in pod.ports:
-                    if (name := (port.name, port.protocol)) in selection.port_names:
-                        groups.append(self._join(direction, selection, name))
-                        named_ports.append(elements.named_port(pod.address, groups[-1].id, port))
-        ids = sorted({each.id for each in groups if each.selection.port_names})
-        group_elements = elements.groups_of(
-            direction, pod.address, ids or [EMPTY_GROUP] if groups else []
-        )
-        return _Membership(groups, [*group_elements, *named_ports], len(ids) or 1)
+            selection = self._selections[direction].get(selector)
+            if selection is None or not selection.policies:
+                continue
+            groups.append(self._join(direction, selection, UNNAMED))
+            for port in pod.ports:
+                port_name = (port.name, port.protocol)
+                if port_name in selection.port_names:
+                    port_group = self._join(direction, selection, port_name)
+                    groups.append(port_group)
+                    named_ports.append(elements.named_port(pod.address, port_group.id, port))
+        # Groups without rules are left out of the list, so that they do not lengthen the chains.
+        ids = sorted({group.id for group in groups if group.selection.port_names})
+        if groups and not ids:
+            ids = [EMPTY_GROUP]  # the pod is isolated all the same
+        group_elements = elements.groups_of(direction, pod.address, ids)
+        return _Membership(groups, [*group_elements, *named_ports], steps=len(ids) or 1)
 
     def _join(self, direction: str, selection: _Selection, name: PortName) -> _Group:
+        """Count one more pod in a group, which is created for its first pod."""
         if (group := selection.groups.get(name)) is None:
             group = selection.groups[name] = _Group(next(self._ids), direction, selection, name)
             self._count_group(group, 1)
-        group.pods += 1
+        group.pod_count += 1
         return group
 
     def _count_group(self, group: _Group, step: int) -> None:
@@ -269,10 +298,11 @@ class Compiler:
                 self._count_rule(group, rule, step)
 
     def _count_rule(self, group: _Group, rule: Rule, step: int) -> None:
-        names = frozenset((each.name, each.protocol) for each in rule.ports if each.name)
+        """Count the elements and grants that one rule contributes to a group."""
+        names = frozenset((port.name, port.protocol) for port in rule.ports if port.name)
         if group.port_name == UNNAMED:
-            numbered = (each for each in rule.ports if not each.name)
-            ports = [key for each in numbered for key in elements.port_keys(each)]
+            numbered = (port for port in rule.ports if not port.name)
+            ports = [key for port in numbered for key in elements.port_keys(port)]
         elif group.port_name in names:
             ports = [(BY_NAME, b"")]
         else:
@@ -280,32 +310,36 @@ class Compiler:
         if not rule.ports:
             ports = [ALL_PORTS]
         if group.direction == INGRESS:
-            names = frozenset()
+            names = frozenset()  # they name ports of the group's own pods, not of the peers
         for network in rule.networks:
             self.elements.count(elements.grants(group.direction, group.id, network, ports), step)
         for selector in rule.selectors:
             grant = _Grant(group.direction, group.id, tuple(ports), names)
             self._count_grant(selector, grant, step)
         if names and rule.networks:
-            self._count_grant(EVERYTHING, _Grant(EGRESS, group.id, (), names, rule.networks), step)
+            # Only pods have named ports, so an ipBlock grants them for each pod within it.
+            grant = _Grant(EGRESS, group.id, ports=(), names=names, within=rule.networks)
+            self._count_grant(EVERYTHING, grant, step)
 
     def _count_grant(self, peers: Selector, grant: _Grant, step: int) -> None:
+        """Count a grant. Its elements change only when it first appears or finally disappears."""
         self._index.add_selector(peers)
         grants = self._grants.setdefault(peers, Counter())
         was_granted = grant in grants
-        add(grants, grant, step)
+        add_count(grants, grant, step)
         if was_granted != (grant in grants):
             for address in self._index.members[peers]:
-                self.elements.count(grant.to(self._index.pods[address]), step)
+                self.elements.count(grant.elements_for(self._index.pods[address]), step)
         if not grants:
             del self._grants[peers]
             self._release(peers)
 
     def _release(self, selector: Selector) -> None:
-        is_subject = any(selector in each for each in self._selections.values())
-        if not is_subject and selector not in self._grants:
+        """Stop tracking a selector, unless a selection or a grant still uses it."""
+        has_selection = any(selector in selections for selections in self._selections.values())
+        if not has_selection and selector not in self._grants:
             self._index.remove_selector(selector)
 
 
-def _rounded(number: int) -> int:
+def _round_up_to_power_of_two(number: int) -> int:
     return 1 << (number - 1).bit_length()

@@ -1,4 +1,14 @@
-"""The elements of the policy table's sets and maps. `ruleset` explains how they are used."""
+"""Encodes the elements of the nftables sets and maps that enforce NetworkPolicies.
+
+`compiler` decides which elements exist, and `ruleset` has the rules that look them up. The terms:
+
+- A *group* is a number that stands for all policies with the same podSelector, in one direction.
+- A *grant* is an element that allows a group one prefix of peer addresses and one prefix of ports.
+- A *frontend* is an address and port of the proxy, such as a Service's.
+
+The kernel walks a pod's groups, and a frontend's backends, as linked lists: a map leads from each
+item to the next. Its position among the groups is the *cursor*.
+"""
 
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
@@ -9,15 +19,21 @@ from pybernetes.contracts import policy_table
 from ..table import Backend, Front
 from .model import ADDRESS_BITS, PORT_BITS, Endpoint, NamedPort, Ports, Prefix, packed, prefixes
 
+# The names of the fixed sets and maps.
 NODES = "nodes"
-SELF = "self"
+SELF = "self"  # each pod's IP twice, to recognise a connection to itself
 FRONTS = "fronts"
 NEXT_ADDRESS = "next_backend_address"
 NEXT_PORT = "next_backend_port"
-LARGE_FRONTS = "large_fronts"
+LARGE_FRONTS = "large_fronts"  # those with more than BACKENDS_MAX backends
 NAMED_PORTS = "named_ports"
-ALLOWED, START, EMPTY_GROUP, FIRST_GROUP = 0, 1, 2, 3
-"""Values of the cursor that walks a pod's groups."""
+
+# The values of the cursor.
+ALLOWED = 0
+START = 1
+EMPTY_GROUP = 2  # a group without grants, for a pod that is isolated and allows nothing
+FIRST_GROUP = 3
+
 BACKENDS_MAX: Final = 128
 """Maximum backends per frontend, at one rule each.
 
@@ -32,7 +48,7 @@ class Shape(NamedTuple):
     direction: str
     address_bits: int
     port_bits: int
-    """If negative, the key has neither protocol nor port."""
+    """The length of the port prefix; or ANY_PROTOCOL or BY_NAME, if the key has no port."""
 
 
 ANY_PROTOCOL: Final = -1
@@ -61,25 +77,29 @@ class Elements:
         self.counts: dict[Element, int] = {}
         self.shapes: set[Shape] = set()
         """Every shape that has ever had an element."""
-        self._toggled: set[Element] = set()
+        self._toggled: set[Element] = set()  # added or removed since `take_changes`, but not both
 
     def count(self, elements: Iterable[Element], step: int) -> None:
         """Increment (1) or decrement (-1) the reference count of each element."""
         for element in elements:
             before = self.counts.pop(element, 0)
-            if before + step:
-                self.counts[element] = before + step
-            if not before or not before + step:
+            after = before + step
+            if after:
+                self.counts[element] = after
+            if before == 0 or after == 0:
                 self._toggled ^= {element}
-                if isinstance(element[0], Shape):
-                    self.shapes.add(element[0])
+                set_id, _, _ = element
+                if isinstance(set_id, Shape):
+                    self.shapes.add(set_id)
 
     def take_changes(self) -> Changes:
         """Return and reset the changes since the last call."""
         toggled = self._toggled
         self._toggled = set()
-        added = [each for each in toggled if each in self.counts]
-        return Changes([each for each in toggled if each not in self.counts], added)
+        return Changes(
+            removed=[element for element in toggled if element not in self.counts],
+            added=[element for element in toggled if element in self.counts],
+        )
 
 
 def port_keys(ports: Ports) -> Iterator[PortKey]:
@@ -101,8 +121,8 @@ def host(address: str) -> Prefix:
 def grants(direction: str, group: int, peer: Prefix, ports: Iterable[PortKey]) -> Iterator[Element]:
     """Yield the elements that let a group's pods connect to, or be reached by, a peer."""
     key = cursor(group) + peer.value.to_bytes(4)
-    for length, rest in ports:
-        yield Shape(direction, peer.length, length), key + rest, b""
+    for port_bits, protocol_and_port in ports:
+        yield Shape(direction, peer.length, port_bits), key + protocol_and_port, b""
 
 
 def groups_of(direction: str, address: str, groups: list[int]) -> Iterator[Element]:
@@ -132,7 +152,7 @@ def backends_of(front: Front, backends: tuple[Backend, ...]) -> Iterator[Element
         return
     if backends:
         yield FRONTS, key, b""
-    previous = bytes(8)
+    previous = bytes(8)  # the list starts at address 0, port 0
     for backend in backends:
         address = packed(backend.address)
         port = _port(backend.port)

@@ -1,4 +1,7 @@
-"""Formats verdicts as text, for a caller that may not be allowed to read every object."""
+"""Explains whether NetworkPolicies allow a connection, for `pybernetes why`.
+
+The user may not be allowed to read every object, so the outcome can also be unknown.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
@@ -50,14 +53,14 @@ def examine(client: End, server: End, protocol: str, port: int) -> Finding:
 
     def selecting(pod: Endpoint) -> list[Policy]:
         policies = client.policies if pod is client.endpoint else server.policies
-        return [each for each in policies or () if verdicts.selects(each, pod)]
+        return [policy for policy in policies or () if verdicts.selects(policy, pod)]
 
     sides = {
-        EGRESS: _side(EGRESS, verdicts.egress(selecting, connection), client, server),
-        INGRESS: _side(INGRESS, verdicts.ingress(selecting, connection), server, client),
+        EGRESS: _explain_verdict(EGRESS, verdicts.egress(selecting, connection), client, server),
+        INGRESS: _explain_verdict(INGRESS, verdicts.ingress(selecting, connection), server, client),
     }
     outcomes = [outcome for outcome, _ in sides.values()]
-    outcome = next(each for each in (DENIED, UNKNOWN, ALLOWED) if each in outcomes)
+    outcome = next(worst for worst in (DENIED, UNKNOWN, ALLOWED) if worst in outcomes)
     reasons = tuple(f"{direction}: {text}" for direction, (_, text) in sides.items())
     return Finding(server.name, protocol, port, outcome, reasons)
 
@@ -66,53 +69,59 @@ def format_direct(client: End, finding: Finding) -> Iterator[str]:
     """Yield the lines about a connection to a pod or an address."""
     server, protocol, port, outcome, reasons = finding
     yield f"{client.name} -> {server}, port {port}/{protocol}: {outcome}"
-    yield from (f"  {each}" for each in reasons)
+    yield from (f"  {reason}" for reason in reasons)
 
 
 def format_service(
     client: End, service: str, protocol: str, port: int, backends: Sequence[Finding]
 ) -> Iterator[str]:
     """Yield the lines about a Service port. Backends with the same reasons are shown together."""
-    outcomes = [each.outcome for each in backends]
+    outcomes = [backend.outcome for backend in backends]
     summary = next(
-        (item for item in (ALLOWED, UNKNOWN, DENIED) if item in outcomes), "no ready endpoints"
+        (best for best in (ALLOWED, UNKNOWN, DENIED) if best in outcomes), "no ready endpoints"
     )
     if 0 < outcomes.count(ALLOWED) < len(outcomes):
         summary = f"{ALLOWED} to {outcomes.count(ALLOWED)} of {len(outcomes)} backends"
     yield f"{client.name} -> {service}, port {port}/{protocol}: {summary}"
     by_finding: dict[Finding, list[str]] = {}
-    for each in backends:
-        by_finding.setdefault(each._replace(server=""), []).append(each.server)
+    for backend in backends:
+        by_finding.setdefault(backend._replace(server=""), []).append(backend.server)
     for finding, names in by_finding.items():
         yield f"  {_abbreviate(names)}, port {finding.port}: {finding.outcome}"
-        yield from (f"    {each}" for each in finding.reasons)
+        yield from (f"    {reason}" for reason in finding.reasons)
 
 
-def _side(direction: str, verdict: Verdict, pod: End, peer: End) -> tuple[str, str]:
+def _explain_verdict(direction: str, verdict: Verdict, pod: End, peer: End) -> tuple[str, str]:
+    """Return the outcome of one pod's policies for a peer, and the reason in words."""
     if pod.policies is None:
         return UNKNOWN, f"you may not list the NetworkPolicies of namespace {pod.namespace}"
     if not verdict.isolating:
         return ALLOWED, "allowed: no NetworkPolicy isolates it"
-    deciding = verdict.isolating if verdict.allowing is None else verdict.allowing[:1]
+    deciding = verdict.isolating
+    if verdict.allowing is not None:
+        allowing_policy, _ = verdict.allowing
+        deciding = (allowing_policy,)
     if not peer.has_namespace_labels and _needs_namespace_labels(deciding, direction):
         return UNKNOWN, f"it depends on labels of namespace {peer.namespace}, which you may not get"
     if verdict.allowing is not None:
         policy, index = verdict.allowing
         return ALLOWED, f"allowed by NetworkPolicy {policy.name}, spec.{direction}[{index}]"
     names = [
-        f"{each.name} ({each.error})" if each.error else each.name for each in verdict.isolating
+        f"{policy.name} ({policy.error})" if policy.error else policy.name
+        for policy in verdict.isolating
     ]
     return DENIED, f"denied: isolated by NetworkPolicy {_abbreviate(names)}, and no rule matches"
 
 
 def _needs_namespace_labels(policies: Sequence[Policy], direction: str) -> bool:
+    """Return whether a rule selects its peers by a namespace label other than the name."""
     return any(
-        each.key.startswith(NAMESPACE)
-        and each.key not in (NAMESPACE, NAMESPACE + well_known.NAMESPACE_NAME)
+        requirement.key.startswith(NAMESPACE)
+        and requirement.key not in (NAMESPACE, NAMESPACE + well_known.NAMESPACE_NAME)
         for policy in policies
         for rule in policy.rules[direction]
         for selector in rule.selectors
-        for each in selector.requirements
+        for requirement in selector.requirements
     )
 
 

@@ -1,4 +1,9 @@
-"""Tracks which selectors match which pods, without comparing all pairs."""
+"""Tracks which label selectors match which pods, without comparing all pairs.
+
+A pod is filed under a *term* for each of its labels. A selector is filed under the terms of just
+one of its requirements, since every pod that it matches has one of them. A new pod or selector is
+then compared only with the others under its terms.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -36,7 +41,9 @@ class Index:
         for term in _terms(labels):
             self._pods_with.setdefault(term, set()).add(pod.address)
             matching.update(
-                each for each in self._selectors_at.get(term, ()) if each.matches(labels)
+                candidate
+                for candidate in self._selectors_at.get(term, ())
+                if candidate.matches(labels)
             )
         self.pods[pod.address] = pod
         self.matching[pod.address] = matching
@@ -54,12 +61,15 @@ class Index:
         """Start to track a selector, unless that is done already."""
         if selector in self.members:
             return
-        choices = [*_choices(selector)] or [[_EVERY_POD]]
-        for term in min(choices, key=lambda terms: _size(self._selectors_at, terms)):
+        # Any one requirement would do, so take the one with the fewest entries to compare.
+        choices = list(_required_terms(selector)) or [[_EVERY_POD]]
+        filing_terms = min(choices, key=lambda terms: _size(self._selectors_at, terms))
+        search_terms = min(choices, key=lambda terms: _size(self._pods_with, terms))
+        for term in filing_terms:
             self._selectors_at.setdefault(term, set()).add(selector)
         addresses = self.members[selector] = {
             address
-            for term in min(choices, key=lambda terms: _size(self._pods_with, terms))
+            for term in search_terms
             for address in self._pods_with.get(term, ())
             if selector.matches(self.pods[address].labels or {})
         }
@@ -68,14 +78,14 @@ class Index:
 
     def remove_selector(self, selector: Selector) -> None:
         """Undo `add_selector`."""
-        for terms in (*_choices(selector), [_EVERY_POD]):
+        for terms in (*_required_terms(selector), [_EVERY_POD]):
             for term in terms:
                 discard(self._selectors_at, term, selector)
         for address in self.members.pop(selector):
             self.matching[address].remove(selector)
 
 
-def add(counts: Counter[K], key: K, step: int) -> None:
+def add_count(counts: Counter[K], key: K, step: int) -> None:
     """Change a count, and remove its key at zero."""
     counts[key] += step
     if not counts[key]:
@@ -96,12 +106,13 @@ def _terms(labels: Mapping[str, str]) -> Iterator[Term]:
     yield from ((key, None) for key in labels)
 
 
-def _choices(selector: Selector) -> Iterator[list[Term]]:
-    for each in selector.requirements:
-        if each.operator in ("=", "in"):
-            yield [(each.key, value) for value in each.values]
-        elif each.operator == "exists":
-            yield [(each.key, None)]
+def _required_terms(selector: Selector) -> Iterator[list[Term]]:
+    """For each requirement that needs a label, yield the terms of which a pod must have one."""
+    for requirement in selector.requirements:
+        if requirement.operator in ("=", "in"):
+            yield [(requirement.key, value) for value in requirement.values]
+        elif requirement.operator == "exists":
+            yield [(requirement.key, None)]
 
 
 def _size(groups: Mapping[Term, set[V]], terms: list[Term]) -> int:

@@ -79,7 +79,7 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A pod, before the labels of its namespace are added."""
+    """A pod as policies see it. With the labels of its namespace, it becomes an `Endpoint`."""
 
     namespace: str
     labels: Mapping[str, str]
@@ -87,7 +87,10 @@ class Member:
     ports: tuple[NamedPort, ...] = ()
     uid: str = ""
     precedence: tuple[bool, str] = (True, "")
-    """If several pods report one address, the one with the highest precedence owns it."""
+    """Whether the pod is not being deleted, and its creation time.
+
+    If several pods report one address, the one with the highest precedence owns it.
+    """
 
     def endpoint(self, namespace_labels: Mapping[str, str]) -> Endpoint:
         """Return the pod's endpoint, with its namespace's labels merged in."""
@@ -114,7 +117,9 @@ def member(pod: Pod) -> Member | None:
     is_ipv4 = status.pod_ip and ":" not in status.pod_ip
     if not is_ipv4 or spec.host_network or status.phase in ("Succeeded", "Failed"):
         return None
-    sidecars = (each for each in spec.init_containers if each.restart_policy == "Always")
+    sidecars = (
+        container for container in spec.init_containers if container.restart_policy == "Always"
+    )
     ports = tuple(
         NamedPort(port.name, port.protocol or TCP, port.container_port)
         for container in (*spec.containers, *sidecars)
@@ -134,11 +139,12 @@ def gateway_fronts(service: Service) -> tuple[Front, ...] | None:
     """Return the gateway's frontends if the Service belongs to the gateway, else None."""
     if service.metadata.labels.get(well_known.PROXY_NAME) != _GATEWAY_NAME:
         return None
-    ips = (service.spec.cluster_ip, *(each.ip for each in service.status.load_balancer.ingress))
-    addresses = dict.fromkeys(each for each in ips if "." in each and ":" not in each)
-    ports = [each.port for each in service.spec.ports]
-    if LOCALHOST_HOSTS in (annotations := service.metadata.annotations):
-        ports += (each for each in localhost_ports(annotations).values() if 0 < each <= PORT_MAX)
+    ips = (service.spec.cluster_ip, *(entry.ip for entry in service.status.load_balancer.ingress))
+    addresses = dict.fromkeys(ip for ip in ips if "." in ip and ":" not in ip)
+    ports = [port.port for port in service.spec.ports]
+    annotations = service.metadata.annotations
+    if LOCALHOST_HOSTS in annotations:  # pods then use the localhost port numbers too
+        ports += (port for port in localhost_ports(annotations).values() if 0 < port <= PORT_MAX)
     return tuple(Front(address, port) for address in addresses for port in dict.fromkeys(ports))
 
 
@@ -186,46 +192,55 @@ def parse(key: Key, spec: NetworkPolicySpec, error: str = "") -> Policy:
 
     An oversized policy, or one with an error, isolates its pods but allows nothing.
     """
-    namespace = key[0]
+    namespace, _ = key
     name = "/".join(key)
     entries = 0
     pods = _selector(namespace, NetworkPolicyPeer(pod_selector=spec.pod_selector))
     by_direction = {
-        INGRESS: ((each.from_, each.ports) for each in spec.ingress),
-        EGRESS: ((each.to, each.ports) for each in spec.egress),
+        INGRESS: ((rule.from_, rule.ports) for rule in spec.ingress),
+        EGRESS: ((rule.to, rule.ports) for rule in spec.egress),
     }
-    rules = {each: list[Rule]() for each in by_direction if each.title() in spec.policy_types}
+    rules: dict[str, list[Rule]] = {
+        direction: [] for direction in by_direction if direction.title() in spec.policy_types
+    }
     if error:
         return Policy(name, pods, dict.fromkeys(rules, ()), error)
     try:
         for direction, parsed in rules.items():
             for peers, ports in by_direction[direction]:
-                rule, size = _rule(namespace, peers, ports, ENTRIES_MAX - entries)
+                rule, size = _parse_rule(namespace, peers, ports, ENTRIES_MAX - entries)
                 parsed.append(rule)
                 entries += size
     except _TooLarge:
         error = f"it allows nothing: it has too many peers times ports; the limit is {ENTRIES_MAX}"
         return parse(key, spec, error)
-    return Policy(name, pods, {each: tuple(rules[each]) for each in rules}, entries=entries)
+    frozen_rules = {direction: tuple(parsed) for direction, parsed in rules.items()}
+    return Policy(name, pods, frozen_rules, entries=entries)
 
 
 def port_names(policy: Policy, direction: str) -> set[PortName]:
     """Return the named ports that the selected pods resolve, and UNNAMED if there are rules."""
     rules = policy.rules[direction]
-    ports = (each for rule in rules for each in rule.ports if direction == INGRESS)
-    return (
-        {UNNAMED, *((item.name, item.protocol) for item in ports if item.name)} if rules else set()
-    )
+    if not rules:
+        return set()
+    names = {UNNAMED}
+    if direction == INGRESS:  # an egress rule names the ports of its peers
+        for rule in rules:
+            names.update((port.name, port.protocol) for port in rule.ports if port.name)
+    return names
 
 
 def prefixes(first: int, last: int, bits: int) -> Iterator[Prefix]:
     """Yield the prefixes that exactly cover a range of `bits`-bit numbers."""
     while first <= last:
-        free = 0
-        while first % (size := 1 << free + PREFIX_STEP_BITS) == 0 and first + size - 1 <= last:
-            free += PREFIX_STEP_BITS
-        yield Prefix(first, bits - free)
-        first += 1 << free
+        # Find the largest aligned block that starts at `first` and stays within the range.
+        free_bits = 0
+        larger_size = 1 << PREFIX_STEP_BITS
+        while first % larger_size == 0 and first + larger_size - 1 <= last:
+            free_bits += PREFIX_STEP_BITS
+            larger_size <<= PREFIX_STEP_BITS
+        yield Prefix(first, bits - free_bits)
+        first += 1 << free_bits
 
 
 def packed(address: str) -> bytes:
@@ -236,50 +251,60 @@ def packed(address: str) -> bytes:
 def covers(networks: Iterable[Prefix], address: str) -> bool:
     """Return whether an address is in one of the networks."""
     number = int.from_bytes(packed(address))
-    return any((number ^ value) >> ADDRESS_BITS - length == 0 for value, length in networks)
+    return any((number ^ value) >> (ADDRESS_BITS - length) == 0 for value, length in networks)
 
 
-def _rule(
+def _parse_rule(
     namespace: str,
     peers: tuple[NetworkPolicyPeer, ...],
     listed_ports: tuple[NetworkPolicyPort, ...],
     budget: int,
 ) -> tuple[Rule, int]:
     """Return a rule and its entries. Raises _TooLarge as soon as they exceed the budget."""
-    ports = tuple(map(_ports, listed_ports))
-    expanded = (item for each in ports for item in prefixes(each.first, each.last, PORT_BITS))
-    port_count = sum(1 for _ in islice(expanded, budget + 1)) or 1
-    selectors = tuple(_selector(namespace, each) for each in peers if each.ip_block is None)
-    blocks = (each.ip_block for each in peers if each.ip_block is not None)
-    block_networks = (network for block in blocks for network in _networks(block))
-    networks = tuple(islice(block_networks, budget // port_count + 1)) if peers else (Prefix(0, 0),)
+    ports = tuple(map(_parse_ports, listed_ports))
+    # `islice` stops each expansion just beyond the budget, so that a huge rule costs little.
+    port_prefixes = (
+        prefix for port in ports for prefix in prefixes(port.first, port.last, PORT_BITS)
+    )
+    port_count = sum(1 for _ in islice(port_prefixes, budget + 1)) or 1
+    selectors = tuple(_selector(namespace, peer) for peer in peers if peer.ip_block is None)
+    if peers:
+        blocks = (peer.ip_block for peer in peers if peer.ip_block is not None)
+        block_networks = (network for block in blocks for network in _networks(block))
+        networks = tuple(islice(block_networks, budget // port_count + 1))
+    else:
+        networks = (Prefix(value=0, length=0),)  # every address
     entries = port_count * max(len(networks) + ENTRIES_PER_SELECTOR * len(selectors), 1)
     if entries > budget:
         raise _TooLarge
-    return Rule(selectors, networks, ports, not peers), entries
+    return Rule(selectors, networks, ports, is_any_peer=not peers), entries
 
 
 def _selector(namespace: str, peer: NetworkPolicyPeer) -> Selector:
+    """Merge a peer's pod and namespace selectors; `namespace` is that of the policy."""
     if peer.namespace_selector is None:
         scope = [Requirement(NAMESPACE, "=", (namespace,))]
     else:
         requirements = labels.from_label_selector(peer.namespace_selector).requirements
-        scope = [replace(each, key=NAMESPACE + each.key) for each in requirements]
+        scope = [
+            replace(requirement, key=NAMESPACE + requirement.key) for requirement in requirements
+        ]
     return Selector((*labels.from_label_selector(peer.pod_selector).requirements, *scope))
 
 
 def _networks(block: IPBlock) -> Iterator[Prefix]:
+    """Yield the prefixes that cover an ipBlock without its exceptions; none for IPv6."""
     cidr = ip_network(block.cidr, strict=False)
     if not isinstance(cidr, IPv4Network):
         return
     first = int(cidr.network_address)
-    for hole in sorted(IPv4Network(each, strict=False) for each in block.except_):
+    for hole in sorted(IPv4Network(text, strict=False) for text in block.except_):
         yield from prefixes(first, int(hole.network_address) - 1, ADDRESS_BITS)
         first = max(first, int(hole.broadcast_address) + 1)
     yield from prefixes(first, int(cidr.broadcast_address), ADDRESS_BITS)
 
 
-def _ports(entry: NetworkPolicyPort) -> Ports:
+def _parse_ports(entry: NetworkPolicyPort) -> Ports:
     protocol = entry.protocol or TCP
     if isinstance(entry.port, int):
         return Ports(protocol, entry.port, entry.end_port or entry.port)

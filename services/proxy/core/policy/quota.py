@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from pybernetes.api.networking_v1 import NetworkPolicySpec
 from pybernetes.machinery.labels import Selector
 
-from .index import add
+from .index import add_count
 from .model import Key, Policy, PortName, parse, port_names
 
 NAMESPACE_ENTRIES_MAX: Final = 500_000
@@ -19,8 +19,12 @@ NAMESPACE_GROUPS_MAX: Final = 1_000
 
 
 class _Size(NamedTuple):
+    """What one policy costs."""
+
     entries: int
+    """Its peers times ports."""
     groups: frozenset[tuple[Selector, PortName]]
+    """Its podSelector with each named port. Policies share the groups that they have in common."""
 
 
 class Quota:
@@ -38,7 +42,7 @@ class Quota:
         if key in self.sizes:
             self._count(self.sizes.pop(key), -1)
         if policy is not None:
-            names = (name for each in policy.rules for name in port_names(policy, each))
+            names = (name for direction in policy.rules for name in port_names(policy, direction))
             groups = frozenset((policy.pods, name) for name in names)
             self.sizes[key] = _Size(policy.entries, groups)
             self._count(self.sizes[key], 1)
@@ -50,13 +54,14 @@ class Quota:
         if self._entries > NAMESPACE_ENTRIES_MAX or len(self._groups) > NAMESPACE_GROUPS_MAX:
             entries = 0
             groups = set[tuple[Selector, PortName]]()
-            for key, size in sorted(
-                self.sizes.items(), key=lambda item: (item[1].entries, item[0])
-            ):
+            for key in sorted(self.sizes, key=lambda key: (self.sizes[key].entries, key)):
+                size = self.sizes[key]
                 if entries + size.entries > NAMESPACE_ENTRIES_MAX:
-                    self.refused[key] = _exceeded(NAMESPACE_ENTRIES_MAX, "peers times ports")
+                    self.refused[key] = _limit_message(NAMESPACE_ENTRIES_MAX, "peers times ports")
                 elif len(groups) + len(size.groups - groups) > NAMESPACE_GROUPS_MAX:
-                    self.refused[key] = _exceeded(NAMESPACE_GROUPS_MAX, "distinct podSelectors")
+                    self.refused[key] = _limit_message(
+                        NAMESPACE_GROUPS_MAX, "distinct podSelectors"
+                    )
                 else:
                     entries += size.entries
                     groups |= size.groups
@@ -65,7 +70,7 @@ class Quota:
     def _count(self, size: _Size, step: int) -> None:
         self._entries += step * size.entries
         for group in size.groups:
-            add(self._groups, group, step)
+            add_count(self._groups, group, step)
 
 
 def parse_namespace(specs: Mapping[Key, NetworkPolicySpec]) -> Iterable[Policy]:
@@ -77,5 +82,5 @@ def parse_namespace(specs: Mapping[Key, NetworkPolicySpec]) -> Iterable[Policy]:
     return (parse(key, spec, quota.refused.get(key, "")) for key, spec in specs.items())
 
 
-def _exceeded(limit: int, unit: str) -> str:
+def _limit_message(limit: int, unit: str) -> str:
     return f"it allows nothing: the policies of its namespace exceed the limit of {limit} {unit}"

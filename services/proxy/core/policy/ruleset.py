@@ -1,24 +1,36 @@
-"""The nftables table that enforces policies: a few fixed chains, and hash sets that hold the data.
+"""The nftables table that enforces NetworkPolicies: a few fixed chains, and sets with the data.
 
-Only the first packet of a connection is checked. The packet's priority is a cursor that walks the
-groups of a pod, a linked list in the map `egress` or `ingress`. For each group, every set of grants
-(one for each combination of prefix lengths in use) is searched for group, peer and port. A match
-sets the cursor to ALLOWED. An address of the pod network that has no list is closed.
+`compiler` fills the sets, so most changes touch no rule. Its terms are used here. A *group* stands
+for all policies with the same podSelector, in one direction. A *grant* is a set element that allows
+a group one range of peers and ports. Only the first packet of a connection is checked.
 
-The proxy would complete any handshake, so a packet to one of its ports passes only if the client
-may reach one of the backends. These are a linked list too; the packet's mark and the connection's
-mark hold the backend that is being checked. The chain runs before those that usually set marks,
-and resets all three values. A port with too many backends is left to the proxy.
+nftables has neither variables nor loops. So fields of the packet serve as variables, lists are
+linked through maps, and a loop is the same rule repeated as often as the longest list needs.
+
+For a connection to a pod, the client's egress and then the server's ingress are checked:
+
+1. The packet's priority is a *cursor*. It walks the pod's groups, which are a linked list in the
+   map `egress` or `ingress`.
+2. For each group, every set of grants is searched for group, peer and port. There is one set for
+   each *shape*: each combination of prefix lengths in use.
+3. A match sets the cursor to ALLOWED. With any other value at the end, the packet is dropped. So an
+   address of the pod network that has no list is closed.
+
+For a connection to a *frontend*, a port of the proxy, the proxy would complete any handshake. So
+the packet passes only if the client may reach one of the backends. These are a linked list too; the
+packet's mark and the connection's mark hold the address and port that are being checked. A frontend
+with too many backends is left to the proxy.
+
+The table runs before those that usually set marks, and resets the three fields that it borrows.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import reduce
 from ipaddress import IPv4Network
 from typing import Final, NamedTuple
 
 from pybernetes.contracts.policy_table import PODS
 
-from .. import firewall, nft
+from .. import firewall, nft, nfta
 from ..nft import CT_STATUS, DELETE_RULE, NEW_ELEMENTS, NEW_SET, STATUS_DNAT
 from .compiler import Layout
 from .elements import (
@@ -40,6 +52,7 @@ from .elements import (
 )
 from .model import ADDRESS_BITS, EGRESS, INGRESS, PORT_BITS
 
+# Constants of nftables that only this table needs.
 DELETE_ELEMENTS = 14
 JUMP = -3
 GOTO = -4
@@ -47,18 +60,27 @@ RETURN = -5
 META_MARK = 3
 CT_MARK = 3
 SET_IS_MAP = 0x8
+
+FIELD_BYTES: Final = 4
+"""The size of a register, and so of each field of a key."""
 FIRST_FIELD: Final = 8
 """NFT_REG32_00, which overlaps `nft.REGISTER`. The fields of a key are in consecutive registers."""
 RESULT: Final = FIRST_FIELD + 8
+"""The register for a value that is about to be stored; it lies beyond the longest key."""
 PRIORITY: Final = -199
 """The chain's hook priority: right after conntrack, before marks are set and before DNAT."""
 LOOPBACK_NAME: Final = b"lo\0"
 ELEMENTS_PER_MESSAGE: Final = 1_000
 """A message's elements form one netlink attribute, whose length field has 16 bits."""
 
-_ADDRESS, _PROTOCOL, _PORT, _MARK, _CURSOR = 7, 12, 13, 19, 23
-"""The nft data type IDs, which `nft list ruleset` uses to print the elements."""
+# The IDs of nft's data types, which `nft list ruleset` uses to print the elements.
+_ADDRESS: Final = 7
+_PROTOCOL: Final = 12
+_PORT: Final = 13
+_MARK: Final = 19
+_CURSOR: Final = 23
 _TYPE_BITS: Final = 6
+"""The type of a key with several fields packs their IDs, with this many bits for each."""
 _FRONT: Final = (_ADDRESS, _PROTOCOL, _PORT)
 _SETS: Final[Mapping[str, tuple[tuple[int, ...], int | None]]] = {
     NODES: ((_ADDRESS,), None),
@@ -72,44 +94,54 @@ _SETS: Final[Mapping[str, tuple[tuple[int, ...], int | None]]] = {
     EGRESS: ((_ADDRESS, _CURSOR), _CURSOR),
     INGRESS: ((_ADDRESS, _CURSOR), _CURSOR),
 }
+"""For each fixed set, the types of its key's fields, and of its value if it is a map."""
 
 
 class _Field(NamedTuple):
-    """A packet field. For `meta` and `ct` expressions, the number is the key."""
+    """A field of the packet or its connection. The methods return parts of rules."""
 
     kind: str
+    """The nftables expression that reads it: "payload", "meta" or "ct"."""
     number: int
+    """The expression's key; for "payload", an index into `_PAYLOAD_LOADERS`."""
     mask: bytes = b""
 
     def load(self, register: int = nft.REGISTER) -> bytes:
+        """Copy the field to a register, and apply its mask."""
         if self.kind == "payload":
-            loaded = _PAYLOADS[self.number](register)
+            loaded = _PAYLOAD_LOADERS[self.number](register)
+        elif self.kind == "meta":
+            loaded = nft.meta(self.number, register)
         else:
-            loaded = nft.expression(self.kind, {1: register, 2: self.number})
-        if not self.mask:
-            return loaded
-        operands: nft.Attributes = {4: {1: self.mask}, 5: {1: bytes(len(self.mask))}}
-        bitwise: nft.Attributes = {1: register, 2: register, 3: len(self.mask), **operands}
-        return loaded + nft.expression("bitwise", bitwise)
+            loaded = nft.conntrack(self.number, register)
+        return loaded + nft.masked(self.mask, register) if self.mask else loaded
 
     def store(self, register: int) -> bytes:
-        return nft.expression(
-            self.kind, {2: self.number, 3 if self.kind == "meta" else 4: register}
-        )
+        """Copy a register to the field."""
+        if self.kind == "meta":
+            return nft.expression("meta", {nfta.META_KEY: self.number, nfta.META_SREG: register})
+        return nft.expression("ct", {nfta.CT_KEY: self.number, nfta.CT_SREG: register})
 
     def set(self, value: int) -> bytes:
-        return nft.expression("immediate", {1: RESULT, 2: {1: cursor(value)}}) + self.store(RESULT)
+        """Set the field to a constant."""
+        return nft.constant(cursor(value), RESULT) + self.store(RESULT)
 
     def prefix(self, length: int, bits: int) -> "_Field":
+        """Return this field of `bits` bits, masked to the first `length` of them."""
         if length == bits:
             return self
-        mask = ((1 << bits) - (1 << bits - length)).to_bytes(bits // 8)
-        return self._replace(mask=mask if self.kind == "payload" else mask.ljust(4, b"\0"))
+        mask = ((1 << bits) - (1 << (bits - length))).to_bytes(bits // 8)
+        if self.kind != "payload":
+            mask = mask.ljust(FIELD_BYTES, b"\0")  # a mark has four bytes, even if it holds a port
+        return self._replace(mask=mask)
 
 
-_PAYLOADS: Final = (nft.source, nft.destination, nft.destination_port)
-_SOURCE, _DESTINATION, _DESTINATION_PORT = (_Field("payload", each) for each in range(3))
+_PAYLOAD_LOADERS: Final = (nft.source, nft.destination, nft.destination_port)
+_SOURCE = _Field("payload", 0)
+_DESTINATION = _Field("payload", 1)
+_DESTINATION_PORT = _Field("payload", 2)
 _L4PROTO = _Field("meta", nft.META_L4PROTO)
+# The three borrowed fields: the cursor's position, and the backend that is being checked.
 _POSITION = _Field("meta", nft.META_PRIORITY)
 _BACKEND = _Field("meta", META_MARK)
 _BACKEND_PORT = _Field("ct", CT_MARK)
@@ -127,7 +159,7 @@ def creation(
     return [
         *nft.empty_table(table),
         *_definitions(table, pods, layout),
-        *_elements(table, NEW_ELEMENTS, elements),
+        *_element_messages(table, NEW_ELEMENTS, elements),
         *_hooks(table, pods, bridge),
     ]
 
@@ -139,30 +171,29 @@ def update(
     removed = ((name, key, b"") for name, key, _ in changes.removed)
     return [
         *(() if layout is None else _definitions(table, pods, layout)),
-        *_elements(table, DELETE_ELEMENTS, removed),
-        *_elements(table, NEW_ELEMENTS, changes.added),
+        *_element_messages(table, DELETE_ELEMENTS, removed),
+        *_element_messages(table, NEW_ELEMENTS, changes.added),
     ]
 
 
 def _hooks(table: str, pods: IPv4Network, bridge: str) -> Iterator[nft.Message]:
-    established = [
-        nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + nft.verdict(nft.ACCEPT)
-    ]
-    is_local = nft.meta(nft.META_IIFNAME) + nft.compare(LOOPBACK_NAME)
-    first = [*established, is_local + nft.verdict(nft.ACCEPT)]
+    """Yield the base chains, through which new connections enter the other chains."""
+    accept = nft.verdict(nft.ACCEPT)
+    accept_established = nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + accept
+    from_loopback = nft.meta(nft.META_IIFNAME) + nft.compare(LOOPBACK_NAME)
+    check_connection = nft.verdict(GOTO, "connection")
+    prerouting = [accept_established, from_loopback + accept]
     if bridge:  # other packets to pod IPs are for another bridge, such as kind's, or get dropped
-        first += [
-            each + _chain_verdict(GOTO, "connection") for each in firewall.arrives_locally(bridge)
-        ]
-        first.append(nft.destination() + nft.within(pods) + nft.verdict(nft.ACCEPT))
-    first.append(_chain_verdict(GOTO, "connection"))
-    yield from nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, PRIORITY, first)
-    status = _Field("ct", CT_STATUS, cursor(STATUS_DNAT))
-    redirected = [
-        *established,
-        status.load() + nft.compare(bytes(4), nft.NOT_EQUAL) + _chain_verdict(GOTO, "to"),
-    ]
-    yield from nft.base_chain(table, "forward", "filter", nft.FORWARD, PRIORITY, redirected)
+        prerouting += [match + check_connection for match in firewall.arrives_locally(bridge)]
+        prerouting.append(nft.destination() + nft.within(pods) + accept)
+    prerouting.append(check_connection)
+    yield from nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, PRIORITY, prerouting)
+
+    # DNAT comes after that check, so the new destination's ingress is checked again.
+    dnat_bit = _Field("ct", CT_STATUS, mask=cursor(STATUS_DNAT))
+    is_redirected = dnat_bit.load() + nft.compare(bytes(FIELD_BYTES), nft.NOT_EQUAL)
+    forward = [accept_established, is_redirected + nft.verdict(GOTO, "to")]
+    yield from nft.base_chain(table, "forward", "filter", nft.FORWARD, PRIORITY, forward)
 
 
 def _definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.Message]:
@@ -170,123 +201,158 @@ def _definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.
     sets = dict(_SETS)
     for shape in sorted(layout.shapes):
         ports = () if shape.port_bits < 0 else (_PROTOCOL, _PORT)
-        sets[_name(shape)] = ((_CURSOR, _ADDRESS, *ports), None)
-    for number, (name, (key, value)) in enumerate(sets.items()):
-        key_type = reduce(lambda whole, each: whole << _TYPE_BITS | each, key)
-        content: nft.Attributes = {1: table, 2: name, 4: key_type, 5: 4 * len(key), 10: number}
-        mapped: nft.Attributes = {} if value is None else {3: SET_IS_MAP, 6: value, 7: 4}
-        yield NEW_SET, nft.CREATE, content | mapped
+        sets[_set_name(shape)] = ((_CURSOR, _ADDRESS, *ports), None)
+    for set_id, (name, (field_types, value_type)) in enumerate(sets.items()):
+        key_type = 0
+        for field_type in field_types:
+            key_type = (key_type << _TYPE_BITS) | field_type
+        definition: nft.Attributes = {
+            nfta.SET_TABLE: table,
+            nfta.SET_NAME: name,
+            nfta.SET_KEY_TYPE: key_type,
+            nfta.SET_KEY_LEN: FIELD_BYTES * len(field_types),
+            nfta.SET_ID: set_id,
+        }
+        if value_type is not None:
+            definition[nfta.SET_FLAGS] = SET_IS_MAP
+            definition[nfta.SET_DATA_TYPE] = value_type
+            definition[nfta.SET_DATA_LEN] = FIELD_BYTES
+        yield NEW_SET, nft.CREATE, definition
     chains = _chains(pods, layout)
-    for name in chains:
-        yield nft.NEW_CHAIN, nft.CREATE, {1: table, 3: name}
-        yield DELETE_RULE, 0, {1: table, 2: name}
+    for name in chains:  # all are created and emptied first, as their rules jump to each other
+        yield nft.NEW_CHAIN, nft.CREATE, {nfta.CHAIN_TABLE: table, nfta.CHAIN_NAME: name}
+        yield DELETE_RULE, 0, {nfta.RULE_TABLE: table, nfta.RULE_CHAIN: name}
     for name, rules in chains.items():
-        yield from (nft.rule(table, name, each) for each in rules)
+        yield from (nft.rule(table, name, rule) for rule in rules)
 
 
 def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
+    """Return the rules of each chain, by its name."""
     accept = nft.verdict(nft.ACCEPT)
     drop = nft.verdict(nft.DROP)
     front = (_DESTINATION, _L4PROTO, _DESTINATION_PORT)
-    no_backend = _BACKEND.set(0) + _BACKEND_PORT.set(0)
+    clear_backend = _BACKEND.set(0) + _BACKEND_PORT.set(0)
     next_backend = (
-        _key(*front, _BACKEND, _BACKEND_PORT)
-        + _map(NEXT_ADDRESS, _BACKEND)
-        + _map(NEXT_PORT, _BACKEND_PORT)
+        _load_key(*front, _BACKEND, _BACKEND_PORT)
+        + _map_into(NEXT_ADDRESS, _BACKEND)
+        + _map_into(NEXT_PORT, _BACKEND_PORT)
     )
     chains = {
+        # The entry: pass a frontend's packets on, and check the client's egress for all others.
         "connection": [
-            _in(FRONTS, *front) + _chain_verdict(GOTO, "service"),
-            _in(LARGE_FRONTS, *front) + accept,
-            _chain_verdict(JUMP, "direct_egress"),
+            _is_in_set(FRONTS, *front) + nft.verdict(GOTO, "service"),
+            _is_in_set(LARGE_FRONTS, *front) + accept,
+            nft.verdict(JUMP, "direct_egress"),
             _IS_DENIED + drop,
-            _chain_verdict(GOTO, "to"),
+            nft.verdict(GOTO, "to"),
         ],
+        # Check the ingress of the packet's destination. Nodes may reach every pod.
         "to": [
-            _in(NODES, _SOURCE) + accept,
-            _chain_verdict(JUMP, "direct_ingress"),
+            _is_in_set(NODES, _SOURCE) + accept,
+            nft.verdict(JUMP, "direct_ingress"),
             _IS_DENIED + drop,
         ],
+        # Try each backend of a frontend, and drop the packet if none has accepted it.
         "service": [
-            no_backend,
-            *[next_backend + _chain_verdict(JUMP, "backend")] * layout.backends_per_front,
+            clear_backend,
+            *[next_backend + nft.verdict(JUMP, "backend")] * layout.backends_per_front,
             drop,
         ],
+        # Accept the packet if the client may reach the current backend.
         "backend": [
-            _in(SELF, _SOURCE, _BACKEND) + _POSITION.set(ALLOWED) + no_backend + accept,
-            _chain_verdict(JUMP, "backend_egress"),
-            _IS_ALLOWED + _chain_verdict(JUMP, "backend_ingress"),
-            _IS_ALLOWED + no_backend + accept,
+            _is_in_set(SELF, _SOURCE, _BACKEND) + _POSITION.set(ALLOWED) + clear_backend + accept,
+            nft.verdict(JUMP, "backend_egress"),
+            _IS_ALLOWED + nft.verdict(JUMP, "backend_ingress"),
+            _IS_ALLOWED + clear_backend + accept,
         ],
     }
+    # Each direction is checked in two variants: for the packet's destination, and for a backend.
     for kind, server, port in (
         ("direct", _DESTINATION, _DESTINATION_PORT),
         ("backend", _BACKEND, _BACKEND_PORT),
     ):
         for direction, pod, peer in ((EGRESS, _SOURCE, server), (INGRESS, server, _SOURCE)):
             name = f"{kind}_{direction}"
-            shapes = sorted(each for each in layout.shapes if each.direction == direction)
-            chains[name] = _walk(direction, pod, pods, f"{name}_grants", layout.groups_per_pod)
-            chains[f"{name}_grants"] = [_grant(each, pod, peer, port) for each in shapes]
+            shapes = sorted(shape for shape in layout.shapes if shape.direction == direction)
+            chains[name] = _walk_groups(
+                direction, pod, pods, f"{name}_grants", layout.groups_per_pod
+            )
+            chains[f"{name}_grants"] = [_grant_rule(shape, pod, peer, port) for shape in shapes]
     return chains
 
 
-def _walk(direction: str, pod: _Field, pods: IPv4Network, grants: str, steps: int) -> list[bytes]:
-    """Return a chain that leaves the cursor at ALLOWED if one end allows the connection."""
+def _walk_groups(
+    direction: str, pod: _Field, pods: IPv4Network, grants: str, steps: int
+) -> list[bytes]:
+    """Return a chain that leaves the cursor at ALLOWED if `pod` allows the connection.
+
+    It calls the chain `grants` for each of the pod's groups, of which there are at most `steps`.
+    """
     return_verdict = nft.verdict(RETURN)
     network = pod.prefix(pods.prefixlen, ADDRESS_BITS)
     step = (
-        _key(pod, _POSITION)
-        + _map(direction, _POSITION)
+        _load_key(pod, _POSITION)
+        + _map_into(direction, _POSITION)
         + _IS_DENIED
-        + _chain_verdict(JUMP, grants)
+        + nft.verdict(JUMP, grants)
     )
     return [
+        # Addresses outside the pod network, and those of nodes, have no policies.
         _POSITION.set(ALLOWED),
         network.load() + nft.compare(pods.network_address.packed, nft.NOT_EQUAL) + return_verdict,
-        _in(NODES, pod) + return_verdict,
+        _is_in_set(NODES, pod) + return_verdict,
         _POSITION.set(START),
         *[step, _IS_ALLOWED + return_verdict] * steps,
     ]
 
 
-def _grant(shape: Shape, pod: _Field, peer: _Field, port: _Field) -> bytes:
+def _grant_rule(shape: Shape, pod: _Field, peer: _Field, port: _Field) -> bytes:
+    """Return the rule that sets the cursor to ALLOWED if the set of this shape has a match."""
     fields = [_POSITION, peer.prefix(shape.address_bits, ADDRESS_BITS)]
     if shape.port_bits >= 0:
         fields += [_L4PROTO, port.prefix(shape.port_bits, PORT_BITS)]
     named_port_match = (
-        _in(NAMED_PORTS, pod, _POSITION, _L4PROTO, port) if shape.port_bits == BY_NAME else b""
+        _is_in_set(NAMED_PORTS, pod, _POSITION, _L4PROTO, port)
+        if shape.port_bits == BY_NAME
+        else b""
     )
     return (
-        named_port_match + _in(_name(shape), *fields) + _POSITION.set(ALLOWED) + nft.verdict(RETURN)
+        named_port_match
+        + _is_in_set(_set_name(shape), *fields)
+        + _POSITION.set(ALLOWED)
+        + nft.verdict(RETURN)
     )
 
 
-def _name(name: Shape | str) -> str:
+def _set_name(name: Shape | str) -> str:
     if isinstance(name, str):
         return name
     ports = {ANY_PROTOCOL: "any", BY_NAME: "named"}.get(name.port_bits, name.port_bits)
     return f"{name.direction}_{name.address_bits}_{ports}"
 
 
-def _key(*fields: _Field) -> bytes:
-    return b"".join(each.load(register) for register, each in enumerate(fields, FIRST_FIELD))
+def _load_key(*fields: _Field) -> bytes:
+    """Load the fields into consecutive registers, as the key for a lookup."""
+    return b"".join(field.load(register) for register, field in enumerate(fields, FIRST_FIELD))
 
 
-def _in(name: str, *fields: _Field) -> bytes:
-    return _key(*fields) + nft.expression("lookup", {1: name, 2: FIRST_FIELD})
+def _is_in_set(name: str, *fields: _Field) -> bytes:
+    """Match if the set has an element that consists of these fields."""
+    return _load_key(*fields) + nft.in_set(name, FIRST_FIELD)
 
 
-def _map(name: str, to: _Field) -> bytes:
+def _map_into(name: str, to: _Field) -> bytes:
     """Look up the last loaded key in a map; on a match, store the value."""
-    return nft.expression("lookup", {1: name, 2: FIRST_FIELD, 3: RESULT}) + to.store(RESULT)
+    operands: nft.Attributes = {
+        nfta.LOOKUP_SET: name,
+        nfta.LOOKUP_SREG: FIRST_FIELD,
+        nfta.LOOKUP_DREG: RESULT,
+    }
+    return nft.expression("lookup", operands) + to.store(RESULT)
 
 
-def _chain_verdict(code: int, chain: str) -> bytes:
-    return nft.expression("immediate", {1: nft.VERDICT_REGISTER, 2: {2: {1: code, 2: chain}}})
-
-
-def _elements(table: str, kind: int, elements: Iterable[Element]) -> Iterator[nft.Message]:
+def _element_messages(table: str, kind: int, elements: Iterable[Element]) -> Iterator[nft.Message]:
+    """Yield the messages that add or delete elements; `kind` is their message type."""
     by_set: dict[Shape | str, list[tuple[bytes, bytes]]] = {}
     for name, key, value in elements:
         by_set.setdefault(name, []).append((key, value))
@@ -294,14 +360,17 @@ def _elements(table: str, kind: int, elements: Iterable[Element]) -> Iterator[nf
     for name, pairs in by_set.items():
         for first in range(0, len(pairs), ELEMENTS_PER_MESSAGE):
             encoded = _encode(pairs[first : first + ELEMENTS_PER_MESSAGE])
-            yield kind, flags, {1: table, 2: _name(name), 3: encoded}
+            yield kind, flags, nft.element_list(table, _set_name(name), encoded)
 
 
 def _encode(pairs: Sequence[tuple[bytes, bytes]]) -> bytes:
-    """All elements of a set have the same headers, so only the first is encoded in full."""
-    key, value = pairs[0]
-    sample = nft.encode({1: {1: {1: key}, 2: {1: value}} if value else {1: {1: key}}})
-    key_at = len(nft.encode({1: {1: {1: b""}}}))
-    head = sample[:key_at]
-    middle = sample[key_at + len(key) : len(sample) - len(value)]
-    return b"".join([head + key + middle + value for key, value in pairs])
+    """Encode the keys and values of one set.
+
+    All its elements have the same headers. For speed, these are cut out of the first and reused.
+    """
+    first_key, first_value = pairs[0]
+    sample = nft.encode(nft.element(first_key, first_value))
+    key_offset = len(nft.encode(nft.element(b"")))
+    key_header = sample[:key_offset]
+    value_header = sample[key_offset + len(first_key) : len(sample) - len(first_value)]
+    return b"".join([key_header + key + value_header + value for key, value in pairs])

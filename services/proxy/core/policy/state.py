@@ -1,4 +1,12 @@
-"""The proxy's NetworkPolicy state: implements `allows`, and feeds the compiler."""
+"""Everything that the proxy knows for NetworkPolicy: policies, pods, nodes and its own ports.
+
+Policies are enforced in two places, and `State` serves both. The kernel filters packets with the
+set elements of `compiler`. The proxy relays connections to Services itself, so it asks `allows`
+before it connects a client to a backend. `policy/enforcer.py` feeds in the changes.
+
+A *front* is an address and port of the proxy. The *gateway* is its built-in Ingress and Gateway
+controller, which policies can select as if it were a pod.
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network
@@ -23,6 +31,7 @@ class Update(NamedTuple):
     policies: Sequence[tuple[Key, NetworkPolicySpec | None]] = ()
     namespaces: Sequence[tuple[Key, Mapping[str, str] | None]] = ()
     pods: Sequence[tuple[Key, Member | None]] = ()
+    # The addresses of each node, and the fronts of each Service that belongs to the gateway.
     nodes: Sequence[tuple[Key, tuple[str, ...] | None]] = ()
     gateways: Sequence[tuple[Key, tuple[Front, ...] | None]] = ()
 
@@ -46,9 +55,11 @@ class State:
         self._gateways_at: dict[Front, set[Key]] = {}
         self._pod_network = [Prefix(int(pod_network.network_address), pod_network.prefixlen)]
         self._is_local = is_local
-        self._built_in = (GATEWAY, *([cluster_dns(dns_address)] if dns_address else ()))
-        self._in_namespace: dict[str, set[Key]] = {}
-        self._at_address: dict[str, set[Key]] = {}
+        self._built_in_servers = [GATEWAY]
+        if dns_address:
+            self._built_in_servers.append(cluster_dns(dns_address))
+        self._pods_in_namespace: dict[str, set[Key]] = {}
+        self._pods_at: dict[str, set[Key]] = {}
         self._nodes_at: dict[str, set[Key]] = {}
         self._decisions: dict[tuple[str, Backend, str, bool], bool] = {}
 
@@ -63,11 +74,14 @@ class State:
         )
 
     def apply(self, update: Update) -> dict[Key, str]:
-        """Return the changed policies whose rules are not in force, and why."""
+        """Apply an update; return the changed policies whose rules are not in force, and why."""
         return {key: error for key, error in self.steps(update) if error}
 
     def steps(self, update: Update) -> Iterator[tuple[Key, str]]:
-        """Apply one object at a time, pods last. Yields its key, and a refused policy's error."""
+        """Apply an update one object at a time, pods last, so that the caller can pause.
+
+        Each step yields the object's key, and the error of a refused policy or else "".
+        """
         for step in self._steps(update):
             self._decisions.clear()
             yield step
@@ -146,45 +160,50 @@ class State:
                 self.policies.pop(key, None)
                 if spec is not None:
                     self.policies[key] = spec
-                quota = self._quotas.setdefault(key[0], Quota())
+                namespace, _ = key
+                quota = self._quotas.setdefault(namespace, Quota())
                 quota.put(key, None if spec is None else parse(key, spec))
                 yield key, ""
-        for namespace in sorted({key[0] for key in changed}):
+        for namespace in sorted({namespace for namespace, _ in changed}):
             changed |= self._quotas[namespace].decide()
             if not self._quotas[namespace].sizes:
                 del self._quotas[namespace]
-        for key in sorted(changed, key=lambda each: (each not in self.policies, each)):
+        deleted_last = sorted(changed, key=lambda key: (key not in self.policies, key))
+        for key in deleted_last:
             policy = None
             if key in self.policies:
-                policy = parse(key, self.policies[key], self._quotas[key[0]].refused.get(key, ""))
+                namespace, _ = key
+                quota_error = self._quotas[namespace].refused.get(key, "")
+                policy = parse(key, self.policies[key], quota_error)
             self.compiler.put_policy("/".join(key), policy)
             yield key, "" if policy is None else policy.error
 
     def _put_namespace(self, key: Key, labels: Mapping[str, str] | None) -> None:
-        """Pods in an unknown namespace are treated as unknown too."""
+        """Set or remove a namespace. The pods of an unknown one are treated as unknown too."""
+        _, name = key
         self.namespaces.pop(key, None)
         if labels is not None:
             self.namespaces[key] = labels
-        for pod in self._in_namespace.get(key[1], ()):
-            self._assign(self.pods[pod].address)
-        for server in self._built_in:
-            if server.namespace == key[1]:
+        for pod_key in self._pods_in_namespace.get(name, ()):
+            self._assign_address(self.pods[pod_key].address)
+        for server in self._built_in_servers:
+            if server.namespace == name:
                 self.compiler.put_pod(server.address, server.endpoint(labels or {}))
 
     def _put_pod(self, key: Key, pod: Member | None) -> None:
-        """A pod outside the pod network, such as a simulated one, is ignored."""
+        """Set or remove a pod. One outside the pod network, such as a simulated one, is ignored."""
         addresses = set()
         if (old := self.pods.pop(key, None)) is not None:
-            discard(self._in_namespace, old.namespace, key)
-            discard(self._at_address, old.address, key)
+            discard(self._pods_in_namespace, old.namespace, key)
+            discard(self._pods_at, old.address, key)
             addresses.add(old.address)
         if pod is not None and covers(self._pod_network, pod.address):
             self.pods[key] = pod
-            self._in_namespace.setdefault(pod.namespace, set()).add(key)
-            self._at_address.setdefault(pod.address, set()).add(key)
+            self._pods_in_namespace.setdefault(pod.namespace, set()).add(key)
+            self._pods_at.setdefault(pod.address, set()).add(key)
             addresses.add(pod.address)
         for address in addresses:
-            self._assign(address)
+            self._assign_address(address)
 
     def _put_node(self, key: Key, addresses: tuple[str, ...] | None) -> None:
         for address in self.nodes.pop(key, ()):
@@ -197,24 +216,26 @@ class State:
                 self.compiler.count_node(address, 1)
 
     def _backends(self, front: Front) -> tuple[Backend, ...]:
-        """An egress rule may name the gateway by its label or by its address."""
+        """Return where a front leads; nothing if the address is not one of the proxy's."""
         backends = self._routes.get(front, ())
         if not backends and front in self._gateways_at:
+            # An egress rule may name the gateway by its label or by its address.
             backends = (Backend(GATEWAY.address, front.port), Backend(front.address, front.port))
         return backends
 
     def _decide(self, client_ip: str, backend: Backend, protocol: str, via_gateway: bool) -> bool:
+        """Compute the result of `allows`, without its cache."""
         client = self._endpoint(client_ip)
         if client is None:
             return False
         if not via_gateway and client.labels is None and self._is_local(client_ip):
-            return True
+            return True  # policies do not apply from the host
         if protocol == UDP and Front(*backend, UDP) in self._routes:
             return False  # the flow would follow that route to later backends, unchecked
         gateway = self.compiler.pod(GATEWAY.address) if via_gateway else None
         destinations = self._final_backends(backend, protocol)  # none in a cycle of Services
         return bool(destinations) and all(
-            self._reaches(client, each, protocol, gateway) for each in destinations
+            self._may_reach(client, destination, protocol, gateway) for destination in destinations
         )
 
     def _final_backends(self, backend: Backend, protocol: str) -> set[Backend]:
@@ -227,21 +248,22 @@ class State:
         seen = {backend}
         pending = [backend]
         while pending:
-            last = pending.pop()
-            next_hops = self._backends(Front(*last, protocol))
+            current = pending.pop()
+            next_hops = self._backends(Front(*current, protocol))
             if not next_hops:
-                destinations.add(last)
-            pending += (each for each in next_hops if each not in seen)
+                destinations.add(current)
+            pending += (hop for hop in next_hops if hop not in seen)
             seen.update(next_hops)
         return destinations
 
-    def _reaches(
+    def _may_reach(
         self, client: Endpoint, backend: Backend, protocol: str, gateway: Endpoint | None
     ) -> bool:
+        """Return whether the client's egress and the backend's ingress policies both allow it."""
         selecting = self.compiler.selecting
         # the gateway cannot apply the client's egress policies
         if backend.address == GATEWAY.address:
-            return not any(EGRESS in each.rules for each in selecting(client))
+            return not any(EGRESS in policy.rules for policy in selecting(client))
         if (server := self._endpoint(backend.address)) is None:
             return False
         connection = verdicts.Connection(client, server, protocol, backend.port)
@@ -251,14 +273,19 @@ class State:
         )
 
     def _endpoint(self, address: str) -> Endpoint | None:
-        """Return None for a pod that is not known yet."""
+        """Return the endpoint at an address; None for a pod that is not known yet."""
         if address in self._nodes_at:
             return Endpoint(address)
         endpoint = self.compiler.pod(address)
-        return endpoint if endpoint or covers(self._pod_network, address) else Endpoint(address)
+        if endpoint is None and not covers(self._pod_network, address):
+            return Endpoint(address)  # outside the cluster
+        return endpoint
 
-    def _assign(self, address: str) -> None:
-        candidates = [self.pods[key] for key in self._at_address.get(address, ())]
-        pod = max(candidates, key=lambda each: (each.precedence, each.uid), default=None)
+    def _assign_address(self, address: str) -> None:
+        """Tell the compiler which pod has an address. Several pods may report the same one."""
+        candidates = [self.pods[key] for key in self._pods_at.get(address, ())]
+        pod = max(
+            candidates, key=lambda candidate: (candidate.precedence, candidate.uid), default=None
+        )
         labels = None if pod is None else self.namespaces.get(("", pod.namespace))
         self.compiler.put_pod(address, pod.endpoint(labels) if pod and labels is not None else None)

@@ -48,7 +48,10 @@ def egress(selecting: Selecting, connection: Connection) -> Verdict:
 def ingress(
     selecting: Selecting, connection: Connection, gateway: Endpoint | None = None
 ) -> Verdict:
-    """Return the verdict of the server's policies, which may admit a gateway for the client."""
+    """Return the verdict of the server's policies.
+
+    For a request through the built-in Ingress `gateway`, they may allow either that or the client.
+    """
     peers = [connection.client] if gateway is None else [connection.client, gateway]
     return _verdict(selecting(connection.server), INGRESS, peers, connection)
 
@@ -58,28 +61,35 @@ def _verdict(
 ) -> Verdict:
     if connection.client.address == connection.server.address:
         return Verdict()  # a pod cannot block access to itself
-    isolating = tuple(each for each in policies if direction in each.rules)
+    isolating = tuple(policy for policy in policies if direction in policy.rules)
     for policy in isolating:
         for index, rule in enumerate(policy.rules[direction]):
-            if _has_port(rule, connection) and any(_has_peer(rule, each) for each in peers):
+            if _has_port(rule, connection) and any(_has_peer(rule, peer) for peer in peers):
                 return Verdict(isolating, (policy, index))
     return Verdict(isolating)
 
 
 def _has_port(rule: Rule, connection: Connection) -> bool:
     _, server, protocol, port = connection
-    return not rule.ports or any(
-        NamedPort(each.name, protocol, port) in server.ports
-        if each.name
-        else each.first <= port <= each.last
-        for each in rule.ports
-        if each.protocol == protocol
-    )
+    if not rule.ports:
+        return True
+    for allowed in rule.ports:
+        if allowed.protocol != protocol:
+            continue
+        if allowed.name:
+            if NamedPort(allowed.name, protocol, port) in server.ports:
+                return True
+        elif allowed.first <= port <= allowed.last:
+            return True
+    return False
 
 
 def _has_peer(rule: Rule, peer: Endpoint) -> bool:
     if rule.is_any_peer:
         return True
-    if peer.labels is not None and any(each.matches(peer.labels) for each in rule.selectors):
+    if peer.labels is not None and any(
+        selector.matches(peer.labels) for selector in rule.selectors
+    ):
         return True
+    # The gateway's address is only a placeholder, which no ipBlock should match.
     return peer.address != GATEWAY.address and covers(rule.networks, peer.address)

@@ -1,4 +1,9 @@
-"""Where a Gateway or the Ingress controller listens: at its Service, and on the host's loopback."""
+"""Decides where a Gateway or the Ingress controller listens, for `routes/publisher.py`.
+
+Each gets a LoadBalancer Service, at whose IPs the proxy's HTTP gateway listens itself. Each also
+gets ports on the host's 127.0.0.1, so that a browser can reach it. These may have other numbers:
+`on_host` maps the number of a listener, such as 80, to its port there, such as 8080.
+"""
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -27,7 +32,7 @@ LOCALHOST_HOSTS_MAX: Final = 500
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Published:
-    """The addresses at which an owner's ports can be reached."""
+    """The addresses at which a Gateway or the Ingress controller can be reached."""
 
     address: str = ""
     urls: tuple[str, ...] = ()
@@ -52,7 +57,8 @@ def ingress_metadata() -> Json:
 
 def service_name(gateway: str) -> str:
     """Return the name of a Gateway's Service, which must be a DNS label."""
-    if not names.dns1035_label(gateway + _SUFFIX):
+    name_errors = names.dns1035_label(gateway + _SUFFIX)
+    if not name_errors:
         return gateway + _SUFFIX
     digest = hashlib.sha256(gateway.encode()).hexdigest()[:8]
     return f"gw-{gateway.replace('.', '-')[:_NAME_PREFIX_MAX]}{_SUFFIX}-{digest}"
@@ -61,7 +67,8 @@ def service_name(gateway: str) -> str:
 def gateway_metadata(gateway: Object, api_version: str, infrastructure: Infrastructure) -> Json:
     """Return the metadata of a Gateway's Service."""
     meta = gateway.metadata
-    name_label = {} if names.label_value(meta.name) else {_GATEWAY_NAME_LABEL: meta.name}
+    label_errors = names.label_value(meta.name)
+    name_label = {} if label_errors else {_GATEWAY_NAME_LABEL: meta.name}
     owner = {"apiVersion": api_version, "kind": "Gateway", "name": meta.name, "uid": meta.uid}
     return {
         "namespace": meta.namespace,
@@ -76,23 +83,20 @@ def service_for(
     metadata: Json, numbers: Iterable[int], on_host: Mapping[int, int] | None, hosts: Sequence[str]
 ) -> Json:
     """Return the Service that provides an address. The gateway serves it, not the L4 proxy."""
-    text = ",".join(f"{number}={port}" for number, port in sorted((on_host or {}).items()))
-    annotations = {} if on_host is None else {LOCALHOST_PORTS: text}
+    annotations = dict(metadata.get("annotations", {}))
+    if on_host is not None:
+        pairs = (f"{number}={port}" for number, port in sorted(on_host.items()))
+        annotations[LOCALHOST_PORTS] = ",".join(pairs)
     if hosts:
         annotations[LOCALHOST_HOSTS] = ",".join(hosts)
+    labels = metadata.get("labels", {}) | {well_known.PROXY_NAME: CONTROLLER_NAME}
+    ports = [
+        {"name": _port_name(number), "port": number, "protocol": "TCP"}
+        for number in sorted(numbers)
+    ]
     return {
-        "metadata": metadata
-        | {
-            "labels": metadata.get("labels", {}) | {well_known.PROXY_NAME: CONTROLLER_NAME},
-            "annotations": metadata.get("annotations", {}) | annotations,
-        },
-        "spec": {
-            "type": "LoadBalancer",
-            "allocateLoadBalancerNodePorts": False,
-            "ports": [
-                {"name": _port_name(x), "port": x, "protocol": "TCP"} for x in sorted(numbers)
-            ],
-        },
+        "metadata": metadata | {"labels": labels, "annotations": annotations},
+        "spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False, "ports": ports},
     }
 
 
@@ -103,18 +107,19 @@ def endpoints_for(
 
     Clients such as Knative probe them, and choose the port by its `appProtocol`.
     """
-    if service is None or not (ips := addresses_of(service)):
+    ips = addresses_of(service)
+    if service is None or not ips:
         return None
     meta = service.metadata
     owner = OwnerReference(api_version="v1", kind="Service", name=meta.name, uid=meta.uid)
     endpoint_ports = tuple(
         EndpointPort(
-            name=_port_name(each.number),
-            port=listening[each.number],
+            name=_port_name(port.number),
+            port=listening[port.number],
             protocol="TCP",
-            app_protocol="https" if each.is_tls else "http",
+            app_protocol="https" if port.is_tls else "http",
         )
-        for each in ports
+        for port in ports
     )
     return Endpoints(
         metadata=ObjectMeta(
@@ -152,7 +157,7 @@ def is_up_to_date(service: Service, desired: Json) -> bool:
     return (
         desired["metadata"]["labels"].items() <= meta.labels.items()
         and desired["metadata"]["annotations"].items() <= meta.annotations.items()
-        and {each["port"] for each in spec["ports"]} <= {each.port for each in service.spec.ports}
+        and {port["port"] for port in spec["ports"]} <= {port.port for port in service.spec.ports}
         and service.spec.type == spec["type"]
     )
 
@@ -165,18 +170,20 @@ def localhost_ports(service: Service | None) -> dict[int, int]:
 def localhost_hosts(ports: Iterable[Port]) -> list[str]:
     """Return the host names under `.localhost` that the ports serve."""
     hosts: set[str] = set()
-    for listener in (each for port in ports for each in port.listeners):
-        hosts.update(host.hostname for host in listener.hosts)
-        hosts.update(name for name, _ in listener.passthrough)
-    return sorted(each for each in hosts if each.endswith(".localhost"))[:LOCALHOST_HOSTS_MAX]
+    for port in ports:
+        for listener in port.listeners:
+            hosts.update(host.hostname for host in listener.hosts)
+            hosts.update(name for name, _ in listener.passthrough)
+    return sorted(host for host in hosts if host.endswith(".localhost"))[:LOCALHOST_HOSTS_MAX]
 
 
 def addresses_of(service: Service | None) -> list[str]:
     """Return a Service's IPv4 addresses; the first is published, the last is the ClusterIP."""
     if service is None:
         return []
-    ips = (*(each.ip for each in service.status.load_balancer.ingress), service.spec.cluster_ip)
-    return [*dict.fromkeys(each for each in ips if "." in each and ":" not in each)]
+    ips = [ingress.ip for ingress in service.status.load_balancer.ingress]
+    ips.append(service.spec.cluster_ip)
+    return list(dict.fromkeys(ip for ip in ips if "." in ip and ":" not in ip))
 
 
 def urls(ports: Iterable[Port], on_host: Mapping[int, int]) -> Iterator[str]:
@@ -194,18 +201,22 @@ def with_addresses(
     numbers: Mapping[int, int],
     aliases: Mapping[int, int],
 ) -> Iterator[Port]:
-    """Yield the ports as they listen on `ips` under `numbers`, with redirects to match.
+    """Yield copies of the ports that listen on `ips`, with their redirects adjusted to match.
 
-    `aliases` are further numbers under which some clients reach the same listeners.
+    `numbers` maps a port's own number to the one to listen on; a port that it lacks is left out.
+    `aliases` maps it to a further number, under which some clients reach the same listeners.
     """
     moved = {old: new for old, new in numbers.items() if old != new}
     for port in ports:
-        if not ips or (number := numbers.get(port.number)) is None:
+        number = numbers.get(port.number)
+        if not ips or number is None:
             continue
         listeners = port.listeners
         if moved or aliases:
-            move = partial(_remap_host, number=port.number, moved=moved, aliases=aliases)
-            listeners = tuple(replace(x, hosts=tuple(map(move, x.hosts))) for x in listeners)
+            remap = partial(_remap_host, number=port.number, moved=moved, aliases=aliases)
+            listeners = tuple(
+                replace(listener, hosts=tuple(map(remap, listener.hosts))) for listener in listeners
+            )
         addresses = tuple((ip, number) for ip in ips)
         yield replace(port, number=number, addresses=addresses, listeners=listeners)
 
@@ -213,9 +224,13 @@ def with_addresses(
 def _remap_host(
     host: VirtualHost, number: int, moved: Mapping[int, int], aliases: Mapping[int, int]
 ) -> VirtualHost:
-    def remapped(rules: Iterable[Rule]) -> Iterator[Rule]:
+    """Return a host of the port `number` whose redirects name the port that the client can use."""
+
+    def remap(rules: Iterable[Rule]) -> Iterator[Rule]:
         for rule in rules:
-            if number in aliases and (aliased := _remap_rule(rule, number, aliases)) is not rule:
+            aliased = _remap_rule(rule, number, aliases) if number in aliases else rule
+            if aliased is not rule:
+                # The port in the Host header shows that a client has come through the alias.
                 via_alias = ValueMatch(name="host", value=f".*:{aliases[number]}", is_regex=True)
                 match = replace(rule.match, headers=(*rule.match.headers, via_alias))
                 yield replace(aliased, match=match)
@@ -223,17 +238,18 @@ def _remap_host(
 
     if not any(rule.redirect for rule in host.rules + host.locations):
         return host
-    rules, locations = tuple(remapped(host.rules)), tuple(remapped(host.locations))
-    return replace(host, rules=rules, locations=locations)
+    return replace(host, rules=tuple(remap(host.rules)), locations=tuple(remap(host.locations)))
 
 
 def _remap_rule(rule: Rule, number: int, moved: Mapping[int, int]) -> Rule:
+    """Return a rule whose redirect follows a moved port; the same object if nothing changes."""
     redirect = rule.redirect
-    if (
-        redirect is None
-        or redirect.location
-        or redirect.hostname.rpartition(".")[2] not in ("", "localhost")
-    ):
+    if redirect is None or redirect.location:
         return rule
-    port = moved.get(redirect.port or _WELL_KNOWN_PORTS.get(redirect.scheme, number))
-    return rule if port is None else replace(rule, redirect=replace(redirect, port=port))
+    _, _, top_level_domain = redirect.hostname.rpartition(".")
+    if top_level_domain not in ("", "localhost"):
+        return rule  # it may lead to another server
+    old_port = redirect.port or _WELL_KNOWN_PORTS.get(redirect.scheme, number)
+    if old_port not in moved:
+        return rule
+    return replace(rule, redirect=replace(redirect, port=moved[old_port]))

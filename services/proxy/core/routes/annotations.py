@@ -44,15 +44,20 @@ class Settings:
     allow_http: bool = True
     canary: Canary | None = None
     redirects_www: bool = False
+    """The value of from-to-www-redirect."""
     passes_tls: bool = False
+    """The value of ssl-passthrough."""
 
     def enables_regex(self, path: str) -> bool:
-        """As in ingress-nginx, a rewrite enables regular expressions."""
+        """Return whether a path is a regex. As in ingress-nginx, a rewrite makes it one too."""
         return self.use_regex or self.rewrite_target not in ("", path)
 
 
 def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Secrets) -> Settings:
-    """Return the settings. Raises Invalid, which names the annotation."""
+    """Return the settings of an Ingress. Raises Invalid, which names the annotation.
+
+    `owner` names the Ingress in its rules, such as `Ingress default/shop`.
+    """
     read = Reader(meta.annotations)
     redirect = None
     for name, code in (("permanent-redirect", 301), ("temporal-redirect", 302)):
@@ -60,15 +65,21 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
         if location := read(name, values.template, ""):
             redirect = Redirect(status=status, location=location)
     defaults = Rule(owner=owner)
-    entry_points = set(re.findall(r"\w+", read("entrypoints", str.lower, "web,https", _TRAEFIK)))
-    serves_http = bool(entry_points & {"web", "http"}) and read("tls", str, "", _TRAEFIK) != "true"
-    prefix = read("x-forwarded-prefix", str, "")
+    # Two of Traefik's annotations are understood too: they decide whether plain HTTP is served.
+    entry_points_text = read("entrypoints", str.lower, "web,https", prefix=_TRAEFIK)
+    entry_points = set(re.findall(r"\w+", entry_points_text))
+    has_http_entry = bool(entry_points & {"web", "http"})
+    has_https_entry = bool(entry_points & {"websecure", "https"})
+    serves_http = has_http_entry and read("tls", str, "", prefix=_TRAEFIK) != "true"
+    request_headers = None
+    if forwarded_prefix := read("x-forwarded-prefix", str, ""):
+        request_headers = HeaderChanges(set=(("X-Forwarded-Prefix", forwarded_prefix),))
     policy = Policy(
         cors=policies.cors(read),
         access=authentication.parse(read, meta.namespace, destinations, secrets),
         affinity=policies.affinity(read, meta.uid),
     )
-    passes_tls = read("ssl-passthrough", boolean, False)
+    passes_tls = read("ssl-passthrough", boolean, default=False)
     if passes_tls and policy.access:
         raise values.invalid("ssl-passthrough", "it would bypass authentication and source ranges")
     return Settings(
@@ -78,9 +89,7 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
             is_protected=policy.access is not None,
             policy=None if policy == Policy() else policy,
             redirect=redirect,
-            request_headers=HeaderChanges(set=(("X-Forwarded-Prefix", prefix),))
-            if prefix
-            else None,
+            request_headers=request_headers,
             rewrite_host=read("upstream-vhost", checked_host, ""),
             body_bytes_max=read("proxy-body-size", _size, 0),
             connect_timeout_s=read("proxy-connect-timeout", seconds, defaults.connect_timeout_s),
@@ -89,18 +98,19 @@ def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Sec
         ),
         protocol=read("backend-protocol", _protocol, "https" if passes_tls else None),
         rewrite_target=read("rewrite-target", _rewrite_target, ""),
-        use_regex=read("use-regex", boolean, False),
+        use_regex=read("use-regex", boolean, default=False),
         app_root=read("app-root", str, ""),
-        ssl_redirect=read("ssl-redirect", boolean, bool(entry_points & {"websecure", "https"})),
-        force_ssl_redirect=read("force-ssl-redirect", boolean, False),
-        allow_http=read(ALLOW_HTTP, boolean, True, prefix="") and serves_http,
+        ssl_redirect=read("ssl-redirect", boolean, default=has_https_entry),
+        force_ssl_redirect=read("force-ssl-redirect", boolean, default=False),
+        allow_http=read(ALLOW_HTTP, boolean, default=True, prefix="") and serves_http,
         canary=policies.canary(read),
-        redirects_www=read("from-to-www-redirect", boolean, False),
+        redirects_www=read("from-to-www-redirect", boolean, default=False),
         passes_tls=passes_tls,
     )
 
 
 def _size(text: str) -> int:
+    """Return the bytes of an nginx size, such as 512k or 8m."""
     return int(text.lower().rstrip("kmg")) << _SIZE_SHIFTS.get(text[-1].lower(), 0)
 
 

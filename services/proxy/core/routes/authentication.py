@@ -1,8 +1,13 @@
-"""Parses the ingress-nginx annotations that restrict access."""
+"""Parses the ingress-nginx annotations that restrict access.
+
+These are source ranges, basic auth from a Secret, and external auth, which asks the server in
+auth-url about each request. `read(name, convert, default)` returns the value of one annotation.
+"""
 
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from ipaddress import IPv4Network, IPv6Network
 from typing import Final
 
 from pybernetes.contracts.ingress_annotations import source_ranges
@@ -23,9 +28,11 @@ Raises Unread.
 """
 
 _URL: Final = re.compile(r"([^:]+)://([\w.${}-]+?)(?::([0-9]{1,5}))?((?:[/?]|\$request_uri)[^#]*)?")
+"""Splits an auth-url into scheme, host, port and path."""
 _SET_HEADER: Final = re.compile(
     r"""\s*(?:#.*|proxy_set_header\s+([\w-]+)\s+(?:"([^"\\]*)"|'([^'\\]*)'|([^\s;"'\\]+))\s*;)"""
 )
+"""Matches a comment, or `proxy_set_header NAME VALUE;` with the value in any kind of quotes."""
 _REQUEST_HEADERS: Final = {
     "x-original-url": "$scheme://$http_host$request_uri",
     "x-original-uri": "$request_uri",
@@ -33,14 +40,15 @@ _REQUEST_HEADERS: Final = {
     "x-scheme": "$scheme",
     "x-sent-from": "nginx-ingress-controller",
 }
+"""The headers that every request to the auth server gets. The values have nginx variables."""
 
 
 class Unread(Invalid):
-    """A Secret has not been read yet. Its Ingress stays closed, but has no known problem."""
+    """A Secret has not been read yet. Its Ingress responds with 503, but no problem is reported."""
 
 
 def unread(namespace: str, name: str) -> None:
-    """The `Secrets` of a caller that reads none."""
+    """Always raise Unread. This is the `Secrets` function for a caller that reads none."""
     raise Unread(f"Secret {namespace}/{name} has not been read")
 
 
@@ -50,30 +58,37 @@ def parse(
     """Return the restrictions of an Ingress, if it has any. Raises Invalid."""
     allowed = read("allowlist-source-range", source_ranges, None)
     allowed = allowed or read("whitelist-source-range", source_ranges, None) or ()
-    denied = read("denylist-source-range", lambda x: source_ranges(x) if x else None, None) or ()
+    denied = read("denylist-source-range", _optional_source_ranges, None) or ()
     satisfies_any = read("satisfy", str, "all") == "any"
-    external = _external(read, destinations)
-    access = Access(allowed, denied, _basic(read, namespace, secrets), external, satisfies_any)
-    return access if allowed or denied or access.basic or external else None
-
-
-def _basic(read: Reader, namespace: str, secrets: Secrets) -> BasicAuth | None:
-    kind = read("auth-type", str, "")
-    reference = read("auth-secret", str, None)
-    if not kind and reference is None:
+    external = _parse_external_auth(read, destinations)
+    basic = _parse_basic_auth(read, namespace, secrets)
+    if not (allowed or denied or basic or external):
         return None
-    if not kind or not reference:
-        raise values.invalid("auth-secret" if kind else "auth-type", "basic auth needs it")
+    return Access(allowed, denied, basic, external, satisfies_any)
+
+
+def _optional_source_ranges(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
+    return source_ranges(text) if text else ()
+
+
+def _parse_basic_auth(read: Reader, namespace: str, secrets: Secrets) -> BasicAuth | None:
+    """Return the realm and users of basic auth; None if the Ingress does not ask for it."""
+    auth_type = read("auth-type", str, "")
+    reference = read("auth-secret", str, None)
+    if not auth_type and reference is None:
+        return None
+    if not auth_type or not reference:
+        raise values.invalid("auth-secret" if auth_type else "auth-type", "basic auth needs it")
     name = reference.removeprefix(f"{namespace}/")
     if not re.fullmatch(r"[a-z0-9.-]{1,253}", name):
         raise values.invalid("auth-secret", f"{reference!r} must name a Secret in this namespace")
     realm = read("auth-realm", str, "")
-    layout = read("auth-secret-type", str, "auth-file")
+    secret_type = read("auth-secret-type", str, "auth-file")
     data = secrets(namespace, name)
     subject = f"Secret {namespace}/{name}"
     if data is None:
         raise Invalid(f"{subject} of auth-secret not found", "InvalidSecret")
-    if layout == "auth-map":
+    if secret_type == "auth-map":
         lines = [b"%b:%b" % (user.encode(), hashed) for user, hashed in data.items()]
     else:
         lines = data.get("auth", b"").splitlines()
@@ -87,35 +102,40 @@ def _basic(read: Reader, namespace: str, secrets: Secrets) -> BasicAuth | None:
                 raise Invalid(f"{subject} of auth-secret: {cause}", "InvalidSecret")
             users.setdefault(user, hashed)
     if not users:
-        where = ' in the key "auth"' if layout == "auth-file" else ""
+        where = ' in the key "auth"' if secret_type == "auth-file" else ""
         raise Invalid(f"{subject} of auth-secret has no users{where}", "InvalidSecret")
     return BasicAuth(realm, users)
 
 
-def _external(read: Reader, destinations: Destinations) -> ExternalAuth | None:
-    auth = read("auth-url", lambda text: _auth_url(text, destinations), None)
+def _parse_external_auth(read: Reader, destinations: Destinations) -> ExternalAuth | None:
+    """Return the settings of external auth; None if the Ingress has no auth-url."""
+    auth = read("auth-url", lambda text: _parse_auth_url(text, destinations), None)
     if auth is None:
         if read("auth-signin", str, ""):
             raise values.invalid("auth-signin", "it needs auth-url")
         return None
     parameter = read("auth-signin-redirect-param", str, "rd")
     signin = read("auth-signin", values.template, "")
+    # The sign-in page needs the URL to return to. Add it, unless the user has.
     if signin and not re.search(rf"[?&]{re.escape(parameter)}=[^&]", signin):
         separator = "&" if "?" in signin else "?"
         signin += f"{separator}{parameter}=$scheme://$http_host$escaped_request_uri"
     redirect = read("auth-request-redirect", values.template, "$request_uri")
     headers = _REQUEST_HEADERS | {"x-auth-request-redirect": redirect}
+    method = read("auth-method", str, "GET")
+    headers |= read("auth-snippet", _parse_snippet, dict[str, str]())
     return replace(
         auth,
-        method=read("auth-method", str, "GET"),
+        method=method,
         signin=signin,
-        request_headers=tuple((headers | read("auth-snippet", _snippet, dict[str, str]())).items()),
+        request_headers=tuple(headers.items()),
         response_headers=read("auth-response-headers", _header_names, ()),
-        always_sets_cookie=read("auth-always-set-cookie", values.boolean, False),
+        always_sets_cookie=read("auth-always-set-cookie", values.boolean, default=False),
     )
 
 
-def _auth_url(text: str, destinations: Destinations) -> ExternalAuth:
+def _parse_auth_url(text: str, destinations: Destinations) -> ExternalAuth:
+    """Parse auth-url. With `$host` or a `.localhost` name, the gateway itself is the server."""
     if (match := _URL.fullmatch(values.template(text))) is None:
         raise Invalid(f"{text!r} must have a host name or IPv4 address, and no user or fragment")
     scheme, host, port, path = match.groups("")
@@ -126,7 +146,8 @@ def _auth_url(text: str, destinations: Destinations) -> ExternalAuth:
     elif not host.lower().endswith(".localhost"):
         if "$" in scheme:
             raise Invalid(f"the scheme of {text!r} must be http or https")
-        target = destinations.of_host(host, int(port or (443 if scheme == "https" else 80)))
+        default_port = 443 if scheme == "https" else 80
+        target = destinations.of_host(host, int(port or default_port))
         target = replace(target, protocol="https" if scheme == "https" else "http")
     return ExternalAuth(
         target=target,
@@ -140,19 +161,21 @@ def _header_names(text: str) -> tuple[str, ...]:
 
 
 def _header_name(text: str) -> str:
-    if (name := checked_header_name(text)).encode() in (*HOP_BY_HOP, b"host", b"content-type"):
+    name = checked_header_name(text)
+    if name.encode() in (*HOP_BY_HOP, b"host", b"content-type"):
         raise Invalid(f"the header {text} cannot be set")
     return name
 
 
-def _snippet(text: str) -> dict[str, str]:
+def _parse_snippet(text: str) -> dict[str, str]:
+    """Return the headers that an auth-snippet sets."""
     headers = {}
-    at = 0
-    while at < len(text):
-        if (match := _SET_HEADER.match(text, at)) is None:
+    position = 0
+    while position < len(text):
+        if (match := _SET_HEADER.match(text, position)) is None:
             raise Invalid("only the directive proxy_set_header is supported")
-        name, *quoted = match.groups("")
+        name, *value_alternatives = match.groups("")
         if name:
-            headers[_header_name(name)] = values.template("".join(quoted))
-        at = match.end()
+            headers[_header_name(name)] = values.template("".join(value_alternatives))
+        position = match.end()
     return headers

@@ -22,29 +22,37 @@ class Destinations:
         self._cluster = cluster
         self._domain = domain
 
-    def of_service(self, namespace: str, name: str, port: int | str, aliases: int = 0) -> Target:
-        """Return the target for a Service's port. Raises Invalid."""
+    def of_service(self, namespace: str, name: str, port: int | str, hops: int = 0) -> Target:
+        """Return the target for a Service's port. Raises Invalid.
+
+        `hops` counts the ExternalName Services that have led here.
+        """
         service = self._cluster.service(namespace, name)
         if service is None or service.spec.type != "ExternalName":
-            found = service_port(self._cluster, namespace, name, port)
-            protocol = APP_PROTOCOLS.get(found.app_protocol or "", "http")
-            return Target(service=ServicePortRef(namespace, name, found.name), protocol=protocol)
-        if aliases >= ALIASES_MAX:
+            resolved_port = service_port(self._cluster, namespace, name, port)
+            protocol = APP_PROTOCOLS.get(resolved_port.app_protocol or "", "http")
+            return Target(
+                service=ServicePortRef(namespace, name, resolved_port.name), protocol=protocol
+            )
+        if hops >= ALIASES_MAX:
             raise Invalid(f"the ExternalName of Service {namespace}/{name} leads to a loop")
-        for each in service.spec.ports:
-            if port in (each.port, each.name):
-                number = each.target_port if isinstance(each.target_port, int) else 0
-                port = number or each.port
+        for declared_port in service.spec.ports:
+            if port in (declared_port.port, declared_port.name):
+                target_port = (
+                    declared_port.target_port if isinstance(declared_port.target_port, int) else 0
+                )
+                port = target_port or declared_port.port
                 break
         if isinstance(port, str):
             raise Invalid(f"Service {namespace}/{name} has no TCP port {port!r}")
-        return self.of_host(service.spec.external_name, port, aliases + 1)
+        return self.of_host(service.spec.external_name, port, hops + 1)
 
-    def of_host(self, host: str, port: int, aliases: int = 0) -> Target:
+    def of_host(self, host: str, port: int, hops: int = 0) -> Target:
         """Return the target for a host name or an IPv4 address. Raises Invalid."""
         host = host.lower().removesuffix(".")
         if match := re.fullmatch(r"([^.]+)\.([^.]+)\.svc", host.removesuffix(f".{self._domain}")):
-            return self.of_service(match[2], match[1], port, aliases)
+            name, namespace = match.groups()
+            return self.of_service(namespace, name, port, hops)
         if host.endswith(f".{self._domain}"):
             raise Invalid(f"{host} is not a Service's name, NAME.NAMESPACE.svc.{self._domain}")
         is_local = f".{host}".endswith(".localhost")

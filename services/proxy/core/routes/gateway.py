@@ -1,4 +1,8 @@
-"""Compiles a Gateway and its routes: one pass yields its ports and every status."""
+"""Compiles a Gateway API Gateway with its routes: one pass yields its ports and every status.
+
+The controller (`routes/gateways.py`) calls `compile_gateway`, starts to serve the resulting ports,
+and then calls `gateway_status` with their addresses.
+"""
 
 from collections.abc import Iterable
 from typing import Final
@@ -8,9 +12,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from ..gateway.model import Listener, Port
-from . import listeners as listening
 from .addresses import Published
-from .listeners import ListenerState
+from .listeners import ListenerState, attach, model_of, validate
 from .objects import CONTROLLER, GROUP, GatewaySpec, Object
 from .references import Cluster, Invalid, Problem, errors_as_invalid
 from .rules import Route
@@ -65,11 +68,12 @@ class Compiled:
     generation: int
     spec: GatewaySpec
     refused: Problem | None
+    """Why the Gateway is not accepted; None if it is."""
     listeners: tuple[ListenerState, ...]
     ports: tuple[Port, ...]
     """The compiled ports, not yet bound to addresses."""
     parents: dict[tuple[str, str, str], list[Json]]
-    """This Gateway's entries in the `status.parents` of each route."""
+    """This Gateway's entries in the `status.parents` of each route, by `Route.key`."""
 
 
 def owner_of(namespace: str, name: str) -> str:
@@ -78,7 +82,7 @@ def owner_of(namespace: str, name: str) -> str:
 
 
 def class_problem(gateway_class: Object) -> Problem | None:
-    """Return why one of our GatewayClasses is not accepted."""
+    """Return why one of our GatewayClasses is not accepted; None if it is."""
     if gateway_class.spec.get("parametersRef"):
         return Problem("InvalidParameters", "a GatewayClass's parametersRef is not supported")
     return None
@@ -89,7 +93,7 @@ def class_status(gateway_class: Object) -> Json:
     accepted = condition(
         "Accepted", gateway_class.metadata.generation, class_problem(gateway_class)
     )
-    return {"conditions": [accepted], "supportedFeatures": [{"name": each} for each in FEATURES]}
+    return {"conditions": [accepted], "supportedFeatures": [{"name": name} for name in FEATURES]}
 
 
 def compile_gateway(
@@ -116,25 +120,25 @@ def _compile(
     meta = gateway.metadata
     try:
         spec = parse(gateway.spec, GatewaySpec)
-        refused = class_problem(gateway_class) or _unsupported(spec)
+        refused = class_problem(gateway_class) or _unsupported_feature(spec)
     except Invalid as error:
-        spec, refused = GatewaySpec(), Problem("Invalid", f"spec: {error}")
-    listeners = listening.validate(gateway, spec.listeners, cluster)
+        spec = GatewaySpec()
+        refused = Problem("Invalid", f"spec: {error}")
+    listeners = validate(gateway, spec.listeners, cluster)
     parents: dict[tuple[str, str, str], list[Json]] = {}
-    for route in sorted(routes, key=lambda each: each.age):
+    for route in sorted(routes, key=lambda route: route.age):
         for parent in route.parents:
             if parent.gateway == (meta.namespace, meta.name):
-                problem = listening.attach(route, parent.ref, gateway, listeners, cluster)
-                parents.setdefault(route.key, []).append(
-                    _parent_status(route, parent.tree, problem)
-                )
-    if refused is None and all(each.refused or each.conflict for each in listeners):
+                problem = attach(route, parent.ref, gateway, listeners, cluster)
+                parent_status = _parent_status(route, parent.tree, problem)
+                parents.setdefault(route.key, []).append(parent_status)
+    if refused is None and all(listener.refused or listener.conflict for listener in listeners):
         refused = Problem("ListenersNotValid", "no listener is valid")
     by_port: dict[tuple[int, bool], list[Listener]] = {}
-    for each in listeners:
-        if each.is_served and refused is None:
-            port = (each.spec.port, each.spec.protocol != "HTTP")
-            by_port.setdefault(port, []).append(listening.model_of(each))
+    for listener in listeners:
+        if listener.is_served and refused is None:
+            is_tls = listener.spec.protocol != "HTTP"
+            by_port.setdefault((listener.spec.port, is_tls), []).append(model_of(listener))
     owner = owner_of(meta.namespace, meta.name)
     return Compiled(
         generation=meta.generation,
@@ -149,13 +153,14 @@ def _compile(
     )
 
 
-def _unsupported(spec: GatewaySpec) -> Problem | None:
+def _unsupported_feature(spec: GatewaySpec) -> Problem | None:
+    """Return the first feature of a spec that we do not support, or None."""
     if spec.infrastructure.parameters_ref is not None:
         return Problem("InvalidParameters", "infrastructure.parametersRef is not supported")
     # the annotation would take effect with the proxy's permissions
     if published_ports.ANNOTATION in spec.infrastructure.annotations:
         return Problem("Invalid", f"the annotation {published_ports.ANNOTATION} is not supported")
-    if any(each.value or each.type != "IPAddress" for each in spec.addresses):
+    if any(address.value or address.type != "IPAddress" for address in spec.addresses):
         return Problem("UnsupportedAddress", "addresses are assigned, and cannot be chosen")
     if spec.allowed_listeners.namespaces.source != "None":
         return Problem("Invalid", "allowedListeners (ListenerSet) is not supported")
@@ -163,19 +168,20 @@ def _unsupported(spec: GatewaySpec) -> Problem | None:
 
 
 def _parent_status(route: Route, ref: Json, refused: Problem | None) -> Json:
-    invalid = "; ".join(route.invalid)
+    """Return one entry of a route's `status.parents`; `refused` is why it did not attach."""
+    rule_errors = "; ".join(route.invalid)
     if refused is None and not route.is_valid:
-        refused = Problem("UnsupportedValue", invalid)
+        refused = Problem("UnsupportedValue", rule_errors)
     unresolved = None
     if route.unresolved:
-        text = "; ".join(each.message for each in route.unresolved)
+        text = "; ".join(problem.message for problem in route.unresolved)
         unresolved = Problem(route.unresolved[0].reason, text)
     conditions = [
         condition("Accepted", route.generation, refused),
         condition("ResolvedRefs", route.generation, unresolved),
     ]
-    if invalid and refused is None:
-        dropped = Problem("UnsupportedValue", f"Dropped Rule: {invalid}")
+    if rule_errors and refused is None:
+        dropped = Problem("UnsupportedValue", f"Dropped Rule: {rule_errors}")
         conditions.append(condition("PartiallyInvalid", route.generation, dropped, holds=True))
     return {"parentRef": ref, "controllerName": CONTROLLER, "conditions": conditions}
 
@@ -185,7 +191,9 @@ def gateway_status(compiled: Compiled, published: Published) -> Json:
     generation = compiled.generation
     accepted = condition("Accepted", generation, compiled.refused)
     invalid_listeners = [
-        each.spec.name for each in compiled.listeners if each.refused or each.conflict
+        listener.spec.name
+        for listener in compiled.listeners
+        if listener.refused or listener.conflict
     ]
     if invalid_listeners and compiled.refused is None:
         partly_invalid = Problem(
@@ -194,21 +202,20 @@ def gateway_status(compiled: Compiled, published: Published) -> Json:
         accepted = condition("Accepted", generation, partly_invalid, holds=True)
     problem = None
     if not compiled.ports:
-        problem = Problem(
-            "Invalid", (compiled.refused or Problem("", "no listener is ready")).message
-        )
+        cause = compiled.refused.message if compiled.refused else "no listener is ready"
+        problem = Problem("Invalid", cause)
     elif not published.address:
         problem = Problem("AddressNotAssigned", published.error or "waiting for the Service")
     programmed = condition("Programmed", generation, problem)
     if problem is None:
         programmed["message"] = published.summary
+    addresses = [{"type": "IPAddress", "value": published.address}] if published.address else []
     return {
-        "addresses": [{"type": "IPAddress", "value": published.address}]
-        if published.address
-        else [],
+        "addresses": addresses,
         "conditions": [accepted, programmed],
         "listeners": [
-            _listener_status(x, generation, problem, published) for x in compiled.listeners
+            _listener_status(listener, generation, problem, published)
+            for listener in compiled.listeners
         ],
     }
 
@@ -218,10 +225,12 @@ def _listener_status(
 ) -> Json:
     refused = listener.refused or listener.conflict
     problem = None
-    if unbound := published.unbound.get(listener.spec.port):
-        refused = refused or Problem("PortUnavailable", unbound)
-    if cause := refused or (None if listener.is_served else listener.unresolved):
-        problem = Problem("Invalid", cause.message)
+    if bind_error := published.unbound.get(listener.spec.port):
+        refused = refused or Problem("PortUnavailable", bind_error)
+    if refused:
+        problem = Problem("Invalid", refused.message)
+    elif listener.unresolved and not listener.is_served:
+        problem = Problem("Invalid", listener.unresolved.message)
     elif gateway_problem is not None:
         problem = Problem("Pending", gateway_problem.message)
     conflict = listener.conflict or Problem("NoConflicts", "")

@@ -1,12 +1,20 @@
 """Combines the Ingresses of each host, and applies what ingress-nginx applies to a whole host.
 
-A host is protected if one of its Ingresses restricts access. Such a host gets `locations`, so it
-passes no request on to another host, and only its oldest Ingress provides a default backend.
+`ingress.merge` calls `combine` with Ingresses that were compiled one by one. The terms are:
+
+- An *owner* is an Ingress's name in messages, such as `Ingress default/shop`.
+- An *entry* is one path of one host, with its rules. If two are equal, the older Ingress wins.
+- A *location* is a path as ingress-nginx would match it (see `ingress_locations`).
+- A *canary* Ingress takes a share of the requests for a path of another, its *main* Ingress.
+- A host is *protected* if one of its Ingresses restricts access. The gateway then checks its
+  locations too, and passes none of its requests on to another host. Only its oldest Ingress
+  provides a default backend.
+- A host or path is *closed*, and responds with an error, if we cannot enforce its restriction.
 """
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -23,7 +31,8 @@ from ..gateway.model import (
 )
 from ..gateway.routing import matches_location
 from . import ingress_locations
-from .ingress_locations import Claims, Entry, Location
+from .ingress_locations import DEFAULT_HOST, Entry, Location, NginxView
+from .ingress_paths import Tier
 from .references import Age, Problem
 
 Report = Callable[[str, str, str], None]
@@ -38,7 +47,7 @@ class Compiled:
     """The rules, certificates and problems of one Ingress."""
 
     owner: str
-    claims: Claims
+    nginx_view: NginxView
     hosts: tuple[str, ...]
     entries: tuple[Entry, ...]
     problems: tuple[Problem, ...] = ()
@@ -52,13 +61,33 @@ class Compiled:
     tls_hosts: tuple[str, ...] = ()
     aliases: tuple[str, ...] = ()
     closes_hosts: str = ""
-    """An unsupported annotation that restricts all paths of the hosts."""
+    """The key of an unsupported annotation that restricts all paths of the hosts, or ""."""
     closes_tls_backends: str = ""
-    """One that restricts the hosts' paths with an HTTPS backend."""
+    """The key of one that restricts only their paths with an HTTPS backend, or ""."""
 
     @property
     def age(self) -> Age:
-        return self.claims.age
+        return self.nginx_view.age
+
+
+class ServedHost(NamedTuple):
+    """One host name as the HTTP port and the HTTPS port serve it."""
+
+    over_http: VirtualHost
+    over_https: VirtualHost
+
+
+class _PathKey(NamedTuple):
+    """Identifies a path in the spec of an Ingress, within one host."""
+
+    owner: str
+    path: str
+    """Empty for an entry that has no path in the spec, such as a default backend."""
+    path_type: str | None
+
+
+_RulePair = tuple[Rule, Rule]
+"""The rule for HTTP, and the rule for HTTPS."""
 
 
 def to_https(rule: Rule) -> Rule:
@@ -70,264 +99,370 @@ def to_https(rule: Rule) -> Rule:
 
 def combine(
     ingresses: Iterable[Compiled], report: Report, hosts: dict[str, "Host"]
-) -> tuple[list[tuple[VirtualHost, VirtualHost]], dict[str, str]]:
-    """Return each host over HTTP and over HTTPS, and the host of each alias.
+) -> tuple[list[ServedHost], dict[str, str]]:
+    """Return all hosts and aliases to serve, and the name of the host behind each alias.
 
-    `hosts` is updated. A host that is there from the last call is kept if its inputs are equal.
+    `hosts` is a cache, which is updated. A host from the last call is kept if its inputs are equal.
     """
-    by_age = {each.age: each for each in ingresses}
-    ordered = [by_age[each] for each in ingress_locations.in_nginx_order(by_age)]
-    locations = ingress_locations.by_host(each.claims for each in ordered)
-    members: dict[str, list[Compiled]] = {}
-    entries: dict[tuple[str, str], list[Entry]] = {}
-    orphans: list[Compiled] = []
-    for ingress in ordered:
-        for entry in ingress.entries:
-            entries.setdefault((entry.host, ingress.owner), []).append(entry)
-        names = [*ingress.hosts, *(each.host for each in ingress.entries)]
-        if ingress.claims.is_canary and any(each not in locations for each in ingress.hosts):
-            orphans.append(ingress)  # ingress-nginx applies its annotations to the default host
-            names.append("")
-        for name in dict.fromkeys(names):
-            members.setdefault(name, []).append(ingress)
-    for name in hosts.keys() - members.keys():
-        del hosts[name]
-    protected = {each.age[1]: each.owner for each in ordered if each.is_protected}
-    for name in sorted(members, reverse=True):  # the default host is last, as it depends on all
-        inputs = members[name], locations.get(name, [])
-        if name and name in hosts and hosts[name].inputs == inputs:
-            continue
-        host = hosts[name] = Host(name, *inputs, [] if name else orphans)
-        for ingress in host.members:
-            own = entries.get((name, ingress.owner), [])
-            if not name and ingress.claims.has_rules:
-                own = [*_for_unknown_hosts(ingress, own, hosts, protected, report)]
-            host.add(ingress, own)
-        host.finish()
-    for name in members:
-        for problem in hosts[name].problems:
-            report(*problem)
-    served = {name: pair for name in members if (pair := hosts[name].served)}
-    wanted = {name: hosts[name].aliases for name in served if hosts[name].aliases}
-    aliases = {
-        alias: name
-        for alias, name in ingress_locations.aliases_by_name(wanted).items()
-        if alias not in served
-    }
-    for name, owners in wanted.items():
-        for alias in (each for each in owners if aliases.get(each, each) != name):
-            report(owners[alias], "Conflict", f"the server-alias {alias} belongs to another host")
-    pairs = [*served.values()]
-    for alias, name in aliases.items():
+    by_age = {ingress.age: ingress for ingress in ingresses}
+    ordered = [by_age[age] for age in ingress_locations.in_nginx_order(by_age)]
+    current_hosts = _update_hosts(hosts, ordered, report)
+    for host in current_hosts:
+        for owner, reason, message in host.problems:
+            report(owner, reason, message)
+    served = {host.name: host.served for host in current_hosts if host.served}
+    host_by_alias = _assign_aliases({name: hosts[name] for name in served}, report)
+    for alias, name in host_by_alias.items():
         http, https = served[name]
-        pairs.append((replace(http, hostname=alias), replace(https, hostname=alias)))
-    return pairs, aliases
+        served[alias] = ServedHost(replace(http, hostname=alias), replace(https, hostname=alias))
+    return list(served.values()), host_by_alias
 
 
-def _for_unknown_hosts(
+def _update_hosts(
+    hosts: dict[str, "Host"], ingresses: list[Compiled], report: Report
+) -> list["Host"]:
+    """Bring `hosts` up to date; return them in the order in which the Ingresses name them."""
+    locations = ingress_locations.by_host([ingress.nginx_view for ingress in ingresses])
+    ingresses_by_host: dict[str, list[Compiled]] = {}
+    entries_by_host_and_owner: dict[tuple[str, str], list[Entry]] = {}
+    orphan_canaries: list[Compiled] = []
+    for ingress in ingresses:
+        for entry in ingress.entries:
+            entries_by_host_and_owner.setdefault((entry.host, ingress.owner), []).append(entry)
+        names = [*ingress.hosts, *(entry.host for entry in ingress.entries)]
+        if ingress.nginx_view.is_canary and any(name not in locations for name in ingress.hosts):
+            # No main Ingress has the host. ingress-nginx then applies the canary's annotations to
+            # the default host.
+            orphan_canaries.append(ingress)
+            names.append(DEFAULT_HOST)
+        for name in dict.fromkeys(names):
+            ingresses_by_host.setdefault(name, []).append(ingress)
+
+    for name in hosts.keys() - ingresses_by_host.keys():
+        del hosts[name]
+    protector_by_namespace = {
+        ingress.age.namespace: ingress.owner for ingress in ingresses if ingress.is_protected
+    }
+    # The default host depends on all others, so it is built last, and every time.
+    for name in sorted(ingresses_by_host, reverse=True):
+        is_default = name == DEFAULT_HOST
+        inputs = ingresses_by_host[name], locations.get(name, [])
+        if not is_default and name in hosts and hosts[name].inputs == inputs:
+            continue
+        host = Host(name, *inputs, orphan_canaries=orphan_canaries if is_default else [])
+        hosts[name] = host
+        for ingress in host.ingresses:
+            entries = entries_by_host_and_owner.get((name, ingress.owner), [])
+            if is_default and ingress.nginx_view.has_rules:
+                entries = _entries_for_unknown_hosts(
+                    ingress, entries, hosts, protector_by_namespace, report
+                )
+            host.add(ingress, entries)
+        host.finish()
+    return [hosts[name] for name in ingresses_by_host]
+
+
+def _entries_for_unknown_hosts(
     ingress: Compiled,
     entries: list[Entry],
     hosts: dict[str, "Host"],
-    protected: dict[str, str],
+    protector_by_namespace: dict[str, str],
     report: Report,
-) -> Iterator[Entry]:
-    """Leave out a default backend that might lead to protected pods.
+) -> list[Entry]:
+    """Return the entries, except a default backend that might lead to protected pods.
 
-    Differs: in ingress-nginx, only that of an Ingress without rules serves unknown hosts.
+    Differs: in ingress-nginx, a default backend serves unknown hosts only if its Ingress has no
+    rules.
     """
+    safe_entries = []
     for entry in entries:
         if entry.over_https.is_default and not ingress.is_canary:
-            services = (each.service for each in entry.over_https.targets)
-            namespaces = [x.namespace for x in services if isinstance(x, ServicePortRef)]
-            causes = [hosts[each].protector for each in (*ingress.hosts, "")]
-            causes += (protected.get(each, "") for each in (ingress.age[1], *namespaces))
-            if cause := next(filter(None, causes), ""):
-                effect = "the defaultBackend does not serve unknown hosts"
-                report(ingress.owner, "DefaultBackendLimited", f"{effect}: {cause} is protected")
+            namespaces = [ingress.age.namespace]
+            for target in entry.over_https.targets:
+                if isinstance(target.service, ServicePortRef):
+                    namespaces.append(target.service.namespace)
+            protectors = [hosts[name].protector for name in (*ingress.hosts, DEFAULT_HOST)]
+            protectors.extend(protector_by_namespace.get(namespace, "") for namespace in namespaces)
+            if protector := next(filter(None, protectors), ""):
+                text = f"the defaultBackend does not serve unknown hosts: {protector} is protected"
+                report(ingress.owner, "DefaultBackendLimited", text)
                 continue
-        yield entry
+        safe_entries.append(entry)
+    return safe_entries
+
+
+def _assign_aliases(served_hosts: dict[str, "Host"], report: Report) -> dict[str, str]:
+    """Return the host that gets each server-alias. A served host's name cannot be an alias."""
+    requested = {name: host.aliases for name, host in served_hosts.items() if host.aliases}
+    host_by_alias = {
+        alias: name
+        for alias, name in ingress_locations.host_by_alias(requested).items()
+        if alias not in served_hosts
+    }
+    for name, aliases in requested.items():
+        for alias, owner in aliases.items():
+            if host_by_alias.get(alias, alias) != name:
+                report(owner, "Conflict", f"the server-alias {alias} belongs to another host")
+    return host_by_alias
 
 
 class Host:
-    """The Ingresses of one host, in the order of ingress-nginx."""
+    """Builds the rules of one host name: call `add` for each of `ingresses`, then `finish`."""
 
     def __init__(
-        self, name: str, members: list[Compiled], locations: list[Location], orphans: list[Compiled]
+        self,
+        name: str,
+        ingresses: list[Compiled],
+        locations: list[Location],
+        orphan_canaries: list[Compiled],
     ) -> None:
-        self.inputs = members, locations
+        """Derive the host's settings from its Ingresses, which are in ingress-nginx's order."""
+        self.name = name
+        self.inputs = ingresses, locations
         self.problems: list[tuple[str, str, str]] = []
-        self.served: tuple[VirtualHost, VirtualHost] | None = None
-        """The host over HTTP and over HTTPS; None if it has nothing to serve."""
+        """The arguments for `Report`. They are kept because a cached host reports them again."""
+        self.served: ServedHost | None = None
+        """The result of `finish`; None if the host has nothing to serve."""
         self.aliases: dict[str, str] = {}
         """The host's further names, and the Ingress that gives each."""
-        self._name = name
-        self._title = name or "*"
+        self._display_name = name or "*"
         self._locations = locations
-        own = [each for each in members if name in each.hosts]
-        mains = [each for each in own if not each.claims.is_canary]
-        self._deciding = [*own, *orphans]
-        self._closer = next((each for each in self._deciding if each.closes_hosts), None)
-        self._verifier = next((each for each in self._deciding if each.closes_tls_backends), None)
-        self._has_tls = any(name in each.tls_hosts for each in mains)
-        self._oldest = mains[0].owner if mains else ""
-        protectors = [each.owner for each in (self._closer, self._verifier) if each]
-        protectors += (each.owner for each in mains if each.is_protected)
-        protectors += (each.entry.over_https.owner for each in locations if each.is_protected)
-        self.protector = protectors[0] if protectors else ""
-        """An Ingress that restricts access to the host, if there is one."""
-        by_age = members if self.protector else sorted(members, key=lambda each: each.age)
-        self.members = sorted(by_age, key=lambda each: each.is_canary)
-        self._entries: dict[tuple[int, Match], Entry] = {}
-        self._canaries: dict[tuple[str, str, str | None], Canary] = {}
+        self._entries: dict[tuple[Tier, Match], Entry] = {}
+        self._canaries: dict[_PathKey, Canary] = {}  # by the path of the main Ingress
+
+        # An Ingress can also have entries for a host that it does not name, such as a www redirect.
+        naming_ingresses = [ingress for ingress in ingresses if name in ingress.hosts]
+        mains = [ingress for ingress in naming_ingresses if not ingress.nginx_view.is_canary]
+        self._has_tls = any(name in ingress.tls_hosts for ingress in mains)
+        self._oldest_owner = mains[0].owner if mains else ""
+
+        # The Ingresses whose annotations apply to the whole host.
+        self._annotating = [*naming_ingresses, *orphan_canaries]
+        self._closed_by = next(
+            (ingress for ingress in self._annotating if ingress.closes_hosts), None
+        )
+        self._tls_backends_closed_by = next(
+            (ingress for ingress in self._annotating if ingress.closes_tls_backends), None
+        )
+        self.protector = next(self._protectors(mains), "")
+        """An Ingress that restricts access to the host, or "" if the host is not protected."""
+
+        if not self.protector:  # only a protected host breaks ties of age as ingress-nginx does
+            ingresses = sorted(ingresses, key=lambda ingress: ingress.age)
+        self.ingresses = sorted(ingresses, key=lambda ingress: ingress.is_canary)
+        """The Ingresses, oldest first, but canaries last: they attach to the others' entries."""
+
+    def _protectors(self, mains: list[Compiled]) -> Iterator[str]:
+        """Yield the owner of everything that restricts access to this host."""
+        if self._closed_by:
+            yield self._closed_by.owner
+        if self._tls_backends_closed_by:
+            yield self._tls_backends_closed_by.owner
+        yield from (ingress.owner for ingress in mains if ingress.is_protected)
+        yield from (location.entry.owner for location in self._locations if location.is_protected)
 
     def add(self, ingress: Compiled, entries: list[Entry]) -> None:
-        """Add an Ingress's entries for this host, in the order of `members`."""
+        """Add an Ingress's entries for this host, and report those that lose to earlier ones."""
+        limits_default_backend = self.name != DEFAULT_HOST and bool(self.protector)
         for entry in entries:
             rule = entry.over_https
             if ingress.is_canary:
                 if ingress.canary is not None and rule.targets:
                     self._add_canary(ingress.canary, entry)
-            elif rule.is_default and self._name and self.protector and rule.owner != self._oldest:
-                cause = f"{self.protector} is protected, and {self._oldest} is the oldest"
-                effect = f"the defaultBackend does not serve {self._name}"
+            elif rule.is_default and limits_default_backend and rule.owner != self._oldest_owner:
+                cause = f"{self.protector} is protected, and {self._oldest_owner} is the oldest"
+                effect = f"the defaultBackend does not serve {self.name}"
                 self._report(rule.owner, "DefaultBackendLimited", f"{effect}: {cause}")
             else:
-                winner = self._entries.setdefault((entry.rank[0], rule.match), entry).over_https
+                winner = self._entries.setdefault((entry.rank.tier, rule.match), entry)
                 if winner.owner != rule.owner and not entry.is_implied:
-                    text = f"{self._title}{rule.match.path} is served by the older {winner.owner}"
+                    subject = f"{self._display_name}{rule.match.path}"
+                    text = f"{subject} is served by the older {winner.owner}"
                     self._report(rule.owner, "Conflict", text)
 
     def _add_canary(self, canary: Canary, entry: Entry) -> None:
         """Attach a canary to the entry with the same path and pathType, or report why not."""
-        owner = entry.over_https.owner
-        path = _key(entry)[1:]
-        mains = (x for x in self._entries.values() if x.over_https.targets and _key(x)[1:] == path)
-        subject = f"the canary for {self._title}{path[0]} gets no requests"
-        if (main := next(mains, None)) is None:
+        key = _path_key(entry)
+        subject = f"the canary for {self._display_name}{key.path} gets no requests"
+        main = self._find_main_entry(key)
+        if main is None:
             if not entry.is_implied:
                 cause = "no other Ingress serves this host, path and pathType"
-                self._report(owner, "InvalidCanary", f"{subject}: {cause}")
+                self._report(entry.owner, "InvalidCanary", f"{subject}: {cause}")
             return
-        rule = main.over_https
-        own = entry.over_https.policy or Policy()
-        if _key(main) in self._canaries:
-            self._report(owner, "Conflict", f"{subject}: {rule.owner} has an older canary")
-        elif own.access not in (None, (rule.policy or Policy()).access):
-            cause = f"{rule.owner} restricts access differently"
-            self._report(owner, "InvalidCanary", f"{subject}: {cause}")
+        main_access = (main.over_https.policy or Policy()).access
+        canary_access = (entry.over_https.policy or Policy()).access
+        if _path_key(main) in self._canaries:
+            self._report(entry.owner, "Conflict", f"{subject}: {main.owner} has an older canary")
+        elif canary_access is not None and canary_access != main_access:
+            cause = f"{main.owner} restricts access differently"
+            self._report(entry.owner, "InvalidCanary", f"{subject}: {cause}")
         else:
-            target = replace(entry.over_https.targets[0], protocol=rule.targets[0].protocol)
-            self._canaries[_key(main)] = replace(canary, target=target)
+            main_protocol = main.over_https.targets[0].protocol
+            target = replace(entry.over_https.targets[0], protocol=main_protocol)
+            self._canaries[_path_key(main)] = replace(canary, target=target)
+
+    def _find_main_entry(self, canary_key: _PathKey) -> Entry | None:
+        """Return the first entry that has a backend, and the canary's path and pathType."""
+        for entry in self._entries.values():
+            key = _path_key(entry)
+            is_same_path = key.path == canary_key.path and key.path_type == canary_key.path_type
+            if is_same_path and entry.over_https.targets:
+                return entry
+        return None
 
     def finish(self) -> None:
-        """Set `served` and `aliases`."""
-        self.served = self._virtual_hosts()
-        givers = [each for each in self._deciding if each.aliases]
-        for each in (x for x in givers if x.aliases != givers[0].aliases):
-            text = f"{self._title} uses the server-alias of the older {givers[0].owner}"
-            self._report(each.owner, "Conflict", text)
-        self.aliases = dict.fromkeys(givers[0].aliases, givers[0].owner) if givers else {}
-
-    def _virtual_hosts(self) -> tuple[VirtualHost, VirtualHost] | None:
-        if self._closer is not None:
-            for each in (x for x in self.members if self._name in x.hosts and not x.closes_hosts):
-                self._report_closed(each.owner, self._closer, self._closer.closes_hosts)
-            closed = Rule(owner=self._closer.owner, status=403, is_protected=True)
-            rules = locations = [(closed, closed)]
-        else:
-            self._add_regexes()
-            ranked = sorted(self._entries.values(), key=lambda each: each.rank)
-            rules = [self._finished(each) for each in ranked]
-            locations = [*self._location_rules(ranked)] if self.protector else []
-        if not (rules or locations):
-            return None
-        http, https = (
-            VirtualHost(
-                hostname=self._name,
-                rules=tuple(each[index] for each in rules),
-                locations=tuple(each[index] for each in locations),
-                is_one_label=True,
-            )
-            for index in (0, 1)
-        )
-        return http, https
-
-    def _add_regexes(self) -> None:
-        """If one path is an expression, let the others match as expressions too."""
-        if not any(each.enables_regex for each in self._locations):
+        """Set `served` and `aliases`. The oldest Ingress with a server-alias decides the latter."""
+        self.served = self._build_virtual_hosts()
+        with_aliases = [ingress for ingress in self._annotating if ingress.aliases]
+        if not with_aliases:
             return
-        served = {_key(each) for each in self._entries.values()}
-        for each in self._locations:
-            is_literal = not (each.enables_regex or each.is_exact or each.path == "/")
-            if is_literal and each.is_valid_regex and _key(each.entry) in served:
-                match = Match(path=f"(?i){each.path}", path_type="regex")
-                self._entries.setdefault((each.entry.rank[0], match), _matching(each.entry, match))
+        oldest, *others = with_aliases
+        self.aliases = dict.fromkeys(oldest.aliases, oldest.owner)
+        for ingress in others:
+            if ingress.aliases != oldest.aliases:
+                text = f"{self._display_name} uses the server-alias of the older {oldest.owner}"
+                self._report(ingress.owner, "Conflict", text)
 
-    def _location_rules(self, ranked: list[Entry]) -> Iterator[tuple[Rule, Rule]]:
-        yield from (self._finished(each) for each in ranked if each.rank[0] < 0)  # app-root
-        canaries = {each.owner for each in self.members if each.is_canary}
+    def _build_virtual_hosts(self) -> ServedHost | None:
+        """Return the host in the gateway's model; None if it has no rules."""
+        closed_by = self._closed_by
+        if closed_by is not None:
+            for ingress in self.ingresses:
+                if self.name in ingress.hosts and not ingress.closes_hosts:
+                    self._report_closed(ingress.owner, closed_by, closed_by.closes_hosts)
+            forbidden = Rule(owner=closed_by.owner, status=403, is_protected=True)
+            rules = locations = [(forbidden, forbidden)]
+        else:
+            self._add_regex_entries()
+            ranked = sorted(self._entries.values(), key=lambda entry: entry.rank)
+            rules = [self._apply_host_settings(entry) for entry in ranked]
+            locations = []
+            if self.protector:
+                locations = list(self._location_rules(ranked))
+                self._report_entries_with_equal_locations(ranked)
+        if not rules and not locations:
+            return None
+        return ServedHost(
+            over_http=VirtualHost(
+                hostname=self.name,
+                rules=tuple(http for http, _ in rules),
+                locations=tuple(http for http, _ in locations),
+                is_one_label=True,
+            ),
+            over_https=VirtualHost(
+                hostname=self.name,
+                rules=tuple(https for _, https in rules),
+                locations=tuple(https for _, https in locations),
+                is_one_label=True,
+            ),
+        )
+
+    def _add_regex_entries(self) -> None:
+        """If one path of the host is a regex, let its prefix paths match as regexes too."""
+        if not any(location.enables_regex for location in self._locations):
+            return
+        served_paths = {_path_key(entry) for entry in self._entries.values()}
+        for location in self._locations:
+            if location.enables_regex or location.is_exact or location.path == "/":
+                continue
+            entry = location.entry
+            if location.is_valid_regex and _path_key(entry) in served_paths:
+                match = Match(path=f"(?i){location.path}", path_type="regex")
+                self._entries.setdefault((entry.rank.tier, match), _with_match(entry, match))
+
+    def _location_rules(self, ranked: list[Entry]) -> Iterator[_RulePair]:
+        """Yield the rules of a protected host in the order in which nginx would try them."""
+        for entry in ranked:
+            if entry.rank.tier == Tier.APP_ROOT:
+                yield self._apply_host_settings(entry)
+        canary_owners = {ingress.owner for ingress in self.ingresses if ingress.is_canary}
         earlier: list[tuple[Location, Match]] = []
         for location, match in ingress_locations.in_match_order(self._locations):
-            entry = _matching(location.entry, match)
-            owner = location.entry.over_https.owner
-            if location.is_protected and owner in canaries:
-                entry = _closed(entry, 403)
+            entry = _with_match(location.entry, match)
+            if location.is_protected and entry.owner in canary_owners:
+                entry = _closed_entry(entry, 403)
             elif match.path_type == "regex" and not location.is_valid_regex:
-                entry = _closed(entry, entry.over_https.status or 503)
+                entry = _closed_entry(entry, entry.over_https.status or 503)
                 if not location.enables_regex:
-                    cause = f"another Ingress makes all paths of {self._title} regular expressions"
-                    self._report(owner, "InvalidPath", f"path {location.path!r} gets 503: {cause}")
+                    self._report_forced_regex(location)
             if location.is_exact and match.path_type != "exact":
-                taker = next((x for x, y in earlier if matches_location(y, location.path)), None)
-                self._report_taken(location.entry, taker)
+                # As a regex, an exact path has lost its precedence over other locations.
+                self._report_if_shadowed(location.entry, _first_match(earlier, location.path))
             earlier.append((location, match))
-            yield self._finished(entry)
-        if not earlier:
+            yield self._apply_host_settings(entry)
+        if not earlier:  # the gateway recognises a protected host by its having a location
             yield Rule(owner=""), Rule(owner="")
-        winners = {(each.path, each.is_exact): each for each in reversed(self._locations)}
-        for each in (x for x in ranked if x.path):
-            _, path, path_type = _key(each)
-            self._report_taken(each, winners.get((path, path_type == "Exact")))
+
+    def _apply_host_settings(self, entry: Entry) -> _RulePair:
+        """Return an entry's rules, changed by what the host's other Ingresses ask for."""
+        closed_by = self._tls_backends_closed_by
+        targets = entry.over_https.targets
+        if closed_by and any(target.protocol in _TLS_PROTOCOLS for target in targets):
+            self._report_closed(entry.owner, closed_by, closed_by.closes_tls_backends)
+            entry = _closed_entry(entry, 403)
+        http = entry.over_http
+        https = entry.over_https
+        canary = self._canaries.get(_path_key(entry)) if self._canaries else None
+        if canary and https.targets:
+            https = replace(https, policy=replace(https.policy or Policy(), canary=canary))
+            if http.targets:
+                http = https
+        is_named_tls_host = self._has_tls and self.name != DEFAULT_HOST
+        if is_named_tls_host and entry.redirects_with_tls and not https.status:
+            http = to_https(https)
+        return http, https
 
     def _report(self, owner: str, reason: str, message: str) -> None:
         self.problems.append((owner, reason, message))
 
-    def _report_taken(self, entry: Entry, taker: Location | None) -> None:
-        owner, path, _ = _key(entry)
-        if taker and taker.is_protected and (other := taker.entry.over_https.owner) != owner:
-            text = f"{self._title}{path} is served by the protected path {taker.path} of {other}"
-            self._report(owner, "Conflict", text)
+    def _report_entries_with_equal_locations(self, entries: list[Entry]) -> None:
+        """Report each entry whose path is also a protected location of another Ingress."""
+        first_locations = {
+            (location.path, location.is_exact): location for location in reversed(self._locations)
+        }
+        for entry in entries:
+            if entry.path:
+                key = _path_key(entry)
+                location = first_locations.get((key.path, key.path_type == "Exact"))
+                self._report_if_shadowed(entry, location)
+
+    def _report_if_shadowed(self, entry: Entry, winner: Location | None) -> None:
+        """Report a conflict if the location that wins an entry's path protects another Ingress."""
+        if winner and winner.is_protected and winner.entry.owner != entry.owner:
+            subject = f"{self._display_name}{_path_key(entry).path}"
+            protected_path = f"the protected path {winner.path} of {winner.entry.owner}"
+            self._report(entry.owner, "Conflict", f"{subject} is served by {protected_path}")
+
+    def _report_forced_regex(self, location: Location) -> None:
+        cause = f"another Ingress makes all paths of {self._display_name} regular expressions"
+        text = f"path {location.path!r} gets 503: {cause}"
+        self._report(location.entry.owner, "InvalidPath", text)
 
     def _report_closed(self, owner: str, closer: Compiled, annotation: str) -> None:
         cause = f'the unsupported annotation "{annotation}" of {closer.owner} applies to the host'
-        self._report(owner, "HostClosed", f"requests for {self._title} get 403: {cause}")
-
-    def _finished(self, entry: Entry) -> tuple[Rule, Rule]:
-        """Return an entry's rules over HTTP and HTTPS, with the settings of the host."""
-        _, _, http, https, *_ = entry
-        if self._verifier and any(each.protocol in _TLS_PROTOCOLS for each in https.targets):
-            self._report_closed(https.owner, self._verifier, self._verifier.closes_tls_backends)
-            _, _, http, https, *_ = _closed(entry, 403)
-        if https.targets and (canary := self._canaries.get(_key(entry))):
-            https = replace(https, policy=replace(https.policy or Policy(), canary=canary))
-            http = https if http.targets else http
-        if self._has_tls and self._name and entry.redirects_with_tls and not https.status:
-            http = to_https(https)
-        return http, https
+        self._report(owner, "HostClosed", f"requests for {self._display_name} get 403: {cause}")
 
 
-def _key(entry: Entry) -> tuple[str, str, str | None]:
-    owner = entry.over_https.owner
-    path = entry.path
-    return (owner, path.path or "/", path.path_type) if path else (owner, "", None)
+def _first_match(locations: list[tuple[Location, Match]], path: str) -> Location | None:
+    return next((location for location, match in locations if matches_location(match, path)), None)
 
 
-def _matching(entry: Entry, match: Match) -> Entry:
-    http, https = (replace(each, match=match) for each in (entry.over_http, entry.over_https))
-    return entry._replace(over_http=http, over_https=https)
+def _path_key(entry: Entry) -> _PathKey:
+    if entry.path is None:
+        return _PathKey(entry.owner, path="", path_type=None)
+    return _PathKey(entry.owner, entry.path.path or "/", entry.path.path_type)
 
 
-def _closed(entry: Entry, status: int) -> Entry:
+def _with_match(entry: Entry, match: Match) -> Entry:
+    return entry._replace(
+        over_http=replace(entry.over_http, match=match),
+        over_https=replace(entry.over_https, match=match),
+    )
+
+
+def _closed_entry(entry: Entry, status: int) -> Entry:
+    """Return an entry that responds to the same requests with an error status."""
     rule = entry.over_https
     closed = Rule(owner=rule.owner, match=rule.match, status=status, is_protected=True)
     return entry._replace(over_http=closed, over_https=closed)

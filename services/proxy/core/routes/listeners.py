@@ -30,8 +30,11 @@ class ListenerState:
     kinds: tuple[str, ...] = ()
     certificates: tuple[tuple[str, Certificate], ...] = ()
     refused: Problem | None = None
+    """Why the condition Accepted is false."""
     conflict: Problem | None = None
+    """Why the condition Conflicted is true."""
     unresolved: Problem | None = None
+    """Why the condition ResolvedRefs is false."""
     routes: dict[tuple[str, str, str], tuple[Route, list[str]]] = field(default_factory=dict)
     """The attached routes, oldest first, each with the host names that it serves here."""
 
@@ -51,31 +54,35 @@ class ListenerState:
 def validate(
     gateway: Object, specs: Sequence[ListenerSpec], cluster: Cluster
 ) -> list[ListenerState]:
-    """Return the listeners of a Gateway, without routes."""
-    listeners = [_validated(gateway, spec, cluster) for spec in specs]
-    accepted = [each for each in listeners if each.refused is None]
+    """Return a Gateway's listeners with their problems and conflicts, but no routes yet."""
+    listeners = [_validate_listener(gateway, spec, cluster) for spec in specs]
+    accepted = [listener for listener in listeners if listener.refused is None]
     for listener in accepted:
         spec = listener.spec
-        others = [x.spec for x in accepted if x is not listener and x.spec.port == spec.port]
-        if any((each.protocol == "HTTP") != (spec.protocol == "HTTP") for each in others):
+        others = [
+            other.spec
+            for other in accepted
+            if other is not listener and other.spec.port == spec.port
+        ]
+        if any((other.protocol == "HTTP") != (spec.protocol == "HTTP") for other in others):
             text = f"port {spec.port} has listeners with and without TLS"
             listener.conflict = Problem("ProtocolConflict", text)
-        elif any(each.hostname == spec.hostname for each in others):
+        elif any(other.hostname == spec.hostname for other in others):
             text = f"port {spec.port} has another listener with this hostname"
             listener.conflict = Problem("HostnameConflict", text)
     return listeners
 
 
-def _validated(gateway: Object, spec: ListenerSpec, cluster: Cluster) -> ListenerState:
+def _validate_listener(gateway: Object, spec: ListenerSpec, cluster: Cluster) -> ListenerState:
     listener = ListenerState(spec)
     supported = _KINDS.get(spec.protocol)
     if supported is None:
         text = f"protocol {spec.protocol} is not supported, only {', '.join(_KINDS)}"
         listener.refused = Problem("UnsupportedProtocol", text)
         return listener
-    requested = [(x.group, x.kind) for x in spec.allowed_routes.kinds] or [
-        (GROUP, x) for x in supported
-    ]
+    requested = [(route_kind.group, route_kind.kind) for route_kind in spec.allowed_routes.kinds]
+    if not requested:
+        requested = [(GROUP, kind) for kind in supported]
     listener.kinds = tuple(kind for kind in supported if (GROUP, kind) in requested)
     if len(listener.kinds) < len(set(requested)):
         text = f"protocol {spec.protocol} supports only {' and '.join(supported)}"
@@ -98,7 +105,10 @@ def _validated(gateway: Object, spec: ListenerSpec, cluster: Cluster) -> Listene
 def _certificates(
     gateway: Object, spec: ListenerSpec, cluster: Cluster
 ) -> tuple[tuple[str, Certificate], ...]:
-    """The first certificate is the default; of several, each serves its own DNS names."""
+    """Return a listener's certificates by SNI name. Raises Invalid.
+
+    The first one is the default, under the name "". Of several, each serves its own DNS names.
+    """
     refs = spec.tls.certificate_refs if spec.tls else ()
     if not refs:
         raise Invalid("tls.certificateRefs is required", "InvalidCertificateRef")
@@ -111,8 +121,10 @@ def _certificates(
         secret = cluster.tls_secret(namespace, ref.name)
         if isinstance(secret, str):
             raise Invalid(secret, "InvalidCertificateRef")
-        for name in ("", *(secret.dns_names if len(refs) > 1 else ())):
-            by_name.setdefault(name, secret.certificate)
+        by_name.setdefault("", secret.certificate)
+        if len(refs) > 1:
+            for name in secret.dns_names:
+                by_name.setdefault(name, secret.certificate)
     return tuple(by_name.items())
 
 
@@ -121,19 +133,20 @@ def attach(
 ) -> Problem | None:
     """Attach a route to the listeners that `ref` selects; return the problem if none accepts it."""
     selected = [
-        each
-        for each in listeners
-        if ref.section_name in ("", each.spec.name) and ref.port in (0, each.spec.port)
+        listener
+        for listener in listeners
+        if ref.section_name in ("", listener.spec.name) and ref.port in (0, listener.spec.port)
     ]
     if not selected:
         return Problem("NoMatchingParent", "the Gateway has no such listener")
-    allowing = [each for each in selected if _allows(each, route, gateway, cluster)]
+    allowing = [listener for listener in selected if _allows(listener, route, gateway, cluster)]
     if not allowing:
-        text = f"no listener allows a {route.kind} from namespace {route.key[1]}"
+        text = f"no listener allows a {route.kind} from namespace {route.age.namespace}"
         return Problem("NotAllowedByListeners", text)
     is_attached = False
     for listener in allowing:
-        if hostnames := [*dict.fromkeys(_intersection(listener.spec.hostname, route.hostnames))]:
+        hostnames = list(dict.fromkeys(_intersection(listener.spec.hostname, route.hostnames)))
+        if hostnames:
             listener.routes[route.key] = (route, hostnames)
             is_attached = True
     if not is_attached:
@@ -142,8 +155,9 @@ def attach(
 
 
 def _allows(listener: ListenerState, route: Route, gateway: Object, cluster: Cluster) -> bool:
+    """Return whether `allowedRoutes` admits a route. An invalid selector refuses the listener."""
     allowed = listener.spec.allowed_routes.namespaces
-    namespace = route.key[1]
+    namespace = route.age.namespace
     if route.kind not in listener.kinds:
         return False
     if allowed.source != "Selector":
@@ -157,33 +171,36 @@ def _allows(listener: ListenerState, route: Route, gateway: Object, cluster: Clu
     return selector.matches(cluster.namespace_labels(namespace))
 
 
-def _intersection(listener: str, hostnames: Sequence[str]) -> Iterator[str]:
+def _intersection(listener_hostname: str, hostnames: Sequence[str]) -> Iterator[str]:
+    """For each of a route's host names that overlaps the listener's, yield the narrower one."""
     for hostname in hostnames or ("",):
-        if covers(listener, hostname):
+        if covers(listener_hostname, hostname):
             yield hostname
-        elif covers(hostname, listener):
-            yield listener
+        elif covers(hostname, listener_hostname):
+            yield listener_hostname
 
 
 def model_of(listener: ListenerState) -> Listener:
     """Convert a listener and its routes to the gateway's routing model."""
     ranked: dict[str, list[tuple[Rank, Rule]]] = {}
-    streams: dict[str, tuple[Target, ...]] = {}
+    tls_targets: dict[str, tuple[Target, ...]] = {}
     for route, hostnames in listener.routes.values():
         for hostname in hostnames:
             if route.kind == "TLSRoute":
-                streams.setdefault(hostname, tuple(x for _, y in route.rules for x in y.targets))
+                targets = tuple(target for _, rule in route.rules for target in rule.targets)
+                tls_targets.setdefault(hostname, targets)
             else:
                 ranked.setdefault(hostname, []).extend(route.rules)
-    hosts = (  # the sort is stable: among equal ranks, the oldest route and its first rule win
-        VirtualHost(hostname=name, rules=tuple(x for _, x in sorted(rules, key=lambda x: x[0])))
-        for name, rules in ranked.items()
-    )
-    if listener.spec.protocol == "TLS" and not streams:
-        streams[listener.spec.hostname] = ()
+    hosts = []
+    for hostname, rules in ranked.items():
+        # Sort by rank. Among equal ranks, the oldest route and its first rule stay in front.
+        rules.sort(key=lambda rank_and_rule: rank_and_rule[0])
+        hosts.append(VirtualHost(hostname=hostname, rules=tuple(rule for _, rule in rules)))
+    if listener.spec.protocol == "TLS" and not tls_targets:
+        tls_targets[listener.spec.hostname] = ()
     return Listener(
         hostname=listener.spec.hostname,
         hosts=tuple(hosts),
         certificates=listener.certificates,
-        passthrough=tuple(streams.items()),
+        passthrough=tuple(tls_targets.items()),
     )

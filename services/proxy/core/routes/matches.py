@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, Literal
 
 from ..gateway.model import Match, ValueMatch
 from .objects import GrpcMatch, HttpMatch, NameValueMatch
@@ -10,9 +10,10 @@ from .references import Invalid, checked_path, checked_regex
 from .specs import parse
 
 Rank = tuple[int, ...]
-"""Lower ranks are tried first."""
+"""The sort key of a match: lower ranks are tried first, so lengths and counts are negated."""
 
 _EXACT, _REGEX, _PREFIX, _GRPC = range(4)
+"""The first element of a rank: the kinds of matches, in order of precedence."""
 _TOKEN: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
@@ -26,26 +27,31 @@ def checked_header_name(name: str) -> str:
 def http_match(tree: object) -> tuple[Rank, Match]:
     """Compile a match of an HTTPRoute. Raises Invalid."""
     spec = parse(tree, HttpMatch)
-    headers = _headers(spec.headers)
-    query = _values((x.name, x) for x in spec.query_params)
+    headers = _header_matches(spec.headers)
+    query = _value_matches((parameter.name, parameter) for parameter in spec.query_params)
     path = spec.path.value
+    path_type: Literal["regex", "exact", "prefix"]
     if spec.path.type == "RegularExpression":
         kind = _REGEX
+        path_type = "regex"
         path = checked_regex(f"(?:{checked_regex(path)})$")
     elif spec.path.type == "Exact":
         kind = _EXACT
+        path_type = "exact"
         path = checked_path(path)
     else:
         kind = _PREFIX
+        path_type = "prefix"
         path = checked_path(path).rstrip("/") or "/"
     match = Match(
         path=path,
-        path_type="regex" if kind == _REGEX else "exact" if kind == _EXACT else "prefix",
+        path_type=path_type,
         method=spec.method,
         headers=headers,
         query=query,
     )
-    return (kind, -len(path), -bool(spec.method), -len(headers), -len(query)), match
+    method_count = 1 if spec.method else 0
+    return (kind, -len(path), -method_count, -len(headers), -len(query)), match
 
 
 def grpc_match(tree: object) -> tuple[Rank, Match]:
@@ -53,11 +59,13 @@ def grpc_match(tree: object) -> tuple[Rank, Match]:
     spec = parse(tree, GrpcMatch)
     service = spec.method.service
     method = spec.method.method
-    headers = _headers(spec.headers)
+    headers = _header_matches(spec.headers)
     is_regex = spec.method.type == "RegularExpression"
     if is_regex or (method and not service):
-        parts = (checked_regex(x) if is_regex else re.escape(x) for x in (service, method))
-        pattern = "".join(f"/(?:{each or '[^/]+'})" for each in parts) + "$"
+        to_pattern = checked_regex if is_regex else re.escape
+        service_pattern = to_pattern(service) or "[^/]+"
+        method_pattern = to_pattern(method) or "[^/]+"
+        pattern = f"/(?:{service_pattern})/(?:{method_pattern})$"
         match = Match(path=checked_regex(pattern), path_type="regex", headers=headers)
     elif method:
         match = Match(path=checked_path(f"/{service}/{method}"), path_type="exact", headers=headers)
@@ -68,15 +76,15 @@ def grpc_match(tree: object) -> tuple[Rank, Match]:
     return (kind, -len(service), -len(method), -len(headers)), match
 
 
-def _headers(matches: Iterable[NameValueMatch]) -> tuple[ValueMatch, ...]:
-    return _values((checked_header_name(each.name), each) for each in matches)
+def _header_matches(matches: Iterable[NameValueMatch]) -> tuple[ValueMatch, ...]:
+    return _value_matches((checked_header_name(header.name), header) for header in matches)
 
 
-def _values(matches: Iterable[tuple[str, NameValueMatch]]) -> tuple[ValueMatch, ...]:
-    """Only the first entry for a name counts."""
-    first: dict[str, ValueMatch] = {}
-    for name, each in matches:
-        is_regex = each.type == "RegularExpression"
-        value = checked_regex(each.value) if is_regex else each.value
-        first.setdefault(name, ValueMatch(name=name, value=value, is_regex=is_regex))
-    return tuple(first.values())
+def _value_matches(matches: Iterable[tuple[str, NameValueMatch]]) -> tuple[ValueMatch, ...]:
+    """Compile conditions on headers or query parameters. Only the first for each name counts."""
+    by_name: dict[str, ValueMatch] = {}
+    for name, match in matches:
+        is_regex = match.type == "RegularExpression"
+        value = checked_regex(match.value) if is_regex else match.value
+        by_name.setdefault(name, ValueMatch(name=name, value=value, is_regex=is_regex))
+    return tuple(by_name.values())

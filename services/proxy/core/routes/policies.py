@@ -17,48 +17,51 @@ _CORS_HEADERS: Final = (
     "Range,Authorization"
 )
 _CORS_MAX_AGE_S: Final = 1_728_000
-_origin: Final = values.matching(
+_check_origin_form: Final = values.matching(
     r"\*|null|[a-z][a-z0-9+.-]*://(\*|(\*\.)?[\w.-]+)(:[0-9]+)?", "an origin, such as https://a.org"
 )
 
 
 def checked_origin(text: str) -> str:
     """Return an allowed origin, which may have a wildcard. Raises Invalid."""
-    return _origin(canonical_origin(text))
+    return _check_origin_form(canonical_origin(text))
 
 
 def checked_names(names: list[str]) -> str:
     """Return a header value that lists methods or header names. Raises Invalid."""
-    for each in names:
-        checked_header_name(each)
+    for name in names:
+        checked_header_name(name)
     return ", ".join(names)
 
 
 def cors(read: Reader) -> Cors | None:
-    """Raises Invalid."""
-    if not read("enable-cors", values.boolean, False):
+    """Return an Ingress's CORS settings; None if CORS is not enabled. Raises Invalid."""
+    if not read("enable-cors", values.boolean, default=False):
         return None
 
     def names(text: str) -> str:
         return checked_names(values.items(text))
 
     def origins(text: str) -> tuple[str, ...]:
-        return tuple(checked_origin(each.removesuffix("/")) for each in values.items(text))
+        return tuple(checked_origin(origin.removesuffix("/")) for origin in values.items(text))
 
     return Cors(
         origins=read("cors-allow-origin", origins, ("*",)),
         methods=read("cors-allow-methods", names, _CORS_METHODS),
         headers=read("cors-allow-headers", names, _CORS_HEADERS),
         exposed_headers=read("cors-expose-headers", names, ""),
-        allows_credentials=read("cors-allow-credentials", values.boolean, True),
+        allows_credentials=read("cors-allow-credentials", values.boolean, default=True),
         max_age_s=read("cors-max-age", values.seconds, _CORS_MAX_AGE_S),
         is_nginx=True,
     )
 
 
 def canary(read: Reader) -> Canary | None:
-    """Return a canary without its target. Raises Invalid."""
-    if not read("canary", values.boolean, False):
+    """Return a canary's settings, without a target yet; None for another Ingress.
+
+    Raises Invalid.
+    """
+    if not read("canary", values.boolean, default=False):
         return None
     total = max(read("canary-weight-total", int, 0), WEIGHT_TOTAL_MIN)
     return Canary(
@@ -72,7 +75,7 @@ def canary(read: Reader) -> Canary | None:
 
 
 def affinity(read: Reader, uid: str) -> Affinity | None:
-    """Raises Invalid."""
+    """Return the cookie affinity of the Ingress with this UID, or None. Raises Invalid."""
     if not read("affinity", str, ""):
         return None
     attributes = {
@@ -86,5 +89,5 @@ def affinity(read: Reader, uid: str) -> Affinity | None:
         salt=uid,
         attributes=tuple(f"{name}={value}" for name, value in attributes.items() if value),
         expires_s=read("session-cookie-expires", values.seconds, 0),
-        is_secure=read("session-cookie-secure", values.boolean, False),
+        is_secure=read("session-cookie-secure", values.boolean, default=False),
     )

@@ -1,4 +1,8 @@
-"""Resolves references to Services and Secrets, and checks text that ends up in HTTP messages."""
+"""What the compilers of Ingresses and of Gateway API objects share.
+
+That is their error types, their lookups of Services and Secrets, and the checks of text that ends
+up in HTTP messages. A `checked_` function returns its argument, or raises Invalid.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -31,7 +35,13 @@ APP_PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
 _VISIBLE_ASCII: Final = re.compile(r"[!-~]*")
 _HOST: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9.])?(:[0-9]{1,5})?")
 
-Age = tuple[float, str, str]
+
+class Age(NamedTuple):
+    """An object's sort key: the oldest comes first, and wins a conflict."""
+
+    created_s: float
+    namespace: str
+    name: str
 
 
 class Problem(NamedTuple):
@@ -72,7 +82,7 @@ class Cluster(Protocol):
     """The objects that routes refer to. The shell records each lookup as a dependency."""
 
     def service(self, namespace: str, name: str) -> Service | None:
-        """Return a Service."""
+        """Return a Service, or None if it does not exist."""
         ...
 
     def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
@@ -89,9 +99,8 @@ class Cluster(Protocol):
 
 
 def age(metadata: ObjectMeta) -> Age:
-    """Return a sort key: the oldest object comes first, and wins a conflict."""
     created = metadata.creation_timestamp
-    return created.timestamp() if created else 0, metadata.namespace, metadata.name
+    return Age(created.timestamp() if created else 0, metadata.namespace, metadata.name)
 
 
 def service_port(cluster: Cluster, namespace: str, name: str, port: int | str) -> ServicePort:
@@ -102,9 +111,9 @@ def service_port(cluster: Cluster, namespace: str, name: str, port: int | str) -
         raise Invalid(f"{subject} not found", "BackendNotFound")
     if service.spec.type == "ExternalName":
         raise Invalid(f"{subject} is of type ExternalName, which is not supported", "InvalidKind")
-    for each in service.spec.ports:
-        if port in (each.port, each.name) and each.protocol in ("", "TCP"):
-            return each
+    for candidate in service.spec.ports:
+        if port in (candidate.port, candidate.name) and candidate.protocol in ("", "TCP"):
+            return candidate
     raise Invalid(f"{subject} has no TCP port {port!r}", "BackendNotFound")
 
 
@@ -142,7 +151,7 @@ def checked_host(text: str) -> str:
 
 
 def covers(pattern: str, hostname: str) -> bool:
-    """Return whether a host name, a wildcard or the empty name includes another."""
+    """Return whether a pattern includes a host name. It is a name, `*.suffix`, or "" for all."""
     if pattern.startswith("*."):
         return hostname.endswith(pattern[1:])
     return pattern in ("", hostname)

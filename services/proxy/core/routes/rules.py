@@ -59,8 +59,9 @@ _FILTERS: Final = (*_HEADER_FILTERS, "RequestRedirect", "URLRewrite", "RequestMi
 _PROTECTED_HEADERS: Final = frozenset(
     ("host", "content-length", "transfer-encoding", "connection", "upgrade", "keep-alive", "te")
 )
-"""Headers that filters may not modify: the gateway and its peer could disagree on routing or
-message framing.
+"""Headers that filters may not modify.
+
+Otherwise the gateway and its peer could disagree on routing or message framing.
 """
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 
@@ -69,6 +70,7 @@ class Parent(NamedTuple):
     """A route's reference to a Gateway."""
 
     gateway: tuple[str, str]
+    """The Gateway's namespace and name."""
     ref: ParentRef
     tree: Json
     """The parentRef as written in the spec, which is echoed in the status."""
@@ -89,11 +91,12 @@ class Route:
     is_valid: bool = False
     """Whether any rule is served."""
     unresolved: tuple[Problem, ...] = ()
+    """The backend references that do not resolve."""
 
     @property
     def key(self) -> tuple[str, str, str]:
         """The route's kind, namespace and name."""
-        return self.kind, self.age[1], self.age[2]
+        return self.kind, self.age.namespace, self.age.name
 
 
 def compile_route(route: Object, cluster: Cluster) -> Route:
@@ -122,7 +125,7 @@ def compile_route(route: Object, cluster: Cluster) -> Route:
         rules += ((rank, replace(rule, match=match)) for rank, match in matches)
     return replace(
         base,
-        hostnames=tuple(each.lower() for each in spec.hostnames),
+        hostnames=tuple(hostname.lower() for hostname in spec.hostnames),
         rules=tuple(rules),
         invalid=tuple(invalid),
         is_valid=not invalid or len(invalid) < len(spec.rules),
@@ -131,9 +134,12 @@ def compile_route(route: Object, cluster: Cluster) -> Route:
 
 
 def _parents(route: Object) -> Iterator[Parent]:
+    """Yield the parentRefs that name a Gateway, even if the rest of the spec is invalid."""
     trees = route.spec.get("parentRefs")
-    for tree in trees if isinstance(trees, list) else ():
-        # the route references no Gateway, so no controller reports its status
+    if not isinstance(trees, list):
+        return
+    for tree in trees:
+        # An invalid reference names no Gateway, so no controller reports a status for it.
         with suppress(Invalid):
             ref = parse(tree, ParentRef)
             if (ref.group, ref.kind) == (GROUP, "Gateway"):
@@ -149,7 +155,7 @@ class _RuleCompiler:
         self._route = route
         self._cluster = cluster
         self._is_grpc = route.kind == "GRPCRoute"
-        self._regexes = 0
+        self._regex_count = 0
 
     def add_matches(self, rule: Json, matches: list[tuple[Rank, Match]]) -> None:
         """Append all valid matches of a rule, then raise Invalid if any was invalid."""
@@ -157,43 +163,45 @@ class _RuleCompiler:
         for tree in parse(rule.get("matches") or [{}], list[object]):
             try:
                 with errors_as_invalid():
-                    matches.append(self._match(tree))
+                    matches.append(self._compile_match(tree))
             except Invalid as error:
                 errors.append(error)
         if errors:
             raise errors[0]
 
-    def _match(self, tree: object) -> tuple[Rank, Match]:
-        rank, match = (grpc_match if self._is_grpc else http_match)(tree)
-        values = (*match.headers, *match.query)
-        count = (match.path_type == "regex") + sum(each.is_regex for each in values)
-        if self._regexes + count > REGEXES_MAX:
+    def _compile_match(self, tree: object) -> tuple[Rank, Match]:
+        """Compile one match, and count its regular expressions against the route's limit."""
+        rank, match = grpc_match(tree) if self._is_grpc else http_match(tree)
+        count = sum(condition.is_regex for condition in (*match.headers, *match.query))
+        if match.path_type == "regex":
+            count += 1
+        if self._regex_count + count > REGEXES_MAX:
             raise Invalid(TOO_MANY_REGEXES)
-        self._regexes += count
+        self._regex_count += count
         return rank, match
 
     def compile(self, spec: RuleSpec, matches: list[Match]) -> Rule:
         """Return a rule without its match. Raises Invalid."""
         rule = Rule(
             owner=self.owner,
-            targets=tuple(map(self._target, spec.backend_refs)),
+            targets=tuple(map(self._resolve_backend, spec.backend_refs)),
             invalid_status=503 if self._is_grpc else 500,  # gRPC clients see UNAVAILABLE
             request_timeout_s=_timeout_s(spec.timeouts),
         )
-        for each in _filters(spec.filters, _FILTERS):
-            rule = self._filtered(rule, each, matches)
+        for filter_spec in _parse_filters(spec.filters, _FILTERS):
+            rule = self._apply_filter(rule, filter_spec, matches)
         return rule
 
-    def _filtered(self, rule: Rule, spec: Filter, matches: list[Match]) -> Rule:
+    def _apply_filter(self, rule: Rule, spec: Filter, matches: list[Match]) -> Rule:
         if spec.request_header_modifier is not None:
-            return replace(rule, request_headers=_changes(spec.request_header_modifier))
+            return replace(rule, request_headers=_header_changes(spec.request_header_modifier))
         if spec.response_header_modifier is not None:
-            return replace(rule, response_headers=_changes(spec.response_header_modifier))
+            return replace(rule, response_headers=_header_changes(spec.response_header_modifier))
         if spec.cors is not None:
             return replace(rule, policy=Policy(cors=_cors(spec.cors)))
         if (rewrite := spec.url_rewrite) is not None:
             host = checked_host(rewrite.hostname)
-            path = _path(rewrite.path, matches)
+            path = _path_change(rewrite.path, matches)
             return replace(rule, rewrite_host=host, rewrite_path=path)
         if (redirect_spec := spec.request_redirect) is not None:
             redirect = Redirect(
@@ -201,25 +209,35 @@ class _RuleCompiler:
                 scheme=redirect_spec.scheme,
                 hostname=checked_host(redirect_spec.hostname),
                 port=redirect_spec.port,
-                path=_path(redirect_spec.path, matches),
+                path=_path_change(redirect_spec.path, matches),
             )
             return replace(rule, redirect=redirect)
         if (mirror := spec.request_mirror) is None:
             raise Invalid(f"filter {spec.type} has no settings")
-        share = mirror.fraction
-        target = self._target(mirror.backend_ref)
-        fraction = share.numerator / max(share.denominator, 1) if share else mirror.percent / 100
-        return (
-            replace(rule, mirrors=(*rule.mirrors, (target, fraction))) if target.service else rule
-        )
+        target = self._resolve_backend(mirror.backend_ref)
+        if mirror.fraction:
+            fraction = mirror.fraction.numerator / max(mirror.fraction.denominator, 1)
+        else:
+            fraction = mirror.percent / 100
+        if target.service is None:
+            return rule
+        return replace(rule, mirrors=(*rule.mirrors, (target, fraction)))
 
-    def _target(self, ref: BackendRef) -> Target:
+    def _resolve_backend(self, ref: BackendRef) -> Target:
+        """Return a backend's target.
+
+        If it does not resolve, record why, and leave out its Service.
+        """
         target = Target(service=None, weight=max(ref.weight, 0))
-        for each in _filters(ref.filters, _HEADER_FILTERS):
-            if each.request_header_modifier is not None:
-                target = replace(target, request_headers=_changes(each.request_header_modifier))
-            if each.response_header_modifier is not None:
-                target = replace(target, response_headers=_changes(each.response_header_modifier))
+        for filter_spec in _parse_filters(ref.filters, _HEADER_FILTERS):
+            if filter_spec.request_header_modifier is not None:
+                target = replace(
+                    target, request_headers=_header_changes(filter_spec.request_header_modifier)
+                )
+            if filter_spec.response_header_modifier is not None:
+                target = replace(
+                    target, response_headers=_header_changes(filter_spec.response_header_modifier)
+                )
         namespace = ref.namespace or self._route.metadata.namespace
         try:
             if (ref.group, ref.kind) != ("", "Service"):
@@ -236,7 +254,7 @@ class _RuleCompiler:
         return replace(target, service=service, protocol=protocol)
 
 
-def _filters(trees: Iterable[Json], supported: tuple[str, ...]) -> Iterator[Filter]:
+def _parse_filters(trees: Iterable[Json], supported: tuple[str, ...]) -> Iterator[Filter]:
     for tree in trees:
         if tree.get("type") not in supported:
             supported_text = ", ".join(supported)
@@ -245,7 +263,8 @@ def _filters(trees: Iterable[Json], supported: tuple[str, ...]) -> Iterator[Filt
 
 
 def _cors(spec: CorsFilter) -> Cors:
-    methods, headers = (["*"] if "*" in x else x for x in (spec.allow_methods, spec.allow_headers))
+    methods = ["*"] if "*" in spec.allow_methods else spec.allow_methods
+    headers = ["*"] if "*" in spec.allow_headers else spec.allow_headers
     return Cors(
         origins=tuple(map(checked_origin, spec.allow_origins)),
         methods=checked_names(methods),
@@ -257,17 +276,20 @@ def _cors(spec: CorsFilter) -> Cors:
 
 
 def _timeout_s(timeouts: Timeouts) -> float:
-    """A request that reached a backend is not retried, so the shorter timeout decides."""
+    """Return the shorter of a rule's two timeouts, or 0 for none.
+
+    One is enough, because a request that has reached a backend is not retried.
+    """
     try:
         timeouts_ns = [
-            durations.parse(each) for each in (timeouts.request, timeouts.backend_request)
+            durations.parse(text) for text in (timeouts.request, timeouts.backend_request)
         ]
     except ValueError as error:
         raise Invalid(f"timeouts: {error}") from error
-    return min((each for each in timeouts_ns if each > 0), default=0) / 1e9
+    return min((timeout_ns for timeout_ns in timeouts_ns if timeout_ns > 0), default=0) / 1e9
 
 
-def _path(spec: PathModifier | None, matches: list[Match]) -> PathChange | None:
+def _path_change(spec: PathModifier | None, matches: list[Match]) -> PathChange | None:
     if spec is None:
         return None
     if spec.type == "ReplaceFullPath":
@@ -277,18 +299,20 @@ def _path(spec: PathModifier | None, matches: list[Match]) -> PathChange | None:
     return PathChange(kind="prefix", value=checked_path(spec.replace_prefix_match or "/"))
 
 
-def _changes(spec: HeaderModifier) -> HeaderChanges:
+def _header_changes(spec: HeaderModifier) -> HeaderChanges:
     remove = tuple(map(_checked_modifiable, spec.remove))
-    return HeaderChanges(set=_headers(spec.set), add=_headers(spec.add), remove=remove)
+    return HeaderChanges(
+        set=_checked_headers(spec.set), add=_checked_headers(spec.add), remove=remove
+    )
 
 
-def _headers(headers: Iterable[Header]) -> Headers:
-    first: dict[str, str] = {}
-    for each in headers:
-        if _CONTROL_CHARACTER.search(each.value):
-            raise Invalid(f"the value of header {each.name!r} contains a control character")
-        first.setdefault(_checked_modifiable(each.name), each.value.strip())
-    return tuple(first.items())
+def _checked_headers(headers: Iterable[Header]) -> Headers:
+    first_values: dict[str, str] = {}
+    for header in headers:
+        if _CONTROL_CHARACTER.search(header.value):
+            raise Invalid(f"the value of header {header.name!r} contains a control character")
+        first_values.setdefault(_checked_modifiable(header.name), header.value.strip())
+    return tuple(first_values.items())
 
 
 def _checked_modifiable(name: str) -> str:

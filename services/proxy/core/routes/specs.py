@@ -28,10 +28,14 @@ def require_grant(cluster: Cluster, source: Object, kind: str, namespace: str, n
     for grant in cluster.grants(namespace):
         with suppress(Invalid):  # an invalid ReferenceGrant grants nothing
             spec = parse(grant.spec, GrantSpec)
-            is_from = any((x.group, x.kind, x.namespace) == referrer for x in spec.sources)
-            if is_from and any(
-                (x.group, x.kind) == ("", kind) and x.name in ("", name) for x in spec.to
-            ):
+            allows_source = any(
+                (entry.group, entry.kind, entry.namespace) == referrer for entry in spec.sources
+            )
+            allows_target = any(
+                (entry.group, entry.kind) == ("", kind) and entry.name in ("", name)
+                for entry in spec.to
+            )
+            if allows_source and allows_target:
                 return
     raise Invalid(
         f"no ReferenceGrant in namespace {namespace} allows the reference to {kind} {name}",

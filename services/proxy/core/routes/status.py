@@ -1,4 +1,4 @@
-"""Builds conditions, and merges them into the status that an object already has."""
+"""Builds Gateway API conditions, and merges them into the status that an object already has."""
 
 from collections.abc import Iterable
 from datetime import datetime
@@ -12,7 +12,13 @@ from .references import Problem
 
 MESSAGE_CHARACTERS_MAX: Final = 4_096
 """The CRDs allow 32,768; a route has up to 96 conditions, and must stay small enough to store."""
-_TYPES: Final = ("Accepted", "Programmed", "ResolvedRefs", "Conflicted", "PartiallyInvalid")
+_OUR_CONDITION_TYPES: Final = (
+    "Accepted",
+    "Programmed",
+    "ResolvedRefs",
+    "Conflicted",
+    "PartiallyInvalid",
+)
 
 
 def condition(type_: str, generation: int, problem: Problem | None, *, holds: bool = False) -> Json:
@@ -34,45 +40,52 @@ def status_patch(current: Json, desired: Json, now: datetime) -> Json:
     """Return the fields of a Gateway's or GatewayClass's status that have to change."""
     merged = _with_conditions(desired, current, now)
     if "listeners" in desired:
-        before = {each.get("name"): each for each in _entries(current, "listeners")}
+        old_listeners = {
+            listener.get("name"): listener for listener in _entries(current, "listeners")
+        }
         merged["listeners"] = [
-            _with_conditions(each, before.get(each["name"], {}), now)
-            for each in desired["listeners"]
+            _with_conditions(listener, old_listeners.get(listener["name"], {}), now)
+            for listener in desired["listeners"]
         ]
     return {name: value for name, value in merged.items() if value != current.get(name, [])}
 
 
 def parents_patch(current: Json, desired: Iterable[Json], now: datetime) -> Json:
     """Return the change to a route's status. Other controllers' entries keep their place."""
-    missing = list(desired)
+    unmerged = list(desired)
     parents = []
     for old in _entries(current, "parents"):
         if old.get("controllerName") != CONTROLLER:
             parents.append(old)
-        elif new := next((x for x in missing if x["parentRef"] == old.get("parentRef")), None):
-            missing.remove(new)
+            continue
+        same_parent = (entry for entry in unmerged if entry["parentRef"] == old.get("parentRef"))
+        if new := next(same_parent, None):
+            unmerged.remove(new)
             parents.append(_with_conditions(new, old, now))
-    parents += (_with_conditions(each, {}, now) for each in missing)
+    parents += (_with_conditions(entry, {}, now) for entry in unmerged)
     return {} if parents == current.get("parents", []) else {"parents": parents}
 
 
 def _with_conditions(new: Json, old: Json, now: datetime) -> Json:
     """Set the conditions' transition times, and keep conditions of other controllers' types."""
-    before = _entries(old, "conditions")
+    old_conditions = _entries(old, "conditions")
     transition_times = {
-        (x.get("type"), x.get("status")): x.get("lastTransitionTime") for x in before
+        (entry.get("type"), entry.get("status")): entry.get("lastTransitionTime")
+        for entry in old_conditions
     }
-    conditions = [
-        each
-        | {
-            "lastTransitionTime": transition_times.get((each["type"], each["status"]))
-            or timestamps.format(now)
-        }
-        for each in new["conditions"]
-    ]
-    return new | {"conditions": conditions + [x for x in before if x.get("type") not in _TYPES]}
+    conditions = []
+    for entry in new["conditions"]:
+        unchanged_since = transition_times.get((entry["type"], entry["status"]))
+        conditions.append(entry | {"lastTransitionTime": unchanged_since or timestamps.format(now)})
+    conditions.extend(
+        entry for entry in old_conditions if entry.get("type") not in _OUR_CONDITION_TYPES
+    )
+    return new | {"conditions": conditions}
 
 
 def _entries(tree: Json, name: str) -> list[Json]:
+    """Return the objects in a list field of a status, ignoring anything malformed."""
     entries = tree.get(name)
-    return [each for each in entries if isinstance(each, dict)] if isinstance(entries, list) else []
+    if not isinstance(entries, list):
+        return []
+    return [entry for entry in entries if isinstance(entry, dict)]

@@ -1,4 +1,4 @@
-"""Reads the values of annotations."""
+"""Reads the values of an Ingress's annotations: `Reader`, and the conversions to pass to it."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -21,7 +21,7 @@ class Reader:
     def __call__(
         self, name: str, convert: Callable[[str], V], default: V, prefix: str = NGINX
     ) -> V:
-        """Return an annotation's value. Raises Invalid."""
+        """Return an annotation's converted value, or `default` if it is not set. Raises Invalid."""
         text = self._annotations.get(prefix + name)
         try:
             return default if text is None else convert(checked(prefix + name, text))
@@ -44,11 +44,11 @@ def seconds(text: str) -> int:
 
 def items(text: str) -> list[str]:
     """Return the elements of a comma-separated list."""
-    return [each.strip() for each in text.split(",") if each.strip()]
+    return [item.strip() for item in text.split(",") if item.strip()]
 
 
 def matching(pattern: str, description: str) -> Callable[[str], str]:
-    """Return a conversion that only checks its text."""
+    """Return a conversion that returns its text unchanged if it matches, or raises Invalid."""
 
     def check(text: str) -> str:
         if not re.fullmatch(pattern, text, re.ASCII):

@@ -1,0 +1,215 @@
+"""Copies data both ways between the two sockets, or *sides*, of each relayed TCP connection.
+
+`engine` sets the connections up, and calls these methods for each batch of epoll events, a *turn*.
+
+- Events are edge-triggered. A socket that is left before EAGAIN gets no further event, so it is
+  noted in `unfinished`, and the engine comes back to it.
+- EOF, resets and backpressure pass through in both directions. Unsent bytes for one side
+  (`pending`, or bytes in a pipe) stop reading from the other.
+- Sockets are closed only at the end of a turn: a descriptor number must not be reused while events
+  for its former owner are still in the batch.
+"""
+
+import asyncio
+import os
+import socket
+import struct
+from mmap import mmap
+
+from pybernetes.logs import get_logger
+
+from ..core.balancer import Load
+from .pipes import PIPE_BYTES, Pipes
+from .sides import Side
+
+BUFFER_BYTES = 256 << 10
+"""The buffer that all connections share; also the most that is held for one stalled reader."""
+
+BULK_BYTES = 64 << 10
+"""A read of this size switches to splice(2); a splice of under a quarter of it switches back."""
+
+ROUNDS_MAX = 8
+"""Maximum reads from one socket per event loop iteration, for fairness."""
+
+MORE = int(socket.MSG_MORE)
+"""Send flag for the last bytes of a stream, so that they share a packet with the FIN."""
+
+_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+_SPLICE_FLAGS = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
+
+log = get_logger("engine")
+
+
+class Streams:
+    """The open sides of all connections. Data flows from a side `src` to its peer `dst`."""
+
+    def __init__(self, load: Load) -> None:
+        self.sides: dict[int, Side] = {}  # by file descriptor
+        self.unfinished: dict[Side, None] = {}  # an ordered set
+        self.pipes = Pipes()
+        self.idle = asyncio.Event()  # set while there are no sides
+        self.idle.set()
+        self._load = load
+        self._to_close: list[socket.socket] = []
+        self._view = memoryview(mmap(-1, BUFFER_BYTES))  # pages are allocated on first use
+
+    # -- data transfer
+
+    def pump(self, src: Side, *, until_empty: bool) -> None:
+        """Relay data from `src` to its peer; stop at a short read, unless `until_empty`."""
+        dst = src.peer
+        if dst is None or not dst.is_connected or src.is_at_eof or dst.pending is not None:
+            return
+        if src.is_bulk or dst.piped_bytes:
+            self._splice(src, dst)
+        else:
+            self.copy(src, dst, until_empty=until_empty)
+
+    def copy(self, src: Side, dst: Side, *, until_empty: bool) -> None:
+        """Relay data through the shared buffer. What `dst` does not take becomes its `pending`."""
+        view = self._view
+        for _ in range(ROUNDS_MAX):
+            try:
+                received = src.sock.recv_into(view)
+            except BlockingIOError:
+                return
+            except OSError:
+                self.reset(src)
+                return
+            if not received:
+                self._relay_eof(src, dst)
+                return
+            try:
+                sent = dst.sock.send(view[:received], MORE if src.is_ending else 0)
+            except BlockingIOError:
+                sent = 0
+            except OSError:
+                self._on_write_error(dst, src)
+                return
+            if sent < received:
+                dst.pending = memoryview(bytes(view[sent:received]))
+                return
+            if received >= BULK_BYTES:
+                src.is_bulk = True
+                self._splice(src, dst)
+                return
+            if not until_empty:
+                return
+        self.unfinished[src] = None
+
+    def _splice(self, src: Side, dst: Side) -> None:
+        """Relay data with zero-copy splice(2). A pipe is held only while it contains data."""
+        pipe = dst.pipe or self.pipes.take()
+        if pipe is None:  # no descriptors left
+            src.is_bulk = False
+            self.unfinished[src] = None
+            return
+        piped = dst.piped_bytes
+        reader, writer = dst.pipe = pipe
+        for _ in range(ROUNDS_MAX):
+            if not piped:
+                try:
+                    piped = os.splice(src.fd, writer, PIPE_BYTES, flags=_SPLICE_FLAGS)
+                except BlockingIOError:
+                    break
+                except OSError:
+                    self.reset(src)
+                    return
+                if not piped:
+                    self._release_pipe(dst)
+                    self._relay_eof(src, dst)
+                    return
+                src.is_bulk = piped >= BULK_BYTES // 4
+            while piped:
+                try:
+                    piped -= os.splice(reader, dst.fd, piped, flags=_SPLICE_FLAGS)
+                except BlockingIOError:
+                    dst.piped_bytes = piped
+                    return
+                except OSError:
+                    dst.piped_bytes = piped
+                    self._on_write_error(dst, src)
+                    return
+            dst.piped_bytes = 0
+        else:
+            self.unfinished[src] = None
+        self._release_pipe(dst)
+
+    def flush(self, dst: Side) -> None:
+        """Write the unsent bytes, then resume reading."""
+        src = dst.peer
+        if src is None:
+            return
+        if dst.pending is not None:
+            try:
+                sent = dst.sock.send(dst.pending)
+            except BlockingIOError:
+                return
+            except OSError:
+                self._on_write_error(dst, src)
+                return
+            dst.pending = dst.pending[sent:] or None
+        self.pump(src, until_empty=True)
+
+    # -- connection teardown
+
+    def _relay_eof(self, src: Side, dst: Side) -> None:
+        """Pass on EOF to `dst`, after all of the data from `src` was written."""
+        src.is_at_eof = True
+        dst.is_shut_down = True
+        if dst.is_at_eof and src.is_shut_down:
+            self.close_side(src)
+            self.close_side(dst)
+            return
+        try:
+            dst.sock.shutdown(socket.SHUT_WR)
+        except OSError:
+            self.reset(dst)
+
+    def _on_write_error(self, side: Side, peer: Side) -> None:
+        """After a failed write to `side`, relay its unread data, as a kernel would, then reset."""
+        if not side.is_at_eof and peer.pending is None and not peer.piped_bytes:
+            for _ in range(ROUNDS_MAX):
+                try:
+                    received = side.sock.recv_into(self._view)
+                    if not received or peer.sock.send(self._view[:received]) < received:
+                        break
+                except OSError:
+                    break  # no more data, or the peer is closed too
+        self.reset(side)
+
+    def reset(self, side: Side) -> None:
+        """Abort both sides: each sees a connection reset."""
+        for end in (side, side.peer):
+            if end is not None:
+                try:
+                    end.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+                except OSError as error:
+                    log.debug("cannot reset", error=str(error))
+                self.close_side(end)
+
+    def close_side(self, side: Side) -> None:
+        """Unregister one side; its socket closes at the end of the turn."""
+        if self.sides.get(side.fd) is not side:
+            return
+        del self.sides[side.fd]
+        self._to_close.append(side.sock)
+        self._release_pipe(side)
+        side.peer = side.pending = None
+        if side.backend is not None:
+            self._load.closed(side.backend)
+
+    def close_sockets(self) -> None:
+        """Close the sockets of the sides that were unregistered in this turn."""
+        if self._to_close:
+            for sock in self._to_close:
+                sock.close()
+            self._to_close.clear()
+        if not self.sides:
+            self.idle.set()
+
+    def _release_pipe(self, side: Side) -> None:
+        if side.pipe is not None:
+            self.pipes.give(side.pipe, is_empty=not side.piped_bytes)
+            side.pipe = None
+            side.piped_bytes = 0
