@@ -32,20 +32,21 @@ def can_restart_all(spec: Any) -> bool:
 
 def required_by_update(old: Any, new: Any) -> tuple[str, ...]:
     """Return the features, sorted, that a pod's node must declare for a change of its spec."""
-    required = [] if _are_equal(old.resources, new.resources) else [POD_RESIZE]
+    required = [] if _are_resources_equal(old.resources, new.resources) else [POD_RESIZE]
     if any(
-        before.restart_policy != "Always" and not _are_equal(before.resources, after.resources)
+        before.restart_policy != "Always"
+        and not _are_resources_equal(before.resources, after.resources)
         for before, after in zip(old.init_containers, new.init_containers, strict=False)
     ):
         required.append(INIT_RESIZE)
     return tuple(required)
 
 
-def _are_equal(one: Any, other: Any) -> bool:
-    if one is None or other is None:
-        return one is other
+def _are_resources_equal(resources: Any, other: Any) -> bool:
+    if resources is None or other is None:
+        return resources is other
     return (
-        quantity.are_equal(one.requests, other.requests)
-        and quantity.are_equal(one.limits, other.limits)
-        and one.claims == other.claims
+        quantity.are_equal(resources.requests, other.requests)
+        and quantity.are_equal(resources.limits, other.limits)
+        and resources.claims == other.claims
     )

@@ -64,11 +64,8 @@ def reservation(claim: Any, pod: Any) -> Json:
 
 def tolerates(toleration: Any, taint: Any) -> bool:
     """Whether a toleration covers a taint of a device. Source: devicetoleration.go."""
-    return (
-        toleration.effect in ("", taint.effect)
-        and toleration.key in ("", taint.key)
-        and (
-            toleration.operator == "Exists"
-            or (toleration.operator in ("", "Equal") and toleration.value == taint.value)
-        )
-    )
+    if toleration.effect not in ("", taint.effect) or toleration.key not in ("", taint.key):
+        return False
+    if toleration.operator == "Exists":
+        return True
+    return toleration.operator in ("", "Equal") and toleration.value == taint.value

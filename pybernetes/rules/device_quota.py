@@ -19,10 +19,14 @@ def with_extended(claim: Amounts, resource_names: Mapping[str, str], pod: Amount
     """
     usage = dict(claim)
     for name, count in claim.items():
+        if not name.endswith(BY_DEVICE_CLASS):
+            continue
         device_class = name.removesuffix(BY_DEVICE_CLASS)
-        if device_class != name and (explicit := resource_names.get(device_class)):
-            for request in (f"requests.{explicit}", f"requests.{IMPLICIT}{device_class}"):
-                more = int(count) - quantity.value(pod.get(request, "0"))
-                if more > 0:
-                    usage[request] = str(more + int(usage.get(request, "0")))
+        extended_name = resource_names.get(device_class)
+        if not extended_name:
+            continue
+        for request in (f"requests.{extended_name}", f"requests.{IMPLICIT}{device_class}"):
+            uncounted = int(count) - quantity.value(pod.get(request, "0"))
+            if uncounted > 0:
+                usage[request] = str(uncounted + int(usage.get(request, "0")))
     return usage

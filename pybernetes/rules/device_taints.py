@@ -14,11 +14,13 @@ DeviceId = tuple[str, str, str]
 def selects(rule: Any, device: DeviceId) -> bool:
     """Whether a rule applies to a device. An empty selector selects all; a missing one, none."""
     selector = rule.spec.device_selector
-    return selector is not None and all(
-        wanted in (None, name)
-        for wanted, name in zip(
-            (selector.driver, selector.pool, selector.device), device, strict=True
-        )
+    if selector is None:
+        return False
+    driver, pool, name = device
+    return (
+        selector.driver in (None, driver)
+        and selector.pool in (None, pool)
+        and selector.device in (None, name)
     )
 
 

@@ -39,11 +39,12 @@ def occupied_by(ports: Iterable[Port]) -> frozenset[HostPort]:
 def collide(some: Iterable[HostPort], others: Iterable[HostPort]) -> bool:
     """Whether any two hostPorts conflict; 0.0.0.0 overlaps every address."""
     occupied = list(others)
-    return any(
-        one[1:] == other[1:] and (one[0] == other[0] or ANY_IP in (one[0], other[0]))
-        for one in some
-        for other in occupied
-    )
+    for ip, protocol, port in some:
+        for other_ip, other_protocol, other_port in occupied:
+            is_same_port = port == other_port and protocol == other_protocol
+            if is_same_port and (ip == other_ip or ANY_IP in (ip, other_ip)):
+                return True
+    return False
 
 
 class Claim(msgspec.Struct, frozen=True, omit_defaults=True):

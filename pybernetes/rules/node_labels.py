@@ -1,4 +1,4 @@
-"""The labels that a node may set on itself under NodeRestriction; others convey trust.
+"""The labels that a node may set on itself under the NodeRestriction admission plugin.
 
 Source: Kubernetes, staging/src/k8s.io/kubelet/pkg/apis/well_known_labels.go and
 plugin/pkg/admission/noderestriction.
@@ -21,6 +21,7 @@ OWN: Final = (
     well_known.REGION,
     well_known.ZONE,
 )
+"""The Kubernetes labels that a node may set, besides all those under OWN_DOMAINS."""
 OWN_DOMAINS: Final = ("kubelet.kubernetes.io", "node.kubernetes.io")
 SIMULATED: Final = "pybernetes.io/simulated"
 """Label of simulated nodes; the value is the name of their group."""
@@ -33,9 +34,9 @@ def is_settable_by_node(label: str) -> bool:
     domain = label.partition("/")[0] if "/" in label else ""
     if _is_subdomain(domain, _RESTRICTED):
         return False
-    if not any(_is_subdomain(domain, each) for each in _KUBERNETES):
+    if not any(_is_subdomain(domain, reserved) for reserved in _KUBERNETES):
         return True
-    return label in OWN or any(_is_subdomain(domain, each) for each in OWN_DOMAINS)
+    return label in OWN or any(_is_subdomain(domain, allowed) for allowed in OWN_DOMAINS)
 
 
 def _is_subdomain(domain: str, other: str) -> bool:

@@ -56,10 +56,10 @@ def matches(term: Term, name: str, labels: Mapping[str, str]) -> bool:
     """Whether the term matches a node with this name and labels. An empty term matches none."""
     if not (term.match_expressions or term.match_fields):
         return False
+    if not all(_holds(requirement, labels) for requirement in term.match_expressions):
+        return False
     fields = {"metadata.name": name}
-    return all(_holds(requirement, labels) for requirement in term.match_expressions) and all(
-        _holds(requirement, fields) for requirement in term.match_fields
-    )
+    return all(_holds(requirement, fields) for requirement in term.match_fields)
 
 
 def _holds(requirement: Requirement, labels: Mapping[str, str]) -> bool:

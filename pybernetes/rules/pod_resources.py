@@ -33,27 +33,27 @@ def amounts(quantities: Mapping[str, str]) -> Amounts:
     }
 
 
-def plus(one: Mapping[str, int], other: Mapping[str, int]) -> Amounts:
+def plus(first: Mapping[str, int], second: Mapping[str, int]) -> Amounts:
     """Return the sum of two amounts."""
-    total = dict(one)
-    for name, amount in other.items():
+    total = dict(first)
+    for name, amount in second.items():
         total[name] = total.get(name, 0) + amount
     return total
 
 
-def minus(one: Mapping[str, int], other: Mapping[str, int]) -> Amounts:
+def minus(first: Mapping[str, int], second: Mapping[str, int]) -> Amounts:
     """Return the difference of two amounts, omitting zero results."""
-    total = dict(one)
-    for name, amount in other.items():
+    total = dict(first)
+    for name, amount in second.items():
         total[name] = total.get(name, 0) - amount
         if not total[name]:
             del total[name]
     return total
 
 
-def max_amounts(one: Mapping[str, int], other: Mapping[str, int]) -> Amounts:
+def max_amounts(first: Mapping[str, int], second: Mapping[str, int]) -> Amounts:
     """Return the larger amount of each resource."""
-    return {name: max(one.get(name, 0), other.get(name, 0)) for name in {**one, **other}}
+    return {name: max(first.get(name, 0), second.get(name, 0)) for name in {**first, **second}}
 
 
 class Resources(Protocol):
@@ -91,10 +91,15 @@ def requested(spec: PodSpec, unstated: Mapping[str, int] | None = None) -> Amoun
     """Return a pod's effective requests, including overhead.
 
     `unstated` gives defaults for resources that a container does not request.
+
+    Kubernetes: `PodRequests`.
     """
     total = _peak(
-        [_requests(each, unstated) for each in spec.containers],
-        [(_requests(each, unstated), is_sidecar(each)) for each in spec.init_containers],
+        [_requests(container, unstated) for container in spec.containers],
+        [
+            (_requests(container, unstated), is_sidecar(container))
+            for container in spec.init_containers
+        ],
     )
     if spec.resources is not None:
         total |= _pod_level(spec.resources.requests)
@@ -107,13 +112,17 @@ def limited(spec: PodSpec, *, partly: bool = False) -> Amounts:
     With `partly`, an unlimited container counts as zero instead.
     """
     all_containers = (*spec.containers, *spec.init_containers)
-    limits = [amounts(each.resources.limits) for each in all_containers]
+    limits = [amounts(container.resources.limits) for container in all_containers]
     regular = limits[: len(spec.containers)]
     init = limits[len(spec.containers) :]
     sidecars = map(is_sidecar, spec.init_containers)
     total = _peak(regular, list(zip(init, sidecars, strict=True)))
     if not partly:
-        total = {name: total[name] for name in total if all(each.get(name) for each in limits)}
+        total = {
+            name: total[name]
+            for name in total
+            if all(container_limits.get(name) for container_limits in limits)
+        }
     if spec.resources is not None:
         total |= _pod_level(spec.resources.limits)
     overhead = amounts(spec.overhead)
@@ -148,6 +157,7 @@ def _peak(
 
 
 def _pod_level(quantities: Mapping[str, str]) -> Amounts:
+    """Return the amounts in `spec.resources` that take the place of the containers' total."""
     return {
         name: amount
         for name, amount in amounts(quantities).items()
@@ -156,6 +166,7 @@ def _pod_level(quantities: Mapping[str, str]) -> Amounts:
 
 
 def _requests(container: Container, unstated: Mapping[str, int] | None) -> Amounts:
+    """Return a container's requests. A missing one defaults to its limit, then to `unstated`."""
     requests = dict(container.resources.requests)
     for name, limit in container.resources.limits.items():
         requests.setdefault(name, limit)

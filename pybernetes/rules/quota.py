@@ -1,6 +1,9 @@
 """Computes the ResourceQuota usage of objects.
 
-It works on JSON trees so that quota admission and the quota controller compute the same usage.
+A *quota key* is a name in a quota's `spec.hard`, such as `requests.cpu` or `count/jobs.batch`.
+Objects are JSON trees here, so that quota admission and the quota controller compute the same
+usage.
+
 Source: Kubernetes pkg/quota/v1/evaluator/core.
 """
 
@@ -31,13 +34,13 @@ _POD_KEYS = frozenset({"pods", *_COMPUTE}) | {
 }
 _SERVICE_KEYS = frozenset({"services", "services.nodeports", "services.loadbalancers"})
 _PVC_KEYS = frozenset({"persistentvolumeclaims", "requests.storage"})
-_BY_CLASS = ".storageclass.storage.k8s.io/"
+_BY_STORAGE_CLASS = ".storageclass.storage.k8s.io/"
 BY_DEVICE_CLASS = ".deviceclass.resource.k8s.io/devices"
 IMPLICIT = "deviceclass.resource.kubernetes.io/"
 """Prefix of the implicit extended resource that every DeviceClass has."""
 _DEVICES_MAX = 32
 """The most devices that one ResourceClaim can get; charged for `allocationMode: All`."""
-_HUGE = "hugepages-"
+_HUGE_PAGES = "hugepages-"
 _POD_LEVEL = ("cpu", "memory")
 _SCOPED_SPEC = (
     "activeDeadlineSeconds",
@@ -63,12 +66,12 @@ def tracked_by(name: str) -> GroupResource | None:
         return ("", name)
     if name in _SERVICE_KEYS:
         return SERVICES
-    class_name, is_by_class, rest = name.partition(_BY_CLASS)
+    class_name, is_by_class, rest = name.partition(_BY_STORAGE_CLASS)
     if name in _PVC_KEYS or (class_name and is_by_class and rest in _PVC_KEYS):
         return CLAIMS
     if name.endswith(BY_DEVICE_CLASS):
         return DEVICE_CLAIMS
-    if name in _POD_KEYS or name.startswith((_HUGE, f"requests.{_HUGE}")):
+    if name in _POD_KEYS or name.startswith((_HUGE_PAGES, f"requests.{_HUGE_PAGES}")):
         return PODS
     return PODS if name.startswith("requests.") and _is_extended(name) else None
 
@@ -154,6 +157,7 @@ def _is_extended(name: str) -> bool:
 
 
 def _terms(spec: Json) -> Iterator[Json]:
+    """Yield a quota's `scopes` and its `scopeSelector`, all as selector terms."""
     for scope in spec.get("scopes") or ():
         yield {"scopeName": scope, "operator": "Exists"}
     yield from (spec.get("scopeSelector") or {}).get("matchExpressions") or ()
@@ -161,10 +165,11 @@ def _terms(spec: Json) -> Iterator[Json]:
 
 def _matches(term: Json, group_resource: GroupResource, obj: Json) -> bool:
     scope = term.get("scopeName")
-    if group_resource == PODS and (test := _POD_SCOPES.get(scope or "")):
-        return test(obj)
+    if group_resource == PODS and scope in _POD_SCOPES:
+        return _POD_SCOPES[scope](obj)
     if group_resource == PODS and scope == "PriorityClass":
-        return _selects(term, {(obj.get("spec") or {}).get("priorityClassName") or ""} - {""})
+        class_name = (obj.get("spec") or {}).get("priorityClassName")
+        return _selects(term, {class_name} if class_name else set())
     if group_resource == CLAIMS and scope == "VolumeAttributesClass":
         return _selects(term, _attribute_classes(obj))
     return False
@@ -197,7 +202,7 @@ def _has_cross_namespace_affinity(pod: Json) -> bool:
         rules = affinity.get(kind) or {}
         required = rules.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
         preferred = rules.get("preferredDuringSchedulingIgnoredDuringExecution") or ()
-        for term in (*required, *(each.get("podAffinityTerm") or {} for each in preferred)):
+        for term in (*required, *(weighted.get("podAffinityTerm") or {} for weighted in preferred)):
             if term.get("namespaces") or term.get("namespaceSelector") is not None:
                 return True
     return False
@@ -231,15 +236,14 @@ def _pvc_usage(claim: Json) -> Amounts:
     annotations = claim["metadata"].get("annotations") or {}
     class_name = annotations.get(well_known.BETA_STORAGE_CLASS, spec.get("storageClassName") or "")
     used = {"persistentvolumeclaims": "1"}
-    if requested := ((spec.get("resources") or {}).get("requests") or {}).get("storage"):
-        allocated = ((claim.get("status") or {}).get("allocatedResources") or {}).get(
-            "storage", "0"
-        )
-        most = max(requested, allocated, key=quantity.parse)
-        rounded = quantity.parse(str(quantity.value(most)))
-        used["requests.storage"] = quantity.format_like(rounded, most)
+    requests = (spec.get("resources") or {}).get("requests") or {}
+    if requested := requests.get("storage"):
+        allocated = (claim.get("status") or {}).get("allocatedResources") or {}
+        larger = max(requested, allocated.get("storage", "0"), key=quantity.parse)
+        whole_bytes = quantity.parse(str(quantity.value(larger)))
+        used["requests.storage"] = quantity.format_like(whole_bytes, larger)
     if class_name:
-        used |= {f"{class_name}{_BY_CLASS}{name}": amount for name, amount in used.items()}
+        used |= {f"{class_name}{_BY_STORAGE_CLASS}{name}": amount for name, amount in used.items()}
     return used
 
 
@@ -247,7 +251,7 @@ def _resource_claim_usage(claim: Json) -> Amounts:
     """Count devices per DeviceClass; of `firstAvailable` alternatives, the largest counts."""
     counts: dict[str, int] = {}
     for request in (claim["spec"].get("devices") or {}).get("requests") or ():
-        most: dict[str, int] = {}
+        largest: dict[str, int] = {}
         for alternative in request.get("firstAvailable") or (request.get("exactly") or {},):
             name = f"{alternative.get('deviceClassName', '')}{BY_DEVICE_CLASS}"
             count = (
@@ -255,8 +259,8 @@ def _resource_claim_usage(claim: Json) -> Amounts:
                 if alternative.get("allocationMode") == "All"
                 else alternative.get("count") or 0
             )
-            most[name] = max(most.get(name, 0), count)
-        for name, count in most.items():
+            largest[name] = max(largest.get(name, 0), count)
+        for name, count in largest.items():
             counts[name] = counts.get(name, 0) + count
     return {name: str(count) for name, count in counts.items()}
 
@@ -279,7 +283,7 @@ def compute_usage(requests: Mapping[str, str], limits: Mapping[str, str]) -> Amo
     """Map a pod's requests and limits to quota keys."""
     used = {"pods": "1"}
     for name, amount in requests.items():
-        if name in _COMPUTE or name.startswith(_HUGE):
+        if name in _COMPUTE or name.startswith(_HUGE_PAGES):
             used[name] = used[f"requests.{name}"] = amount
         elif _is_extended(name):
             used[f"requests.{name}"] = amount
@@ -288,7 +292,7 @@ def compute_usage(requests: Mapping[str, str], limits: Mapping[str, str]) -> Amo
 
 
 def pod_total(pod: Json, kind: str) -> Amounts:
-    """Return a pod's total requests or limits: the peak over its lifetime.
+    """Return a pod's total "requests" or "limits", as `kind` says: the peak over its lifetime.
 
     While a running container is being resized, the larger of the two sizes counts.
     """
@@ -298,42 +302,46 @@ def pod_total(pod: Json, kind: str) -> Amounts:
         condition.get("type") == "PodResizePending" and condition.get("reason") == "Infeasible"
         for condition in status.get("conditions") or ()
     )
-    running = {
-        condition["name"]: condition
-        for part in ("initContainerStatuses", "containerStatuses")
-        for condition in status.get(part) or ()
+    container_statuses = {
+        container_status["name"]: container_status
+        for field in ("initContainerStatuses", "containerStatuses")
+        for container_status in status.get(field) or ()
     }
 
-    def of(container: Json, *, is_long_running: bool = True) -> Amounts:
-        declared = (container.get("resources") or {}).get(kind) or {}
-        condition = running.get(container["name"]) if is_long_running else None
-        if condition is None or condition.get("resources") is None:
-            return dict(declared)
-        actual = [condition["resources"].get(kind) or {}]
-        if kind == "requests":
-            actual.append(condition.get("allocatedResources") or {})
-        return _max_amounts(*actual) if is_infeasible else _max_amounts(declared, *actual)
+    def declared(container: Json) -> Amounts:
+        return dict((container.get("resources") or {}).get(kind) or {})
 
-    together = _sum(of(container) for container in spec.get("containers") or ())
+    def effective(container: Json) -> Amounts:
+        container_status = container_statuses.get(container["name"])
+        if container_status is None or container_status.get("resources") is None:
+            return declared(container)
+        actual = [container_status["resources"].get(kind) or {}]
+        if kind == "requests":
+            actual.append(container_status.get("allocatedResources") or {})
+        if is_infeasible:  # the size in the spec will not be reached
+            return _max_amounts(*actual)
+        return _max_amounts(declared(container), *actual)
+
+    regular = _sum(effective(container) for container in spec.get("containers") or ())
+    # Init containers run one at a time, each beside the sidecars that have started before it.
     sidecars: Amounts = {}
-    peak: Amounts = {}
+    init_peak: Amounts = {}
     for container in spec.get("initContainers") or ():
         if container.get("restartPolicy") == "Always":
-            sidecars = _sum((sidecars, of(container)))
-            peak = _max_amounts(peak, sidecars)
+            sidecars = _sum((sidecars, effective(container)))
+            init_peak = _max_amounts(init_peak, sidecars)
         else:
-            peak = _max_amounts(peak, _sum((of(container, is_long_running=False), sidecars)))
-    condition = _max_amounts(_sum((together, sidecars)), peak)
+            init_peak = _max_amounts(init_peak, _sum((declared(container), sidecars)))
+    peak = _max_amounts(_sum((regular, sidecars)), init_peak)
+
     pod_level = (spec.get("resources") or {}).get(kind) or {}
-    condition |= {
-        name: amount
-        for name, amount in pod_level.items()
-        if name in _POD_LEVEL or name.startswith(_HUGE)
-    }
+    for name, amount in pod_level.items():
+        if name in _POD_LEVEL or name.startswith(_HUGE_PAGES):
+            peak[name] = amount
     overhead = spec.get("overhead") or {}
-    if kind == "limits":
-        overhead = {name: more for name, more in overhead.items() if name in condition}
-    return _sum((condition, overhead))
+    if kind == "limits":  # a resource without a limit stays unlimited
+        overhead = {name: amount for name, amount in overhead.items() if name in peak}
+    return _sum((peak, overhead))
 
 
 def _sum(parts: Iterable[Mapping[str, str]]) -> Amounts:

@@ -31,7 +31,7 @@ def tolerates(tolerations: Iterable[Toleration], taint: Taint) -> bool:
 
 
 def covers(toleration: Toleration, taint: Taint) -> bool:
-    """Whether a toleration covers a taint."""
+    """Whether a toleration covers a taint. Kubernetes: `ToleratesTaint`."""
     if toleration.effect and toleration.effect != taint.effect:
         return False
     if toleration.key and toleration.key != taint.key:

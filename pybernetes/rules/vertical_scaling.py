@@ -40,17 +40,16 @@ def clamp(amounts: Mapping[str, str], policy: Json) -> dict[str, str]:
     minimum = policy.get("minAllowed") or {}
     maximum = policy.get("maxAllowed") or {}
     controlled = policy.get("controlledResources") or CONTROLLED
-    controlled_amounts = {name: amount for name, amount in amounts.items() if name in controlled}
-    for name in controlled_amounts:
-        if name in minimum and quantity.parse(controlled_amounts[name]) < quantity.parse(
-            minimum[name]
-        ):
-            controlled_amounts[name] = minimum[name]
-        if name in maximum and 0 < quantity.parse(maximum[name]) < quantity.parse(
-            controlled_amounts[name]
-        ):
-            controlled_amounts[name] = maximum[name]
-    return controlled_amounts
+    clamped = {}
+    for name, amount in amounts.items():
+        if name not in controlled:
+            continue
+        if name in minimum and quantity.parse(amount) < quantity.parse(minimum[name]):
+            amount = minimum[name]
+        if name in maximum and 0 < quantity.parse(maximum[name]) < quantity.parse(amount):
+            amount = maximum[name]
+        clamped[name] = amount
+    return clamped
 
 
 def resources_of(container: Json, vpa: Json, ranges: Iterable[Json] = ()) -> Json | None:
@@ -72,15 +71,19 @@ def resources_of(container: Json, vpa: Json, ranges: Iterable[Json] = ()) -> Jso
             if policy.get("controlledValues") == "RequestsOnly":
                 amount = min(amount, limit, key=quantity.parse)
             else:
-                limits[resource] = _in_proportion(limit, requests.get(resource), amount, resource)
+                limits[resource] = _scale(limit, requests.get(resource), amount, resource)
         requests[resource] = amount
-    for bounds in _bounds(ranges):
-        for resource in _targets(vpa)[name]:
-            _fit(requests, limits, resource, bounds)
-    return {**current, "requests": requests, **({"limits": limits} if limits else {})}
+    for bounds in _container_bounds(ranges):
+        for resource in recommended:
+            _fit_to_limit_range(requests, limits, resource, bounds)
+    resources = {**current, "requests": requests}
+    if limits:
+        resources["limits"] = limits
+    return resources
 
 
 def _targets(vpa: Json) -> dict[str, dict[str, str]]:
+    """Return the recommended requests, by container name."""
     recommendation = (vpa.get("status") or {}).get("recommendation") or {}
     return {
         entry["containerName"]: entry["target"]
@@ -94,37 +97,43 @@ def _container_recommendations(recommendation: Json) -> Iterator[Json]:
             yield entry
 
 
-def _bounds(ranges: Iterable[Json]) -> Iterator[Json]:
+def _container_bounds(ranges: Iterable[Json]) -> Iterator[Json]:
     for limit_range in ranges:
         for bounds in limit_range["spec"].get("limits") or ():
             if bounds.get("type") == "Container":
                 yield bounds
 
 
-def _fit(requests: dict[str, str], limits: dict[str, str], resource: str, bounds: Json) -> None:
+def _fit_to_limit_range(
+    requests: dict[str, str], limits: dict[str, str], resource: str, bounds: Json
+) -> None:
     """Clamp a request to a LimitRange, and scale its limit proportionally."""
     request = requests.get(resource)
     limit = limits.get(resource)
     if request is None:
         return
-    maximum, minimum = ((bounds.get(key) or {}).get(resource) for key in ("max", "min"))
+    maximum = (bounds.get("max") or {}).get(resource)
+    minimum = (bounds.get("min") or {}).get(resource)
     if maximum is not None and quantity.parse(limit or request) > quantity.parse(maximum):
         if limit is not None:
-            requests[resource] = _in_proportion(request, limit, maximum, resource)
+            requests[resource] = _scale(request, limit, maximum, resource)
             limits[resource] = maximum
         else:
             requests[resource] = maximum
     elif minimum is not None and quantity.parse(request) < quantity.parse(minimum):
         requests[resource] = minimum
         if limit is not None:
-            limits[resource] = _in_proportion(limit, request, minimum, resource)
+            limits[resource] = _scale(limit, request, minimum, resource)
 
 
-def _in_proportion(limit: str, request: str | None, new_request: str, resource: str) -> str:
-    """Return the limit that preserves the limit-to-request ratio for `new_request`."""
-    before = quantity.parse(request) if request else Decimal(0)
-    if not before or before == quantity.parse(limit):
-        return new_request
+def _scale(amount: str, old_base: str | None, new_base: str, resource: str) -> str:
+    """Scale an amount by `new_base / old_base`, as a limit follows its request, or the reverse.
+
+    Without an old base, the result is the new base.
+    """
+    before = quantity.parse(old_base) if old_base else Decimal(0)
+    if not before or before == quantity.parse(amount):
+        return new_base
     unit = Decimal("0.001") if resource == "cpu" else Decimal(1)
-    exact = quantity.parse(limit) * quantity.parse(new_request) / before
-    return quantity.format_like(exact.quantize(unit, rounding=ROUND_FLOOR), limit)
+    exact = quantity.parse(amount) * quantity.parse(new_base) / before
+    return quantity.format_like(exact.quantize(unit, rounding=ROUND_FLOOR), amount)

@@ -67,7 +67,8 @@ def default_class(classes: Iterable[tuple[str, float, Mapping[str, str]]]) -> st
     defaults = [
         (-created, name) for name, created, annotations in classes if is_default(annotations)
     ]
-    return min(defaults)[1] if defaults else ""
+    _, name = min(defaults, default=(0.0, ""))
+    return name
 
 
 def requested(claim: Any) -> Decimal:
@@ -129,7 +130,7 @@ def mismatch_reason(volume: Any, claim: Any) -> str:
         return "requested PV is too small"
     if class_of(volume) != class_of(claim):
         return "storageClassName does not match"
-    if _attributes(volume) != _attributes(claim):
+    if _attributes_class(volume) != _attributes_class(claim):
         return "volumeAttributesClassName does not match"
     if not has_same_mode(volume, claim):
         return "incompatible volumeMode"
@@ -157,29 +158,30 @@ def best_match(
     label_selector = labels.EVERYTHING if selector is None else labels.from_label_selector(selector)
     candidates: list[tuple[tuple[int, Decimal, int], V]] = []
     for volume in volumes:
-        matched_pv: Any = volume
-        if matched_pv.metadata.deletion_timestamp is not None or capacity(matched_pv) < requested(
-            claim
-        ):
+        pv: Any = volume  # the type `V` says nothing about its fields
+        if pv.metadata.deletion_timestamp is not None or capacity(pv) < requested(claim):
             continue
-        if not has_same_mode(matched_pv, claim) or _attributes(matched_pv) != _attributes(claim):
+        if not has_same_mode(pv, claim) or _attributes_class(pv) != _attributes_class(claim):
             continue
-        if is_for(matched_pv, claim):
+        if is_for(pv, claim):
             return volume if is_reachable(volume) else None
         if (
             not only_reserved
-            and matched_pv.spec.claim_ref is None
-            and matched_pv.status.phase == "Available"
-            and class_of(matched_pv) == class_of(claim)
-            and has_access_modes(matched_pv, claim)
-            and label_selector.matches(matched_pv.metadata.labels)
+            and pv.spec.claim_ref is None
+            and pv.status.phase == "Available"
+            and class_of(pv) == class_of(claim)
+            and has_access_modes(pv, claim)
+            and label_selector.matches(pv.metadata.labels)
             and is_reachable(volume)
         ):
-            order = crc32(f"{claim.metadata.uid}/{matched_pv.metadata.name}".encode())
-            modes = 0 if by_size else len(matched_pv.spec.access_modes)
-            rank = (modes, capacity(matched_pv), order)
+            order = crc32(f"{claim.metadata.uid}/{pv.metadata.name}".encode())
+            modes = 0 if by_size else len(pv.spec.access_modes)
+            rank = (modes, capacity(pv), order)
             candidates.append((rank, volume))
-    return min(candidates, key=lambda each: each[0])[1] if candidates else None
+    if not candidates:
+        return None
+    _, best = min(candidates, key=lambda rank_and_volume: rank_and_volume[0])
+    return best
 
 
 def has_same_mode(volume: Any, claim: Any) -> bool:
@@ -191,13 +193,16 @@ def is_allowed(topologies: Iterable[Any], node_labels: Mapping[str, str]) -> boo
     """Whether a node satisfies a StorageClass's allowedTopologies; empty allows all."""
     terms = tuple(topologies)
     return not terms or any(
-        all(node_labels.get(each.key) in each.values for each in term.match_label_expressions)
+        all(
+            node_labels.get(requirement.key) in requirement.values
+            for requirement in term.match_label_expressions
+        )
         for term in terms
         if term.match_label_expressions
     )
 
 
-def _attributes(obj: Any) -> str:
+def _attributes_class(obj: Any) -> str:
     return obj.spec.volume_attributes_class_name or ""
 
 

@@ -1,4 +1,8 @@
-"""Checks a request's address and password, and asks its auth server."""
+"""Enforces an Ingress's access annotations: source ranges, basic auth and `auth-url`.
+
+`policies` runs these checks before it forwards a request. For `auth-url`, the gateway sends a
+request of its own to that server, and lets the client through if the status is 2xx.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -21,7 +25,7 @@ AUTH_TIMEOUT_S: Final = 60.0
 """The timeout of the request to an auth server, unless the rule has a read timeout."""
 
 Dispatch = Callable[..., None]
-"""The function `dispatch.dispatch`."""
+"""The function `dispatch.dispatch`, which is passed in because its module imports this one."""
 
 
 class Authentication:
@@ -39,21 +43,28 @@ class Authentication:
         self._routed = routed
 
     async def check(self, spec: Access) -> Fields:
-        """Return the headers that the auth server gives to the backend. Raises HttpError."""
+        """Run the checks; return the auth server's headers for the backend. Raises HttpError.
+
+        The order is source ranges, basic auth, external auth. All that are configured must pass, or
+        with `satisfy: any`, one of them.
+        """
         denial: Denied | None = None
         granted: Fields = []
-        for step in (spec, spec.basic, spec.external):
+        for step in (spec, spec.basic, spec.external):  # `spec` itself has the source ranges
+            if step is None:
+                continue
             try:
                 if isinstance(step, BasicAuth):
-                    await self._verify(step)
+                    await self._verify_password(step)
                 elif isinstance(step, ExternalAuth):
-                    granted = await self._ask(step)
-                elif step is None or not access.is_listed(step, self._routed.origin.client_ip):
-                    continue
+                    granted = await self._ask_auth_server(step)
+                elif not access.is_listed(step, self._routed.origin.client_ip):
+                    continue  # not denied, but there is no allow list to pass either
             except Denied as error:
                 if not spec.satisfies_any:
                     raise
-                denial = denial if denial and error.status == 403 else error
+                if denial is None or error.status != 403:  # prefer one that offers a login
+                    denial = error
             else:
                 if spec.satisfies_any:
                     return granted
@@ -61,11 +72,12 @@ class Authentication:
             raise denial
         return granted
 
-    async def _verify(self, auth: BasicAuth) -> None:
-        if not await self._gateway.verifier.verify(*access.credentials(auth, self._routed.request)):
+    async def _verify_password(self, auth: BasicAuth) -> None:
+        password, hashed = access.credentials(auth, self._routed.request)
+        if not await self._gateway.verifier.verify(password, hashed):
             raise access.challenge(auth)
 
-    async def _ask(self, auth: ExternalAuth) -> Fields:
+    async def _ask_auth_server(self, auth: ExternalAuth) -> Fields:
         request = access.auth_request(auth, self._routed)
         client = _AuthClient()
         try:
@@ -79,40 +91,57 @@ class Authentication:
         finally:
             if client.exchange is not None:  # the body is not needed
                 client.exchange.cancel()
-        self.cookies = [x for x in client.response.headers if x[0].lower() == b"set-cookie"]
+        self.cookies = [
+            (name, value)
+            for name, value in client.response.headers
+            if name.lower() == b"set-cookie"
+        ]
         return access.identity(auth, client.response, self._routed)
 
     async def _send(self, auth: ExternalAuth, request: Request, client: "_AuthClient") -> None:
+        """Start the request to the auth server, which may be this gateway itself."""
         gateway = self._gateway
         origin = self._routed.origin
         target = auth.target
         if target is None:
-            self._serve(self._router, request, client, is_own_host="$" in auth.authority)
+            self._serve_locally(self._router, request, client, is_own_host="$" in auth.authority)
             return
         if isinstance(target.service, ExternalRef):
             await gateway.resolve(target.service, self._rule.owner)
-            for each in gateway.endpoints.backends(target.service):
-                if (site := gateway.sites.get(each)) is not None:
-                    self._serve(site.router, request, client, is_own_host=False)
+            for backend in gateway.endpoints.backends(target.service):
+                if (site := gateway.sites.get(backend)) is not None:
+                    self._serve_locally(site.router, request, client, is_own_host=False)
                     return
-        original = Request(request.method, b"", self._routed.request.authority, [], None)
+        # The X-Forwarded headers describe the client's request, not this one.
+        original = Request(
+            request.method,
+            target=b"",
+            authority=self._routed.request.authority,
+            headers=[],
+            length=None,
+        )
         rule = replace(self._rule, rewrite_host="", request_headers=None, response_headers=None)
         port = self._router.port.number
         forwarding = filters.backend_request(original, origin, port, rule, target, "/").headers
-        request.headers += access.without(forwarding, (x.encode() for x, _ in auth.request_headers))
+        configured_names = (name.encode() for name, _ in auth.request_headers)
+        request.headers += access.without(forwarding, configured_names)
         client.start(gateway, Exchange(gateway, client, origin.client_ip, request, rule, target))
 
-    def _serve(
+    def _serve_locally(
         self, router: Router, request: Request, client: "_AuthClient", *, is_own_host: bool
     ) -> None:
         """Serve a request for one of the gateway's own hosts, without a connection to itself."""
-        found = router.route_auth(request, is_own_host)
-        policy = found[0].policy
-        if policy and policy.access and policy.access.external:
-            raise HttpError(500, f"{found[0].owner} serves it, and has an auth-url itself")
-        request.headers = [x for x in request.headers if x[0].lower() not in NOT_FORWARDED]
+        route = router.route_auth(request, is_own_host)
+        rule, _, _ = route
+        if rule.policy and rule.policy.access and rule.policy.access.external:
+            raise HttpError(500, f"{rule.owner} serves it, and has an auth-url itself")
+        request.headers = [
+            (name, value) for name, value in request.headers if name.lower() not in NOT_FORWARDED
+        ]
         origin = Origin(self._routed.origin.client_ip, "" if router.port.is_tls else None)
-        self._dispatch(self._gateway, router, client, origin, request, b"", True, found)
+        self._dispatch(
+            self._gateway, router, client, origin, request, body=b"", is_end=True, route=route
+        )
 
 
 class _AuthClient(Subrequest):

@@ -1,4 +1,8 @@
-"""An HTTP/1.1 connection to a backend."""
+"""The gateway's HTTP/1.1 connection to a backend.
+
+An *exchange* is one proxied request with its response. It sends the request through the `Upstream`
+methods here, and is called back as the response arrives. `peers` defines these interfaces.
+"""
 
 import asyncio
 from time import monotonic
@@ -42,10 +46,10 @@ class Http1Backend(BatchingProtocol):
         self._exchange: ResponseSink | None = None
         self._method = b""
         self._is_chunked = False
-        self._is_sent = False
-        self._is_paused = False
-        self._is_blocked = False
-        self._released_s = 0.0
+        self._is_request_sent = False
+        self._is_reading_paused = False
+        self._is_write_blocked = False
+        self._released_s = 0.0  # when it last returned to the pool; 0 during its first request
 
     @property
     def is_usable(self) -> bool:
@@ -58,7 +62,7 @@ class Http1Backend(BatchingProtocol):
         if pool.is_open and len(pool) < IDLE_MAX and self.is_usable:
             self._released_s = monotonic()
             pool.append(self)
-            if self._is_paused:
+            if self._is_reading_paused:
                 self.resume_reading()
         else:
             self._transport.abort()
@@ -69,7 +73,7 @@ class Http1Backend(BatchingProtocol):
         """Send the head of the request and the beginning of its body."""
         self._exchange = exchange
         self._method = request.method
-        self._is_sent = is_end
+        self._is_request_sent = is_end
         self._is_chunked = request.length is None
         write = self._write_soon if is_end and self._released_s else self._write
         write(http1.format_request(request, body, is_end=is_end))
@@ -80,20 +84,20 @@ class Http1Backend(BatchingProtocol):
 
     def finish(self, trailers: Fields) -> None:
         """End the request."""
-        self._is_sent = True
+        self._is_request_sent = True
         if self._is_chunked:
             self._write(format_last_chunk(trailers))
 
     def pause_reading(self) -> None:
         """Stop reading the response."""
-        if not self._is_paused and self.is_usable:
-            self._is_paused = True
+        if not self._is_reading_paused and self.is_usable:
+            self._is_reading_paused = True
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
         """Resume reading the response."""
-        if self._is_paused and self.is_usable:
-            self._is_paused = False
+        if self._is_reading_paused and self.is_usable:
+            self._is_reading_paused = False
             self._transport.resume_reading()
 
     def cancel(self) -> None:
@@ -134,10 +138,10 @@ class Http1Backend(BatchingProtocol):
         reader.pending = data
         try:
             response = None
-            if reader.is_complete:
+            if reader.is_complete:  # no body is in progress, so a head comes next
                 response = http1.read_response(reader, self._method)
                 if response is not None and response.status < 200:
-                    response = self._after_interim(exchange, response)
+                    response = self._forward_interim(exchange, response)
                 if response is None:
                     return
             body = b"" if reader.is_complete else reader.read_body()
@@ -147,31 +151,39 @@ class Http1Backend(BatchingProtocol):
         trailers = reader.trailers
         if response is not None and reader.is_complete and not trailers:
             self._complete()
-            exchange.response_head(response, body, True)
+            exchange.response_head(response, body, is_end=True)
             return
         if response is not None:
-            exchange.response_head(response, body, False)
+            exchange.response_head(response, body, is_end=False)
         elif body:
             exchange.response_data(body)
         if reader.is_complete and self._exchange is exchange:
             self._complete()
             exchange.response_end(trailers_of(trailers))
 
-    def _after_interim(self, exchange: ResponseSink, response: Response | None) -> Response | None:
+    def _forward_interim(
+        self, exchange: ResponseSink, response: Response | None
+    ) -> Response | None:
         """Forward 1xx responses; return the final one if it has arrived."""
         while response is not None and response.status < 200:
             if response.status == SWITCHING_PROTOCOLS:
                 self._connections.discard(self)
                 exchange.switched(response, self._transport, self._reader.pending)
                 return None
-            exchange.response_head(response, b"", False)
+            exchange.response_head(response, b"", is_end=False)
             response = http1.read_response(self._reader, self._method)
         return response
 
     def _complete(self) -> None:
+        """Detach from the exchange, and return to the pool if both messages ended cleanly."""
         self._exchange = None
         reader = self._reader
-        if self._is_sent and reader.keeps_alive and not reader.pending and not self._is_blocked:
+        if (
+            self._is_request_sent
+            and reader.keeps_alive
+            and not reader.pending
+            and not self._is_write_blocked
+        ):
             self.release()
         else:
             self._transport.abort()
@@ -195,13 +207,13 @@ class Http1Backend(BatchingProtocol):
 
     def pause_writing(self) -> None:
         """Pause reading the request from the client."""
-        self._is_blocked = True
+        self._is_write_blocked = True
         if self._exchange is not None:
             self._exchange.pause_request()
 
     def resume_writing(self) -> None:
         """Resume reading the request from the client."""
-        self._is_blocked = False
+        self._is_write_blocked = False
         if self._exchange is not None:
             self._exchange.resume_request()
 
@@ -211,7 +223,7 @@ class Http1Backend(BatchingProtocol):
         exchange = self._exchange
         self._exchange = None
         if exchange is not None:
-            # the request was never written, or after the backend's FIN
+            # The request was never written, or only after the backend's FIN.
             is_unread = bool(self._held) or isinstance(exc, BrokenPipeError)
             exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unread)
         elif self in self._pool:

@@ -1,4 +1,8 @@
-"""An HTTP/2 connection to a backend, shared by many requests."""
+"""The gateway's HTTP/2 connection to a backend, shared by many requests.
+
+An *exchange* is one proxied request with its response. Each gets an `Http2Upstream`, through which
+it sends the request, and which calls it back as the response arrives.
+"""
 
 import asyncio
 from time import monotonic
@@ -45,7 +49,10 @@ class Http2Backend(ClientConnection):
         scheme: bytes,
     ) -> None:
         super().__init__(
-            LIMITS, on_ready=self._settle, on_lost=self._settle, on_goaway=self._settle
+            LIMITS,
+            on_ready=self._on_state_change,
+            on_lost=self._on_state_change,
+            on_goaway=self._on_state_change,
         )
         self.scheme = scheme
         self.settled = asyncio.Event()
@@ -72,7 +79,7 @@ class Http2Backend(ClientConnection):
         stream.sent(end=is_end)
         return stream
 
-    def _settle(self, _: ClientConnection) -> None:
+    def _on_state_change(self, _: ClientConnection) -> None:
         self.settled.set()
         if not self.is_usable and self in self._pool:
             self._pool.remove(self)
@@ -80,9 +87,11 @@ class Http2Backend(ClientConnection):
             self._connections.discard(self)
 
     def _dispatch(self, kind: type[Event], stream: ClientStream, event: Any) -> None:
+        """Deliver a stream's event. A body that ends without trailers gets empty ones."""
         handler: Any = stream.handler
         if kind is ResponseReceived or kind is InformationalResponseReceived:
-            handler.headers_received(event.headers, kind is ResponseReceived and event.end_stream)
+            is_end = kind is ResponseReceived and event.end_stream
+            handler.headers_received(event.headers, is_end)
             return
         super()._dispatch(kind, stream, event)
         if kind is DataReceived and event.end_stream:
@@ -190,6 +199,7 @@ class Http2Upstream:
             exchange.response_end(trailers_of(headers))
 
     def _complete(self) -> None:
+        """Detach from the exchange, and cancel the rest of a request that is still being sent."""
         self._exchange = None
         stream = self._stream
         if stream is not None and (not stream.is_ended or not stream.is_writable):

@@ -1,4 +1,4 @@
-"""Sends the messages of many HTTP/1.1 connections one after another."""
+"""Defers the writes of HTTP/1.1 connections, so that those of one loop iteration run together."""
 
 import asyncio
 from typing import cast
@@ -14,7 +14,7 @@ class BatchingProtocol(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._transport = cast("asyncio.Transport", None)
         self._held = b""
-        """Bytes that were not written yet, or never, if the transport has closed."""
+        """The bytes that wait to be written. They stay here if the transport closes first."""
 
     def _write_soon(self, data: bytes) -> None:
         self._held += data

@@ -1,4 +1,14 @@
-"""A client's HTTP/1.1 connection."""
+"""A client's HTTP/1.1 connection to the gateway.
+
+The connection serves one request at a time:
+
+1. `_advance` parses a request's head, and `dispatch` routes it. That either responds at once, or
+   sets `exchange`: the object that forwards the request to a backend.
+2. The rest of the body goes to the exchange as it arrives.
+3. The response comes back through the `Client` methods (see `peers`).
+4. Once the response has ended, the connection closes, or goes on to the next request. Pipelined
+   requests wait in the reader's buffer until then.
+"""
 
 import asyncio
 from time import monotonic
@@ -41,20 +51,22 @@ class Http1Client(BatchingProtocol):
         self._site = site
         self._origin = origin
         self._reader = RequestReader(NOT_FORWARDED)
-        self._is_new = True
-        self._is_responding = False
-        self._is_advancing = False
-        self._is_head = False
-        self._is_chunked = False
-        self._is_last = False
-        """The connection closes after this response."""
+
+        # The connection.
+        self._is_new = True  # its first bytes may still turn out to be HTTP/2
+        self._is_last_request = False  # it closes after this response
         self._is_closing = False
-        self._is_blocked = False
-        self._is_paused = False
-        self._is_yielding = False
+        self._is_write_blocked = False  # the send buffer is full
+        self._is_reading_paused = False  # for backpressure
+        self._is_advancing = False  # `_advance` is running, and must not be entered again
+        self._is_yielding = False  # its time slice is used up
+
+        # The current request.
+        self._is_responding = False  # it has been dispatched, and its response has not ended
+        self._is_head = False
+        self._is_chunked = False  # the framing of the response
         self._awaits_continue = False
-        self._is_discarding = False
-        """The response has ended before the request's body."""
+        self._is_discarding = False  # the response has ended before the request's body
         self._since_s = monotonic()
         """The end of the last response, or the start of the next request."""
 
@@ -66,12 +78,12 @@ class Http1Client(BatchingProtocol):
             return
         reader = self._reader
         reader.pending = reader.pending + data if reader.pending else data
-        if self._is_new and self._is_http2():
+        if self._is_new and self._hand_over_if_http2():
             return
         self._advance()
 
-    def _is_http2(self) -> bool:
-        """Return whether the first bytes are, or may become, the HTTP/2 preface."""
+    def _hand_over_if_http2(self) -> bool:
+        """Hand an HTTP/2 connection over. Return True if it is one, or it is too early to tell."""
         data = self._reader.pending
         if data.startswith(HTTP2_PREFACE):
             self._unregister()
@@ -92,27 +104,27 @@ class Http1Client(BatchingProtocol):
         until_s = monotonic() + TURN_S
         try:
             while reader.pending and not self._is_closing:
-                if not reader.is_complete:
+                if not reader.is_complete:  # a body is in progress
                     self._forward_body()
-                elif self._is_responding or self._is_blocked:
+                elif self._is_responding or self._is_write_blocked:
                     if len(reader.pending) > PIPELINED_BYTES_MAX:
                         self.pause_reading()
                     break
                 else:
-                    has_started = reader.head_bytes
+                    has_started = reader.head_bytes > 0
                     if (request := http1.read_request(reader)) is not None:
-                        self._begin(request)
+                        self._begin_request(request)
                     elif not has_started:
                         self._since_s = monotonic()
                 if monotonic() > until_s:
-                    self._yield()
+                    self._yield_to_others()
                     break
         except HttpError as error:
             self._refuse(error)
         finally:
             self._is_advancing = False
 
-    def _yield(self) -> None:
+    def _yield_to_others(self) -> None:
         if not self._is_closing and not self._transport.is_closing():
             self._is_yielding = True
             self._transport.pause_reading()
@@ -121,14 +133,16 @@ class Http1Client(BatchingProtocol):
     def _continue(self) -> None:
         self._is_yielding = False
         self._advance()
-        if not self._is_paused:
-            self._read()
+        if not self._is_reading_paused:
+            self._resume_transport()
 
-    def _begin(self, request: Request) -> None:
+    def _begin_request(self, request: Request) -> None:
+        """Dispatch a request with the part of its body that has arrived."""
         reader = self._reader
         self._is_discarding = False
         self._is_head = request.method == b"HEAD"
-        self._is_last = self._is_last or not (reader.keeps_alive and self._site.is_open)
+        if not reader.keeps_alive or not self._site.is_open:
+            self._is_last_request = True
         body = b"" if reader.is_complete else reader.read_body()
         is_end = reader.is_complete and not reader.trailers
         self._awaits_continue = request.expects_continue and not reader.is_complete
@@ -146,11 +160,9 @@ class Http1Client(BatchingProtocol):
             self.exchange.request_end(trailers_of(reader.trailers))
 
     def _refuse(self, error: HttpError) -> None:
-        """Close the connection after a parse error or timeout, with an error response if
-        possible.
-        """
+        """Close after a parse error or a timeout, with an error response if that is possible."""
         has_responded = not self._reader.is_complete and self._is_discarding
-        self._is_last = True
+        self._is_last_request = True
         self._reader.is_complete = False  # makes `_close` linger
         if self.exchange is not None:
             self.exchange.fail(error)
@@ -167,7 +179,7 @@ class Http1Client(BatchingProtocol):
         if response.status == CONTINUE:
             self._awaits_continue = False
         if not self._reader.is_http_10:
-            self._write(http1.format_response(response, b"", b""))
+            self._write(http1.format_response(response, hop=b"", body=b""))
 
     def respond(self, response: Response, body: bytes, is_end: bool) -> None:
         """Send the head of the response and the beginning of its body."""
@@ -181,25 +193,28 @@ class Http1Client(BatchingProtocol):
             if is_end:
                 length = len(body)
             elif is_http_10:
-                self._is_last = True
+                self._is_last_request = True
             else:
-                self._is_chunked, body = True, format_chunk(body)
+                self._is_chunked = True
+                body = format_chunk(body)
         if length is not None:
-            hop = b"Content-Length: %d\r\n" % length
+            hop_headers = b"Content-Length: %d\r\n" % length
         else:
-            hop = CHUNKED if self._is_chunked else b""
-        if self._is_last or self._awaits_continue:  # the client may or may not still send the body
-            self._is_last = True
-            hop += b"Connection: close\r\n"
+            hop_headers = CHUNKED if self._is_chunked else b""
+        if (
+            self._is_last_request or self._awaits_continue
+        ):  # the client may or may not still send the body
+            self._is_last_request = True
+            hop_headers += b"Connection: close\r\n"
         elif is_http_10:
-            hop += b"Connection: keep-alive\r\n"
-        if is_end and self._is_last:
+            hop_headers += b"Connection: keep-alive\r\n"
+        if is_end and self._is_last_request:
             tcp.hold_until_fin(self._transport)
         # A response that needs no backend is not held: the client's EOF may be read next.
         write = self._write_soon if is_end and not self._is_advancing else self._write
-        write(http1.format_response(response, hop, body))
+        write(http1.format_response(response, hop_headers, body))
         if is_end:
-            self._responded()
+            self._on_response_end()
 
     def send(self, data: bytes) -> None:
         """Send a chunk of the body."""
@@ -209,7 +224,7 @@ class Http1Client(BatchingProtocol):
         """End the response."""
         if self._is_chunked:
             self._write(format_last_chunk(trailers))
-        self._responded()
+        self._on_response_end()
 
     def interrupt(self, error: HttpError) -> None:
         """Close in the middle of a response."""
@@ -217,35 +232,37 @@ class Http1Client(BatchingProtocol):
 
     def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
         """Send a 101 response and hand over the transport."""
-        hop = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % response.upgrade
-        self._write(http1.format_response(response, hop, b""))
-        self._is_closing = self._is_paused = True  # makes `_continue` skip this connection
+        hop_headers = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % response.upgrade
+        self._write(http1.format_response(response, hop_headers, b""))
+        # The transport belongs to the tunnel now. These keep a pending `_continue` away from it.
+        self._is_closing = True
+        self._is_reading_paused = True
         self._unregister()
         return self._transport, self._reader.pending
 
     def pause_reading(self) -> None:
         """Stop reading."""
-        if not self._is_paused and not self._transport.is_closing():
-            self._is_paused = True
+        if not self._is_reading_paused and not self._transport.is_closing():
+            self._is_reading_paused = True
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
         """Resume reading."""
-        if self._is_paused:
-            self._is_paused = False
-            self._read()
+        if self._is_reading_paused:
+            self._is_reading_paused = False
+            self._resume_transport()
 
-    def _read(self) -> None:
+    def _resume_transport(self) -> None:
         if not self._is_yielding and not self._transport.is_closing():
             self._transport.resume_reading()
 
-    def _responded(self) -> None:
+    def _on_response_end(self) -> None:
         self._is_responding = False
         self._is_discarding = not self._reader.is_complete
         self._since_s = monotonic()
-        if self._is_paused:
+        if self._is_reading_paused:
             self.resume_reading()
-        if self._is_last:
+        if self._is_last_request:
             self._close()
         elif self._reader.pending:
             self._advance()
@@ -269,14 +286,14 @@ class Http1Client(BatchingProtocol):
         """Enforce the timeouts outside an exchange."""
         transport = self._transport
         if self._is_responding:
-            is_unwatched = self._is_paused and not transport.is_closing()
+            is_unwatched = self._is_reading_paused and not transport.is_closing()
             if is_unwatched and tcp.has_peer_closed(transport.get_extra_info("socket")):
                 self.abort()  # the event loop would not detect the disconnect
             return
         limits = self._gateway.limits
         reader = self._reader
         waited_s = now_s - self._since_s
-        if self._is_blocked or transport.is_closing() or transport.get_write_buffer_size():
+        if self._is_write_blocked or transport.is_closing() or transport.get_write_buffer_size():
             if waited_s > limits.stall_s:
                 self.abort()
         elif self._is_closing or not reader.is_complete:
@@ -291,7 +308,7 @@ class Http1Client(BatchingProtocol):
 
     def drain(self) -> None:
         """Close after the current request."""
-        self._is_last = True
+        self._is_last_request = True
         if not self._is_responding and not self._reader.head_bytes and not self._is_closing:
             self._close()
 
@@ -307,7 +324,7 @@ class Http1Client(BatchingProtocol):
         self._transport = cast("asyncio.Transport", transport)
         self._gateway.clients.add(self)
         self._site.connections.add(self)
-        self._is_last = not self._site.is_open
+        self._is_last_request = not self._site.is_open
 
     def eof_received(self) -> None:
         """Cancel the request, as nginx and Go do: a half-close looks like a disconnect."""
@@ -319,13 +336,13 @@ class Http1Client(BatchingProtocol):
 
     def pause_writing(self) -> None:
         """Pause the backend's response, and start no further request."""
-        self._is_blocked = True
+        self._is_write_blocked = True
         if self.exchange is not None:
             self.exchange.pause_response()
 
     def resume_writing(self) -> None:
         """Resume the response, or process the next request."""
-        self._is_blocked = False
+        self._is_write_blocked = False
         if self.exchange is not None:
             self.exchange.resume_response()
         elif not self._is_closing:

@@ -1,4 +1,9 @@
-"""A client's HTTP/2 connection and its streams."""
+"""A client's HTTP/2 connection to the gateway, and its streams.
+
+Each stream passes its request to `dispatch`. That either responds at once, or sets the stream's
+`exchange`: the object that forwards the request to a backend, and sends the response back through
+the `Client` methods (see `peers`).
+"""
 
 import asyncio
 from dataclasses import replace
@@ -16,7 +21,10 @@ from .peers import RequestSink
 from .state import Gateway, Site
 
 RESET_DELAY_S: Final = 0.5
-"""curl 7.88 drops an early response if the reset of the request arrives with it."""
+"""The delay before a stream is reset whose response has ended before its request.
+
+curl 7.88 drops such a response if the reset arrives with it.
+"""
 
 
 class Http2Client(ServerConnection):
@@ -43,7 +51,9 @@ class Http2Client(ServerConnection):
         """Deliver a request's trailers."""
         if not isinstance(event, TrailersReceived):
             super().control(event)
-        elif (stream := self._streams.get(event.stream_id)) is not None and stream.is_open:
+            return
+        stream = self._streams.get(event.stream_id)
+        if stream is not None and stream.is_open:
             stream.is_complete = True
             assert isinstance(stream.handler, Http2Stream)
             stream.handler.end_received(trailers_of(event.headers))
@@ -54,7 +64,7 @@ class Http2Client(ServerConnection):
         self._stalled = {}
         for stream in self.streams:
             if stream.is_ended:
-                queued, since_s = before.get(stream, (-1, now_s))
+                queued, since_s = before.get(stream, (stream.queued_bytes, now_s))
                 if queued != stream.queued_bytes:
                     queued = stream.queued_bytes
                     since_s = now_s
@@ -95,7 +105,9 @@ class Http2Stream:
             return
         router = connection.site.router
         origin = connection.origin
-        dispatch(connection.gateway, router, self, origin, request, b"", stream.is_complete)
+        dispatch(
+            connection.gateway, router, self, origin, request, body=b"", is_end=stream.is_complete
+        )
 
     # --- stream callbacks ---
 

@@ -1,4 +1,9 @@
-"""Routes a request, and responds to it or starts its exchange."""
+"""Routes each request of the gateway, and acts on the rule that matches.
+
+The client connections call `dispatch`. It responds to errors and redirects itself. Otherwise it
+starts an `Exchange`, which forwards the request to a backend, and one more for each mirror. A rule
+with a policy, such as authentication, goes through `policies` first, which calls `dispatch` again.
+"""
 
 from dataclasses import replace
 from time import monotonic
@@ -35,22 +40,27 @@ def dispatch(
     request: Request,
     body: bytes,
     is_end: bool,
-    found: tuple[Rule, str, str] | None = None,
+    route: tuple[Rule, str, str] | None = None,
 ) -> None:
-    """Serve a request; `body` is the part of its body that has arrived, `found` its route."""
+    """Serve a request.
+
+    `body` is the part of its body that has arrived, and `is_end` says that this is all of it.
+    `route` is the rule, path and query if the request has been routed already.
+    """
     owner = NO_OWNER
     started_s = monotonic()
     try:
-        rule, path, query = found or router.route(request, origin.server_name)
+        rule, path, query = route or router.route(request, origin.server_name)
         owner = rule.owner
         port = router.port.number
         if rule.status:
             raise HttpError(rule.status, "the route is closed or invalid; see its status or events")
         if rule.policy is not None:
-            from .policies import Held
+            from .policies import HeldRequest
 
             routed = Routed(request, origin, path, query)
-            Held(gateway, router, dispatch, client, rule, routed).start(rule.policy, body, is_end)
+            held = HeldRequest(gateway, router, dispatch, client, rule, routed)
+            held.start(rule.policy, body, is_end)
             return
         if rule.redirect is not None:
             path_and_query = filters.changed_target(rule.redirect.path, rule.match, path, query)
@@ -69,9 +79,9 @@ def dispatch(
             raise HttpError(rule.invalid_status, "the route has no valid backend")
         path_and_query = filters.changed_target(rule.rewrite_path, rule.match, path, query)
         forwarded = filters.backend_request(request, origin, port, rule, target, path_and_query)
-        mirrors = (
-            _mirrors(gateway, origin, request, port, rule, path_and_query) if rule.mirrors else ()
-        )
+        mirrors: tuple[_Mirror, ...] = ()
+        if rule.mirrors:
+            mirrors = _create_mirrors(gateway, origin, request, port, rule, path_and_query)
     except HttpError as error:
         refuse(gateway, client, error, is_grpc=request.is_grpc, owner=owner, started_s=started_s)
         return
@@ -103,9 +113,10 @@ def refuse(
     respond_directly(client, *error_response(error, is_grpc=is_grpc))
 
 
-def _mirrors(
+def _create_mirrors(
     gateway: Gateway, origin: Origin, request: Request, port: int, rule: Rule, path_and_query: str
 ) -> tuple["_Mirror", ...]:
+    """Draw the mirrors that get a copy of this request, and prepare an exchange for each."""
     mirrors = []
     for target, fraction in rule.mirrors:
         is_possible = target.service and not request.upgrade and gateway.subrequests < MIRRORS_MAX
@@ -125,6 +136,7 @@ class _Mirror(Subrequest):
 
     forwarding: Exchange
     _lag_bytes: int | None = None
+    """The bytes sent since the mirror's backend stopped reading; None while it keeps up."""
 
     def copy(self, data: bytes) -> None:
         if self._lag_bytes is not None:
@@ -135,7 +147,8 @@ class _Mirror(Subrequest):
             self.exchange.request_data(data)
 
     def pause_reading(self) -> None:
-        self._lag_bytes = self._lag_bytes or 0
+        if self._lag_bytes is None:
+            self._lag_bytes = 0
 
     def resume_reading(self) -> None:
         self._lag_bytes = None

@@ -35,7 +35,7 @@ EXTERNAL_IDLE_S: Final = 600.0
 _INDEX: Final = "gateway-service"
 _NO_FRONT: Final = Front("0.0.0.0", 1)
 """A placeholder: a balancer's route needs a frontend, but requests can arrive on any."""
-_NO_ROUTE: Final = Route("", "", _NO_FRONT, ())
+_NO_ROUTE: Final = Route(service="", port_name="", front=_NO_FRONT, backends=())
 _LOCAL_ERRORS: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL}
 )
@@ -44,7 +44,7 @@ log = get_logger("gateway")
 
 
 class _Preferring(NamedTuple):
-    """Chooses one endpoint, unless that has been tried."""
+    """Chooses the endpoint of a session, unless that is gone or has been tried."""
 
     backend: Backend
     balancer: Balancer
@@ -61,8 +61,8 @@ class _ServicePort:
     def __init__(self, route: Route, balancer: Balancer) -> None:
         self.route = route
         self.balancer = balancer
-        self.pools: dict[tuple[Backend, str], Pool] = {}
-        self.server_name = ""
+        self.pools: dict[tuple[Backend, str], Pool] = {}  # by endpoint and protocol
+        self.server_name = ""  # for SNI; only an external host has one
 
 
 class Endpoints:
@@ -101,7 +101,7 @@ class Endpoints:
         preferred: Backend | None = None,
     ) -> tuple[Backend, Pool]:
         """Return an endpoint that is not in `tried`, and its pool. Raises HttpError."""
-        port = self._ports.get(service) or self._resolve(service)
+        port = self._ports.get(service) or self._create_port(service)
         chooser = port.balancer if preferred is None else _Preferring(preferred, port.balancer)
         backend = self._network.pick(chooser, client_ip, now_s, tried, via_gateway=True)
         if backend is None:
@@ -118,11 +118,15 @@ class Endpoints:
 
     def backends(self, service: ServicePortRef | ExternalRef) -> tuple[Backend, ...]:
         """Return all endpoints."""
-        return (self._ports.get(service) or self._resolve(service)).route.backends
+        return (self._ports.get(service) or self._create_port(service)).route.backends
 
     def healthy(self, service: ServicePortRef | ExternalRef, now_s: float) -> Iterator[Backend]:
         """Yield the endpoints that are not ejected."""
-        return (x for x in self.backends(service) if not self.outliers.is_ejected(x, now_s))
+        return (
+            backend
+            for backend in self.backends(service)
+            if not self.outliers.is_ejected(backend, now_s)
+        )
 
     async def resolve(self, name: ExternalRef) -> None:
         """Make an external name's addresses its endpoints. Raises HttpError."""
@@ -131,24 +135,31 @@ class Endpoints:
             async with asyncio.timeout(RESOLVE_TIMEOUT_S), lock:
                 if monotonic() < self._resolved_s.get(name, -inf) + EXTERNAL_TTL_S:
                     return
-                found = await asyncio.get_running_loop().getaddrinfo(
+                address_infos = await asyncio.get_running_loop().getaddrinfo(
                     *name, family=socket.AF_INET, type=socket.SOCK_STREAM
                 )
         except (OSError, UnicodeError) as error:
             raise HttpError(502, f"cannot resolve {name.host}") from error
-        backends = external_backends(name, (str(each[-1][0]) for each in found))
+        ips = (str(socket_address[0]) for *_, socket_address in address_infos)
+        backends = external_backends(name, ips)
         route = Route(name.host, "", _NO_FRONT, backends)
         if name not in self._ports:
-            self._ports[name] = self._resolve(name)
+            self._ports[name] = self._create_port(name)
             self._ports[name].server_name = name.host
         self._swap(self._ports[name], route)
-        self._resolved_s.pop(name, None)
-        self._resolved_s[name] = now_s = monotonic()
-        while self._resolved_s[oldest := next(iter(self._resolved_s))] < now_s - EXTERNAL_IDLE_S:
+        self._resolved_s.pop(name, None)  # so that it moves to the end
+        self._resolved_s[name] = monotonic()
+        self._forget_names_resolved_before(self._resolved_s[name] - EXTERNAL_IDLE_S)
+
+    def _forget_names_resolved_before(self, cutoff_s: float) -> None:
+        while self._resolved_s:
+            oldest, resolved_s = next(iter(self._resolved_s.items()))
+            if resolved_s >= cutoff_s:
+                return
             del self._resolved_s[oldest]
             self._swap(self._ports.pop(oldest), _NO_ROUTE)
 
-    def refused(self, backend: Backend, error: OSError, now_s: float) -> None:
+    def record_connect_failure(self, backend: Backend, error: OSError, now_s: float) -> None:
         """Eject an endpoint for a while. Raises HttpError if the failure is local."""
         if error.errno in _LOCAL_ERRORS:
             raise HttpError(503, f"cannot open a backend connection: {error.strerror}")
@@ -160,7 +171,8 @@ class Endpoints:
             )
         self.outliers.record_failure(backend, now_s)
 
-    def _resolve(self, service: ServicePortRef | ExternalRef) -> _ServicePort:
+    def _create_port(self, service: ServicePortRef | ExternalRef) -> _ServicePort:
+        """Create the state of a port. An external host has no endpoints until it is resolved."""
         if isinstance(service, ExternalRef):
             return _ServicePort(_NO_ROUTE, Balancer(_NO_ROUTE, self.load, self.outliers, self._rng))
         key = f"{service.namespace}/{service.name}"
@@ -180,12 +192,9 @@ class Endpoints:
             return Route(key, service.port_name, _NO_FRONT, ())
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        for key in {
-            key
-            for endpoint_slice in (old, new)
-            if endpoint_slice is not None
-            for key in _service_of(endpoint_slice)
-        }:
+        slices = (endpoint_slice for endpoint_slice in (old, new) if endpoint_slice is not None)
+        keys = {key for endpoint_slice in slices for key in _service_of(endpoint_slice)}
+        for key in keys:
             for service in self._by_service.pop(key, ()):
                 self._swap(self._ports[service], self._route(key, service))
                 if self._slices.by_index(_INDEX, key):

@@ -1,4 +1,13 @@
-"""One proxied request and its response."""
+"""An exchange: one request that the gateway forwards to a backend, and its response.
+
+`dispatch` starts it, and the two connections then drive it through callbacks (see `peers`):
+
+1. It picks an endpoint, and takes a pooled connection to it, the *upstream*, or opens one.
+2. It sends the request, and keeps a copy of a small body. If the connection fails before the
+   response, it goes back to step 1, unless the backend may have acted on a non-idempotent request.
+3. It relays the response. Whenever one side is slow, it pauses reading from the other.
+4. It ends with the response, an error, a timeout, the client's departure, or an upgrade.
+"""
 
 import asyncio
 from email.utils import formatdate
@@ -30,7 +39,7 @@ _HTTP1_FOR: Final = {"h2c": "http", "h2": "https"}
 def respond_directly(client: Client, response: Response, body: bytes = b"") -> None:
     """Send a response that the gateway generated itself."""
     response.headers.append((b"Date", formatdate(usegmt=True).encode()))
-    client.respond(response, body, True)
+    client.respond(response, body, is_end=True)
 
 
 class Exchange:
@@ -73,8 +82,8 @@ class Exchange:
     ) -> None:
         """`request` is the rewritten request for the backend."""
         self.mirrors: tuple[Mirror, ...] = ()
-        self.is_counted = True
-        self.owes_continue = False
+        self.is_counted = True  # in the metrics; a request to a mirror or auth server is not
+        self.owes_continue = False  # the client waits for "100 Continue"
         self._gateway = gateway
         self._client = client
         self._client_ip = client_ip
@@ -90,7 +99,7 @@ class Exchange:
         self._body_bytes = 0
         self._trailers: Fields | None = None
         """The request's trailers; None until the request is complete."""
-        self._status = 0
+        self._status = 0  # of the response, once it has started
         self._is_done = False
         self._is_request_paused = False
         self._is_response_paused = False
@@ -101,7 +110,8 @@ class Exchange:
     def start(self, body: bytes, is_end: bool) -> None:
         """Start forwarding, with the part of the body that has arrived."""
         self._gateway.exchanges.add(self)
-        self._body, self._body_bytes = body, len(body)
+        self._body = body
+        self._body_bytes = len(body)
         if is_end:
             self._trailers = []
         if timeout_s := self._rule.request_timeout_s:
@@ -112,6 +122,7 @@ class Exchange:
     # --- finding a connection ---
 
     def _attempt(self, *, may_reuse: bool) -> None:
+        """Pick an endpoint, and send the request on a pooled connection or start to connect."""
         endpoints = self._gateway.endpoints
         target = self._target
         protocol: str = target.protocol
@@ -133,7 +144,8 @@ class Exchange:
         self._backend = backend
         self._tries += 1
         endpoints.load.opened(backend)
-        if may_reuse and (upstream := pool.take()) is not None:
+        upstream = pool.take() if may_reuse else None
+        if upstream is not None:
             self._send(upstream)
             return
         if self._body_bytes > REPLAY_BYTES_MAX:
@@ -141,7 +153,7 @@ class Exchange:
         pool.connect(self, self._rule.connect_timeout_s)
 
     def connected(self, upstream: Upstream) -> None:
-        if self._backend is None:
+        if self._backend is None:  # the exchange has ended meanwhile
             upstream.cancel()
             return
         self._gateway.endpoints.outliers.record_success(self._backend)
@@ -149,13 +161,15 @@ class Exchange:
         self._send(upstream)
 
     def _send(self, upstream: Upstream) -> None:
+        """Send as much of the request as has arrived."""
         body = self._body
         trailers = self._trailers
         assert body is not None
         self._upstream = upstream
-        upstream.start(self, self._request, bytes(body), trailers == [])
+        is_end = trailers == []  # complete, and no trailers follow
+        upstream.start(self, self._request, bytes(body), is_end)
         if self._upstream is not upstream:
-            return
+            return  # `start` has failed, and has already called `disconnected`
         if trailers:
             upstream.finish(trailers)
         if self._body_bytes > REPLAY_BYTES_MAX:
@@ -167,10 +181,10 @@ class Exchange:
             self._client.inform(Response(CONTINUE, []))
 
     def not_connected(self, error: OSError) -> None:
-        if self._backend is None:
+        if self._backend is None:  # the exchange has ended meanwhile
             return
         try:
-            self._gateway.endpoints.refused(self._backend, error, monotonic())
+            self._gateway.endpoints.record_connect_failure(self._backend, error, monotonic())
         except HttpError as local_error:
             self.fail(local_error)
         else:
@@ -255,7 +269,7 @@ class Exchange:
                 self._change_headers(response)
             except HttpError as error:
                 if is_end:
-                    self._upstream = None
+                    self._upstream = None  # it is finished, and must not be cancelled
                 self.fail(error)
                 return
         self._status = response.status
@@ -291,7 +305,7 @@ class Exchange:
             return
         gateway = self._gateway
         backend = self._backend
-        self._backend = None
+        self._backend = None  # its load is released when the tunnel closes, not by `_end`
         assert backend is not None
         self._status = response.status
         self._end()
@@ -341,6 +355,7 @@ class Exchange:
             self.fail(HttpError(status, reason))
 
     def fail(self, error: HttpError) -> None:
+        """Respond with an error, or abort a response that has started."""
         if self._is_done:
             return
         has_responded = self._status != 0
@@ -359,6 +374,7 @@ class Exchange:
             self._end()
 
     def _end(self) -> None:
+        """Release everything that the exchange holds, and record it in the metrics."""
         gateway = self._gateway
         self._is_done = True
         self._upstream = self._client.exchange = None
@@ -368,7 +384,7 @@ class Exchange:
             self._backend = None
         if self._timer is not None:
             self._timer.cancel()
-        if self._trailers is None:
+        if self._trailers is None:  # the mirrors would wait in vain for the rest of the request
             for mirror in self.mirrors:
                 if mirror.exchange is not None:
                     mirror.exchange.cancel()

@@ -1,4 +1,4 @@
-"""The gateway's timeouts and connection limits."""
+"""The timeouts and connection limits of the gateway, which serves Ingresses and Gateways."""
 
 from pybernetes.primitives.dataclass import dataclass
 

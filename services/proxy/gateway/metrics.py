@@ -15,7 +15,7 @@ NO_OWNER: Final = ""
 
 
 class RequestMetrics:
-    """The metrics of all finished requests."""
+    """The metrics of all finished requests, by owner, such as `Ingress default/shop`."""
 
     def __init__(self) -> None:
         self._owners: dict[str, tuple[Counter[int], Histogram]] = {}
@@ -29,8 +29,9 @@ class RequestMetrics:
         series = self._owners.get(owner)
         if series is None:
             series = self._owners[owner] = Counter(), Histogram(DURATIONS_S)
-        series[0][status] += 1
-        series[1].observe(duration_s)
+        counts_by_status, durations = series
+        counts_by_status[status] += 1
+        durations.observe(duration_s)
 
     def retain(self, owners: Collection[str]) -> None:
         """Drop the metrics of deleted routes."""

@@ -1,4 +1,12 @@
-"""The interfaces between an exchange and its two connections, in any HTTP version."""
+"""The interfaces between an exchange and its two connections, in any HTTP version.
+
+An *exchange* forwards one request and its response. Each arrow names the interface that is called:
+
+    client connection --RequestSink--> exchange --Upstream------> backend connection
+    client connection <--Client------- exchange <--ResponseSink-- backend connection
+
+Everywhere, `is_end` says that the message is complete with this call.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -63,9 +71,7 @@ class ResponseSink(Protocol):
         """Receive the end of the response."""
 
     def switched(self, response: Response, transport: asyncio.Transport, rest: bytes) -> None:
-        """Take over the connection after a protocol upgrade; `rest` is the data already
-        received.
-        """
+        """Take over the connection after an upgrade; `rest` is the data already received."""
 
     def pause_request(self) -> None:
         """Stop reading from the client: the backend is slower."""
@@ -90,16 +96,14 @@ class Peer(Protocol):
         """End the message."""
 
     def pause_reading(self) -> None:
-        """Stop reading the peer's message; data that was already received may still be
-        delivered.
-        """
+        """Stop reading the peer's message. Data that was already received may still arrive."""
 
     def resume_reading(self) -> None:
         """Resume reading the peer's message."""
 
 
 class Client(Peer, Protocol):
-    """The client's connection or stream. It clears `exchange` when the response ends."""
+    """The client's connection or stream. Its `exchange` is set until the response ends."""
 
     exchange: RequestSink | None
 

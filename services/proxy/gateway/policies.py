@@ -1,4 +1,9 @@
-"""Applies a rule's policy to a request, and then dispatches the request again without it."""
+"""Applies a rule's policy to a request: CORS, authentication, canaries and cookie affinity.
+
+These steps may have to wait, for an auth server or for DNS, so they run in a task. Meanwhile a
+`HeldRequest` stands in for the client's *exchange*, the object that normally forwards its request.
+Then the request is dispatched again, with a copy of the rule that has no policy.
+"""
 
 import asyncio
 from dataclasses import replace
@@ -22,7 +27,7 @@ from .state import Gateway
 log = get_logger("gateway")
 
 
-class Held:
+class HeldRequest:
     """A request that waits for its policy. Its body is buffered meanwhile."""
 
     def __init__(
@@ -37,11 +42,11 @@ class Held:
         self._gateway = gateway
         self._router = router
         self._dispatch = dispatch
-        self._client = _Decorated(client)
+        self._client = _HeaderAddingClient(client)
         self._rule = rule
         self._routed = routed
         self._body = bytearray()
-        self._trailers: Fields | None = None
+        self._trailers: Fields | None = None  # None until the request is complete
         self._is_response_paused = False
         self._task: asyncio.Task[None] | None = None
         self._started_s = monotonic()
@@ -55,8 +60,9 @@ class Held:
 
     async def _run(self, policy: Policy) -> None:
         if self._client.exchange is not self:
-            return
-        self._task, request = asyncio.current_task(), self._routed.request
+            return  # the request has ended before this task started
+        self._task = asyncio.current_task()
+        request = self._routed.request
         try:
             if policy.cors is not None:
                 self._client.headers += cors.response_headers(policy.cors, request)
@@ -64,7 +70,7 @@ class Held:
                     self._respond(204, Response(204, []))
                     return
             await self._authenticate(policy)
-            rule = replace(self._rule, policy=None, targets=await self._targets(policy))
+            rule = replace(self._rule, policy=None, targets=await self._choose_targets(policy))
         except HttpError as error:
             self.fail(error)
         except Exception:
@@ -82,33 +88,44 @@ class Held:
         try:
             granted = await checks.check(spec)
         finally:
-            if spec.external is not None:
-                always = spec.external.always_sets_cookie
-                (self._client.headers if always else self._client.on_success).extend(checks.cookies)
+            if spec.external is not None and spec.external.always_sets_cookie:
+                self._client.headers.extend(checks.cookies)
+            elif spec.external is not None:
+                self._client.on_success.extend(checks.cookies)
         request = self._routed.request
         request.headers = access.backend_headers(spec, request.headers, granted)
 
-    async def _targets(self, policy: Policy) -> tuple[Target, ...]:
+    async def _choose_targets(self, policy: Policy) -> tuple[Target, ...]:
         """Resolve external names, and choose the canary or the endpoint of a session."""
         endpoints = self._gateway.endpoints
         request, origin, *_ = self._routed
         canary = policy.canary
         affinity = policy.affinity
         targets = self._rule.targets
-        for each in (*targets, canary.target) if canary else targets:
-            if affinity and each.service:
-                healthy = endpoints.healthy(each.service, monotonic())
-                if backend := sessions.pinned(affinity, request, healthy):
-                    await self._resolve(each)
-                    return (replace(each, preferred=backend),)
+
+        # An existing session stays with its endpoint, also if that belongs to the canary.
+        candidates = (*targets, canary.target) if canary else targets
+        for target in candidates:
+            if affinity and target.service:
+                healthy = endpoints.healthy(target.service, monotonic())
+                if backend := sessions.pinned_backend(affinity, request, healthy):
+                    await self._resolve(target)
+                    return (replace(target, preferred=backend),)
+
         if canary and sessions.selects_canary(canary, request, self._gateway.rng):
             service = canary.target.service
             if isinstance(service, ExternalRef) or (service and endpoints.backends(service)):
                 targets = (canary.target,)
-        for each in targets:
-            await self._resolve(each)
-        if affinity and (service := (target := targets[0]).service):
-            backend, _ = endpoints.pick(service, target.protocol, origin.client_ip, monotonic(), ())
+        for target in targets:
+            await self._resolve(target)
+
+        # A new session gets its endpoint here, so that the cookie can name it.
+        service = targets[0].service if affinity else None
+        if affinity and service:
+            target = targets[0]
+            backend, _ = endpoints.pick(
+                service, target.protocol, origin.client_ip, monotonic(), tried=()
+            )
             now_s = SystemClock().now().timestamp()
             self._client.headers.append(sessions.set_cookie(affinity, backend, origin, now_s))
             return (replace(target, preferred=backend),)
@@ -119,6 +136,7 @@ class Held:
             await self._gateway.resolve(target.service, self._rule.owner)
 
     def _forward(self, rule: Rule) -> None:
+        """Dispatch the request again, and pass on what has happened while it was held."""
         client = self._client
         request, origin, path, query = self._routed
         client.exchange = None
@@ -126,8 +144,8 @@ class Held:
             client.resume_reading()
         body = bytes(self._body)
         is_end = self._trailers == []
-        found = (rule, path, query)
-        self._dispatch(self._gateway, self._router, client, origin, request, body, is_end, found)
+        route = (rule, path, query)
+        self._dispatch(self._gateway, self._router, client, origin, request, body, is_end, route)
         # after a response, the exchange would be that of the next pipelined request
         if self._trailers and not client.has_responded and client.exchange is not None:
             client.exchange.request_end(self._trailers)
@@ -162,14 +180,15 @@ class Held:
 
     def fail(self, error: HttpError) -> None:
         response, body = error_response(error, is_grpc=self._routed.request.is_grpc)
-        response.headers += error.headers if isinstance(error, Denied) else ()
+        if isinstance(error, Denied):
+            response.headers += error.headers
         self._respond(error.status, response, body)
 
     def cancel(self) -> None:
         self._end(CLIENT_CLOSED)
 
 
-class _Decorated:
+class _HeaderAddingClient:
     """A client whose response gets further headers."""
 
     def __init__(self, client: Client) -> None:
@@ -187,18 +206,20 @@ class _Decorated:
     def exchange(self, exchange: RequestSink | None) -> None:
         self._client.exchange = exchange
 
-    def _decorated(self, response: Response) -> Response:
+    def _add_headers(self, response: Response) -> Response:
+        """Add our headers to a response. Our CORS headers replace the backend's."""
         self.has_responded = True
         replaced = (name for name, _ in self.headers if name.startswith(b"Access-Control-"))
         response.headers = access.without(response.headers, replaced) + self.headers
-        response.headers += self.on_success if response.status < 400 else ()
+        if response.status < 400:
+            response.headers += self.on_success
         return response
 
     def respond(self, response: Response, body: bytes, is_end: bool) -> None:
-        self._client.respond(self._decorated(response), body, is_end)
+        self._client.respond(self._add_headers(response), body, is_end)
 
     def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
-        return self._client.switch(self._decorated(response))
+        return self._client.switch(self._add_headers(response))
 
     def inform(self, response: Response) -> None:
         self._client.inform(response)

@@ -1,4 +1,8 @@
-"""Backend connection pools, and the dialer that opens their connections."""
+"""The gateway's pools of backend connections, and the dialer that opens those.
+
+Each forwarded request, an *exchange*, first tries a pool's `take`. If that returns None, it calls
+`connect`, and is called back with the result.
+"""
 
 import asyncio
 import errno
@@ -20,7 +24,9 @@ from .peers import Connection, ResponseSink, Spawn, Upstream
 class Dialer:
     """Opens connections to backends, up to a limit."""
 
-    def __init__(self, network: Network, limits: GatewayLimits, spawn: Spawn, room: int) -> None:
+    def __init__(
+        self, network: Network, limits: GatewayLimits, spawn: Spawn, connections_max: int
+    ) -> None:
         self.connections: set[Connection] = set()
         self.own_addresses: Container[tuple[str, int]] = ()
         """The gateway's own addresses.
@@ -30,7 +36,7 @@ class Dialer:
         self.idle_s = limits.backend_idle_s
         self.spawn = spawn
         self._network = network
-        self._connections_max = room
+        self._connections_max = connections_max
         self._dialing = 0
 
     async def dial(
@@ -46,7 +52,8 @@ class Dialer:
         if len(self.connections) + self._dialing >= self._connections_max:
             raise OSError(errno.EMFILE, "too many backend connections")
         loop = asyncio.get_running_loop()
-        context, name = (_unverified_context(alpn), server_name) if alpn else (None, None)
+        context = _unverified_context(alpn) if alpn else None
+        name = server_name if alpn else None
         self._dialing += 1
         try:
             with ExitStack() as cleanup:
@@ -131,7 +138,7 @@ class Http2Pool:
 
     def connect(self, exchange: ResponseSink, timeout_s: float) -> None:
         """Wait for a new connection, and report the result to the exchange."""
-        if not 0 < len(self._waiting) < STREAMS_MAX:
+        if not self._waiting or len(self._waiting) >= STREAMS_MAX:
             self._waiting = []
             self._dialer.spawn(self._connect, self._waiting, timeout_s)
         self._waiting.append(exchange)
@@ -154,13 +161,15 @@ class Http2Pool:
             connection.leave()
 
     def _detach(self, waiting: list[ResponseSink]) -> list[ResponseSink]:
+        """Return the exchanges of a finished attempt, and keep further ones from joining them."""
         if waiting is self._waiting:
             self._waiting = []
         return waiting
 
     async def _open(self, timeout_s: float) -> Http2Backend:
         dialer = self._dialer
-        scheme, alpn = (b"https", "h2") if self._is_tls else (b"http", "")
+        scheme = b"https" if self._is_tls else b"http"
+        alpn = "h2" if self._is_tls else ""
         connection = Http2Backend(self._connections, dialer.connections, dialer.idle_s, scheme)
         try:
             async with asyncio.timeout(timeout_s or None):

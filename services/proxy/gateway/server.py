@@ -1,4 +1,9 @@
-"""Serves the ports of the routing model: binds their addresses, and accepts connections."""
+"""The HTTP server for Ingresses and Gateways: binds their addresses, and accepts connections.
+
+`routes/publisher.py` calls `apply` with the ports of each *owner*, which is a Gateway or the
+Ingress controller. Each address of a port becomes a `Site`. One task checks the timeouts of all
+connections, and retries the addresses that could not be bound.
+"""
 
 import asyncio
 import errno
@@ -42,6 +47,7 @@ ACCEPTS_MAX: Final = 64
 ACCEPT_PAUSE_S: Final = 0.1
 """The pause when out of file descriptors or memory; clients wait in the backlog."""
 DESCRIPTOR_SHARE: Final = 4
+"""Clients may use one in this many of the process's file descriptors, and so may backends."""
 DRAIN_POLL_S: Final = 0.02
 PRUNE_MIN: Final = 16
 """Metrics and SSL contexts of deleted routes are dropped when there may be this many."""
@@ -83,7 +89,7 @@ class GatewayServer:
         self._accepted: set[socket.socket] = set()
         """Sockets that have no transport yet."""
         self._handshakes = 0
-        self._refused = 0
+        self._refused_count = 0
         self._prune_at = PRUNE_MIN
         self._has_work = asyncio.Event()
         self._is_serving = True
@@ -101,7 +107,8 @@ class GatewayServer:
         new = dict[Address, Site]()
         for port in ports:
             router = Router(port)
-            for address in [each for each in port.addresses if each not in new]:
+            new_addresses = [address for address in port.addresses if address not in new]
+            for address in new_addresses:
                 site = new[address] = old.pop(address) if address in old else Site(router)
                 if site.router.port.is_tls != port.is_tls:
                     self._drain_connections(site)
@@ -142,10 +149,11 @@ class GatewayServer:
         yield gauge(name, "Open client connections of Ingresses and Gateways.", clients)
 
     def _prune(self) -> None:
+        """Drop the SSL contexts and metrics that no served route uses any more."""
         routers = {site.router for sites in self._sites.values() for site in sites.values()}
         listeners = [listener for router in routers for listener in router.port.listeners]
         self._contexts.retain(
-            {certificate for each in listeners for _, certificate in each.certificates}
+            {certificate for listener in listeners for _, certificate in listener.certificates}
         )
         hosts = (host for listener in listeners for host in listener.hosts)
         self._gateway.metrics.retain({rule.owner for host in hosts for rule in host.rules})
@@ -154,15 +162,18 @@ class GatewayServer:
     # --- listening ---
 
     def _bind(self, owner: str, address: Address) -> None:
+        """Open the sockets that a site lacks, and report it if the site's error changes."""
         site = self._sites[owner][address]
         previous_error = site.error
         site.error = None
         try:
             places = self._network.places(Front(*address))
-            for place in places[:1] if site.router.port.is_for_pods else places:
+            if site.router.port.is_for_pods:
+                places = places[:1]  # the one that pods connect to
+            for place in places:
                 if place not in site.sockets:
                     sock = site.sockets[place] = self._network.listen(place)
-                    self._gateway.sites[place[:2]] = site
+                    self._gateway.sites[place.address, place.port] = site
                     self._listen(sock, site)
         except OSError as error:
             site.error = error.with_traceback(None)
@@ -180,7 +191,7 @@ class GatewayServer:
     def _close(self, site: Site, *, keeps_idle: bool = False) -> None:
         site.is_open = False
         for place, sock in site.sockets.items():
-            self._gateway.sites.pop(place[:2], None)
+            self._gateway.sites.pop((place.address, place.port), None)
             self._loop.remove_reader(sock.fileno())
             sock.close()
         self._drain_connections(site, keeps_idle=keeps_idle)
@@ -193,7 +204,8 @@ class GatewayServer:
     def _stop_listening(self, *, keeps_idle: bool = False) -> None:
         self.freeze()
         while self._sites:
-            for site in self._sites.popitem()[1].values():
+            _, sites = self._sites.popitem()
+            for site in sites.values():
                 self._close(site, keeps_idle=keeps_idle)
 
     # --- accepting ---
@@ -211,11 +223,9 @@ class GatewayServer:
                     self._loop.call_later(ACCEPT_PAUSE_S, self._listen, listener, site)
                     return
                 continue  # this client has already disconnected
-            if (
-                len(self._gateway.clients) + len(self._accepted) + self._handshakes
-                >= self._connections_max
-            ):
-                self._refused += 1
+            connection_count = len(self._gateway.clients) + len(self._accepted) + self._handshakes
+            if connection_count >= self._connections_max:
+                self._refused_count += 1
                 sock.close()
                 continue
             sock.setblocking(False)
@@ -238,6 +248,7 @@ class GatewayServer:
                 sock.close()
 
     async def _serve_tls(self, sock: socket.socket, site: Site, client_ip: str) -> None:
+        """Serve HTTPS, or tunnel the connection to a backend, as its SNI name decides."""
         gateway = self._gateway
         async with asyncio.timeout(gateway.limits.handshake_s):
             name = await tls.peek_server_name(sock)
@@ -260,6 +271,7 @@ class GatewayServer:
     async def _attach(
         self, sock: socket.socket, protocol: Callable[[], asyncio.Protocol], **options: Any
     ) -> None:
+        """Give an accepted socket its protocol, after a TLS handshake if `options` ask for one."""
         self._accepted.remove(sock)  # the event loop now owns the socket
         self._handshakes += 1
         try:
@@ -277,6 +289,7 @@ class GatewayServer:
     # --- timeouts and shutdown ---
 
     async def _run(self) -> None:
+        """Sweep periodically while there is anything to check; close everything when cancelled."""
         gateway = self._gateway
         groups = (gateway.exchanges, gateway.clients, self._dialer.connections)
         try:
@@ -298,19 +311,21 @@ class GatewayServer:
     def _sweep(self) -> None:
         gateway = self._gateway
         now_s = monotonic()
-        for each in (*gateway.exchanges, *gateway.clients, *self._dialer.connections):
+        for timed in (*gateway.exchanges, *gateway.clients, *self._dialer.connections):
             try:
-                each.check(now_s)
+                timed.check(now_s)
             except Exception:
                 log.exception("cannot check a connection's timeouts")
         for owner, address in list(self._unbound):
             if (owner, address) in self._unbound:  # the report callback may have called `apply`
                 self._bind(owner, address)
-        if self._refused:
+        if self._refused_count:
             log.warning(
-                "too many client connections", limit=self._connections_max, refused=self._refused
+                "too many client connections",
+                limit=self._connections_max,
+                refused=self._refused_count,
             )
-            self._refused = 0
+            self._refused_count = 0
 
 
 async def _logging_failure(function: Callable[..., Awaitable[None]], arguments: Any) -> None:

@@ -1,4 +1,6 @@
-"""The state that all connections of a gateway server share."""
+"""The state shared by all connections of the gateway, the HTTP server for Ingresses and
+Gateways.
+"""
 
 import random
 import socket
@@ -36,7 +38,7 @@ class Gateway:
         self.rng = rng
         self.metrics = RequestMetrics()
         self.clients: set[Connection] = set()
-        self.exchanges: set[Timed] = set()
+        self.exchanges: set[Timed] = set()  # the requests that are being forwarded
         self.subrequests = 0
         """How many of the exchanges go to mirrors and auth servers."""
         self.sites: dict[tuple[str, int], Site] = {}
@@ -44,7 +46,7 @@ class Gateway:
         self.on_forbidden: Callable[[str, str], None] = lambda _owner, _message: None
 
     async def resolve(self, name: ExternalRef, owner: str) -> None:
-        """Resolve an external name for the rule of `owner`. Raises HttpError."""
+        """Resolve an external host for the Ingress `owner`. Raises HttpError."""
         try:
             await self.endpoints.resolve(name)
         except ForbiddenAddress as error:
@@ -60,7 +62,7 @@ class Gateway:
 
 
 class Site:
-    """One address of a port. Its connections use the current router for each request."""
+    """One address that the gateway listens on. Each request there uses its current router."""
 
     def __init__(self, router: Router) -> None:
         self.router = router

@@ -11,7 +11,7 @@ from .state import Gateway
 
 
 class Subrequest:
-    """The client of such a request. It discards the response."""
+    """Takes the place of the client's connection for such a request, and discards the response."""
 
     def __init__(self) -> None:
         self.exchange: RequestSink | None = None

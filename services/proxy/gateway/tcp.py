@@ -20,7 +20,8 @@ def has_unacknowledged_bytes(transport: asyncio.Transport) -> bool:
     if transport.get_write_buffer_size():
         return True
     descriptor = transport.get_extra_info("socket").fileno()
-    return any(fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4)))
+    queued_bytes = fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4))  # a C int
+    return any(queued_bytes)
 
 
 def hold_until_fin(transport: asyncio.Transport) -> None:

@@ -1,4 +1,4 @@
-"""TLS on a listening port: the server name, certificates, and TLSRoutes."""
+"""The gateway's TLS: reads a client's SNI name, caches SSL contexts, and opens TLSRoute tunnels."""
 
 import asyncio
 import socket
@@ -48,7 +48,9 @@ class Contexts:
     def retain(self, certificates: Collection[Certificate]) -> None:
         """Drop the contexts and keys of all other certificates."""
         self._contexts = {
-            key: context for key, context in self._contexts.items() if key[0] in certificates
+            (certificate, is_http): context
+            for (certificate, is_http), context in self._contexts.items()
+            if certificate in certificates
         }
 
 
@@ -56,7 +58,7 @@ async def peek_server_name(sock: socket.socket) -> str:
     """Return a client's SNI name, and leave its ClientHello unread. Raises OSError, ValueError."""
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
-    needed = 1
+    needed_bytes = 1
     descriptor = sock.fileno()
     loop.add_reader(descriptor, readable.set)
     try:
@@ -67,14 +69,15 @@ async def peek_server_name(sock: socket.socket) -> str:
                 data = sock.recv(client_hello.HELLO_BYTES_MAX, socket.MSG_PEEK)
             except BlockingIOError:
                 continue
-            parsed = client_hello.server_name(data)
-            if isinstance(parsed, str):
+            name_or_size = client_hello.server_name(data)
+            if isinstance(name_or_size, str):
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
-                return parsed
-            if len(data) < needed and tcp.has_peer_closed(sock):
+                return name_or_size
+            if len(data) < needed_bytes and tcp.has_peer_closed(sock):
                 raise client_hello.MalformedHello("truncated ClientHello")
-            needed = parsed
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, needed)
+            # Peeked bytes keep the socket readable, so ask to be woken only once enough are there.
+            needed_bytes = name_or_size
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, needed_bytes)
     finally:
         loop.remove_reader(descriptor)
 
@@ -84,21 +87,24 @@ async def open_tunnel(
 ) -> Tunnel | None:
     """Return a tunnel whose backend end is connected; None if no backend can be reached."""
     target = pick_target(targets, gateway.rng)
+    if target is None or target.service is None:
+        return None
     endpoints = gateway.endpoints
     tried: list[Backend] = []
     try:
-        while target is not None and target.service is not None and len(tried) < TRIES_MAX:
+        while len(tried) < TRIES_MAX:
             backend, _ = endpoints.pick(target.service, "http", client_ip, monotonic(), tried)
             endpoints.load.opened(backend)
             closed = partial(endpoints.load.closed, backend)
             tunnel = Tunnel(gateway.clients, closed, idle_s=0, stall_s=gateway.limits.stall_s)
+            backend_protocol = partial(getattr, tunnel, "backend")
             try:
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                    await endpoints.dialer.dial(backend, partial(getattr, tunnel, "backend"))
+                    await endpoints.dialer.dial(backend, backend_protocol)
             except OSError as error:
                 tunnel.abort()
                 tried.append(backend)
-                endpoints.refused(backend, error, monotonic())
+                endpoints.record_connect_failure(backend, error, monotonic())
             else:
                 endpoints.outliers.record_success(backend)
                 return tunnel

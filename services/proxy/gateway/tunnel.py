@@ -21,8 +21,10 @@ class Tunnel:
         stall_s: float,
     ) -> None:
         """`idle_s` may be zero for no limit; `stall_s` applies once an end is closed."""
-        self.client, self.backend = End(self), End(self)
-        self.client.other, self.backend.other = self.backend, self.client
+        self.client = End(self)
+        self.backend = End(self)
+        self.client.other = self.backend
+        self.backend.other = self.client
         self.active_s = monotonic()
         self._connections = connections
         self._on_closed = on_closed
@@ -131,6 +133,7 @@ class End(asyncio.Protocol):
             source.resume_reading()
 
     def _source(self) -> asyncio.Transport | None:
+        """Return the other end's transport, or None if nothing more can be read from it."""
         source = self.other.transport
         return None if source is None or source.is_closing() or self.other._is_eof else source
 

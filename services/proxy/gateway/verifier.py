@@ -1,4 +1,4 @@
-"""Verifies passwords in a thread, and remembers the correct ones."""
+"""Verifies the passwords of basic auth in a thread, and remembers the correct ones."""
 
 import asyncio
 import hmac
@@ -19,13 +19,14 @@ class Verifier:
     """One thread does all hashing, so guessing passwords can use at most one core."""
 
     def __init__(self) -> None:
-        self._thread = ThreadPoolExecutor(1, "passwords")
+        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="passwords")
         self._key = secrets.token_bytes()
+        # Pairs of a hash and an HMAC of its correct password. The password itself is not kept.
         self._verified: set[tuple[bytes, bytes]] = set()
-        self._waiting: dict[bytes, int] = {}
+        self._waiting: dict[bytes, int] = {}  # the number of running checks, by hash
 
     async def verify(self, password: bytes, hashed: bytes) -> bool:
-        """Return whether a password has a hash. Raises HttpError."""
+        """Return whether a password matches a hash. Raises HttpError."""
         entry = hashed, hmac.digest(self._key, password, "sha256")
         if entry in self._verified:
             return True
@@ -36,12 +37,14 @@ class Verifier:
             loop = asyncio.get_running_loop()
             return await loop.run_in_executor(self._thread, self._verify, password, entry)
         finally:
-            if waiting := self._waiting.pop(hashed) - 1:
-                self._waiting[hashed] = waiting
+            self._waiting[hashed] -= 1
+            if not self._waiting[hashed]:
+                del self._waiting[hashed]
 
     def _verify(self, password: bytes, entry: tuple[bytes, bytes]) -> bool:
         if entry not in self._verified:  # a browser sends several requests at once
-            if not passwords.verify(password, entry[0]):
+            hashed, _ = entry
+            if not passwords.verify(password, hashed):
                 return False
             if len(self._verified) >= VERIFIED_MAX:
                 self._verified.clear()

@@ -31,7 +31,7 @@ log = get_logger("datagrams")
 
 
 class _Flow:
-    """One client's flow through one frontend."""
+    """One client's flow: `front` is the listening socket, and `sock` leads to the backend."""
 
     __slots__ = ("backend", "client", "front", "sock", "used_s")
 
@@ -61,13 +61,14 @@ class Datagrams:
     def open(self, sock: socket.socket, balancer: Balancer) -> None:
         """Take ownership of a bound, non-blocking socket and serve it."""
         self._fronts[sock] = balancer
-        self._loop.add_reader(sock, self._from_clients, sock)
+        self._loop.add_reader(sock, self._relay_from_clients, sock)
 
     def close(self, sock: socket.socket) -> None:
         """Close a frontend socket and its flows."""
         self._loop.remove_reader(sock)
         del self._fronts[sock]
-        for flow in [each for each in self._flows.values() if each.front is sock]:
+        flows = [flow for flow in self._flows.values() if flow.front is sock]
+        for flow in flows:
             self._close_flow(flow)
         sock.close()
 
@@ -87,7 +88,7 @@ class Datagrams:
         """Yield the balancer of each flow."""
         return (self._fronts[front] for front, _ in self._flows)
 
-    def _from_clients(self, front: socket.socket) -> None:
+    def _relay_from_clients(self, front: socket.socket) -> None:
         for _ in range(DATAGRAMS_MAX):
             try:
                 data, client = front.recvfrom(DATAGRAM_BYTES_MAX)
@@ -96,7 +97,7 @@ class Datagrams:
             except OSError as error:  # an ICMP error for an earlier response
                 log.debug("client is unreachable", error=str(error))
                 continue
-            flow = self._flow(front, client)
+            flow = self._get_or_create_flow(front, client)
             if flow is None:
                 continue
             try:
@@ -104,9 +105,9 @@ class Datagrams:
             except BlockingIOError:
                 continue
             except OSError:
-                self._refused(flow)
+                self._on_refused(flow)
 
-    def _from_backend(self, flow: _Flow) -> None:
+    def _relay_from_backend(self, flow: _Flow) -> None:
         self._touch(flow)
         for _ in range(DATAGRAMS_MAX):
             try:
@@ -114,7 +115,7 @@ class Datagrams:
             except BlockingIOError:
                 return
             except OSError:
-                self._refused(flow)
+                self._on_refused(flow)
                 return
             self._outliers.record_success(flow.backend)
             try:
@@ -122,12 +123,12 @@ class Datagrams:
             except OSError as error:
                 log.debug("response dropped", error=str(error))
 
-    def _refused(self, flow: _Flow) -> None:
+    def _on_refused(self, flow: _Flow) -> None:
         """Eject a backend that refused a datagram; the client's next one picks a new backend."""
         self._outliers.record_failure(flow.backend, self._loop.time())
         self._close_flow(flow)
 
-    def _flow(self, front: socket.socket, client: Address) -> _Flow | None:
+    def _get_or_create_flow(self, front: socket.socket, client: Address) -> _Flow | None:
         """Return a client's flow, creating it if needed; None if no backend is available."""
         balancer = self._fronts[front]
         flow = self._flows.get((front, client))
@@ -136,19 +137,20 @@ class Datagrams:
                 self._touch(flow)
                 return flow
             self._close_flow(flow)
-        backend = self._network.pick(balancer, client[0], self._loop.time(), protocol=UDP)
+        client_ip, _ = client
+        backend = self._network.pick(balancer, client_ip, self._loop.time(), protocol=UDP)
         if backend is None:
             return None
         if len(self._flows) >= FLOWS_MAX:
             self._close_flow(next(iter(self._flows.values())))
         try:
-            sock = connected_datagram_socket(self._network, backend, client[0])
+            sock = connected_datagram_socket(self._network, backend, client_ip)
         except OSError as error:
             log.warning("cannot reach a backend", backend=backend, error=str(error))
             return None
         flow = self._flows[front, client] = _Flow(front, client, sock, backend)
         self._load.opened(backend)
-        self._loop.add_reader(sock, self._from_backend, flow)
+        self._loop.add_reader(sock, self._relay_from_backend, flow)
         self._touch(flow)
         return flow
 
@@ -160,9 +162,12 @@ class Datagrams:
 
     def _close_idle_flows(self) -> None:
         self._sweep = None
-        until_s = self._loop.time() - IDLE_S
-        while self._flows and next(iter(self._flows.values())).used_s <= until_s:
-            self._close_flow(next(iter(self._flows.values())))
+        idle_since_s = self._loop.time() - IDLE_S
+        while self._flows:
+            oldest = next(iter(self._flows.values()))
+            if oldest.used_s > idle_since_s:
+                break
+            self._close_flow(oldest)
         if self._flows:
             self._sweep = self._loop.call_later(SWEEP_S, self._close_idle_flows)
 

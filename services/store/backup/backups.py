@@ -32,7 +32,8 @@ CHUNK_BYTES = 64 << 10
 BLOCK_BYTES = 512
 """etcdctl infers from the file size whether a file ends with a checksum."""
 
-RESTORED_INDEX, RESTORED_TERM = FIRST_INDEX + 1, 1
+RESTORED_INDEX = FIRST_INDEX + 1
+RESTORED_TERM = 1
 """The first log position of a restored cluster: ahead of members with an empty log."""
 
 DIGEST_BYTES = sha256().digest_size
@@ -62,7 +63,8 @@ async def chunks(path: Path) -> AsyncIterator[tuple[bytes, int]]:
     file = path.open("rb")  # the open file stays intact if a newer snapshot replaces it
     try:
         size = os.fstat(file.fileno()).st_size
-        remaining = size + -size % BLOCK_BYTES
+        padding = -size % BLOCK_BYTES
+        remaining = size + padding
         while remaining:
             chunk = await run(None, _read_chunk, file, min(CHUNK_BYTES, remaining))
             digest.update(chunk)
@@ -98,9 +100,9 @@ def status(path: Path) -> BackupStatus:
         while True:
             next(steps)
     except StopIteration as done:
-        value: int = done.value[0]
-    keys = state.mvcc.count(b"\0", b"\0")
-    return BackupStatus(value, state.mvcc.revision, keys, path.stat().st_size)
+        checksum, _, _ = done.value
+    keys = state.mvcc.count(b"\0", b"\0")  # etcd's range for all keys
+    return BackupStatus(checksum, state.mvcc.revision, keys, path.stat().st_size)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -172,7 +174,7 @@ def state_of(
     state = State()
     state.mvcc.revision = revision
     for id, ttl_s in leases.items():
-        state.leases.grant(id, ttl_s, 0)
+        state.leases.grant(id, ttl_s, now_ms=0)
     for key, value, lease in keys:
         state.mvcc.begin()
         state.mvcc.put(key, value, lease)

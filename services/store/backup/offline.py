@@ -50,10 +50,10 @@ def replay(directory: Path, name: str) -> Replayed:
     with temporary_directory(
         prefix=f"{directory.name}.", suffix=".partial", parent=directory.parent
     ) as copy:
-        for each in (WAL, SNAPSHOTS):
-            (copy / each).mkdir()
-            for file in (directory / each).glob("*"):  # copytree would hide the errno
-                shutil.copy2(file, copy / each)
+        for subdirectory in (WAL, SNAPSHOTS):
+            (copy / subdirectory).mkdir()
+            for file in (directory / subdirectory).glob("*"):  # copytree would hide the errno
+                shutil.copy2(file, copy / subdirectory)
         written_s = max((file.stat().st_mtime for file in copy.glob("*/*")), default=0.0)
         try:
             loaded = SnapshotFiles(disk, copy / SNAPSHOTS).load()
@@ -68,16 +68,19 @@ def replay(directory: Path, name: str) -> Replayed:
                 _apply(state, command)
         except (BrokenSnapshot, CorruptLog, UnknownFormat) as error:
             raise WrongDirectory(str(error).replace(str(copy), str(directory))) from None
-    _, index, term = entries[-1] if entries else (b"", head.index, head.term)
+    if not entries:
+        return Replayed(state, head.term, head.index, written_s)
+    _, index, term = entries[-1]
     return Replayed(state, term, index, written_s)
 
 
-def _apply(state: State, command: bytes) -> None:
-    if command.startswith(REGULAR):
-        batch = msgspec.msgpack.decode(memoryview(command)[1:], type=Batch)
-    elif command.startswith(membership.CHANGE):
-        batch = membership.decode(command).batch
+def _apply(state: State, payload: bytes) -> None:
+    """Apply the commands in one entry of the Raft log."""
+    if payload.startswith(REGULAR):
+        batch = msgspec.msgpack.decode(memoryview(payload)[1:], type=Batch)
+    elif payload.startswith(membership.CHANGE):
+        batch = membership.decode(payload).batch
     else:
         return  # a new leader's no-op
-    for _, _, item in batch.items:
-        state.apply(decode(item), batch.now_ms)
+    for _, _, command in batch.items:
+        state.apply(decode(command), batch.now_ms)

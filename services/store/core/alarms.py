@@ -35,7 +35,7 @@ class Severity(IntEnum):
     """How far the active alarms restrict the store."""
 
     NORMAL = 0
-    CAPPED = 1
+    CAPPED = 1  # by NOSPACE
     CORRUPT = 2
 
 

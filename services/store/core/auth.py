@@ -1,4 +1,4 @@
-"""Users, roles and permissions: part of the replicated state. Pure.
+"""etcd's users, roles and permissions, which are part of the store's replicated state. Pure.
 
 Source: etcd, server/auth. Every member holds the tokens, but snapshots do not: a client whose token
 is lost authenticates again.
@@ -109,7 +109,10 @@ class Auth:
     def check(
         self, user: str, revision: int, key: bytes, end: bytes, required: PermissionType
     ) -> None:
-        """Raise unless a user may read or write all of a range."""
+        """Raise unless a user may read or write all of a range.
+
+        `revision` is the auth revision that the request was made at, or 0 for an anonymous one.
+        """
         if not self.is_enabled:
             return
         if revision == 0:
@@ -136,6 +139,7 @@ class Auth:
             raise errors.PermissionDenied
 
     def _ranges_of(self, user: User) -> tuple[Ranges, Ranges]:
+        """Return the key ranges that a user may read, and those that it may write; cached."""
         ranges = self._ranges.get(user.name)
         if ranges is None:
             granted = [
@@ -206,7 +210,7 @@ class Auth:
             case UserDelete():
                 if self.is_enabled and name == ROOT:
                     raise errors.InvalidAuthMgmt
-                self.user(name)
+                self.user(name)  # raises if there is no such user
                 del self._users[name]
                 self._invalidate_tokens(name)
             case UserChangePassword():
@@ -217,7 +221,7 @@ class Auth:
             case UserGrantRole():
                 user = self.user(name)
                 if command.role != ROOT:
-                    self.role(command.role)
+                    self.role(command.role)  # raises if there is no such role
                 self._put_user(user, roles=tuple(sorted((*user.roles, command.role))))
             case UserRevokeRole():
                 if self.is_enabled and name == command.role == ROOT:
@@ -241,7 +245,7 @@ class Auth:
             case RoleDelete():
                 if self.is_enabled and name == ROOT:
                     raise errors.InvalidAuthMgmt
-                self.role(name)
+                self.role(name)  # raises if there is no such role
                 del self._roles[name]
                 for user in list(self._users.values()):
                     self._revoke_role(user, name)
@@ -249,10 +253,10 @@ class Auth:
                 granted = Permission(command.key, command.end, command.allowed)
                 if not _is_range(granted.key, granted.end):
                     raise errors.InvalidAuthMgmt
-                others = _without(self.role(name), granted.key, granted.end)
+                others = _permissions_except(self.role(name), granted.key, granted.end)
                 self._roles[name] = Role(name, tuple(sorted((*others, granted))))
             case RoleRevokePermission():
-                others = _without(self.role(name), command.key, command.end)
+                others = _permissions_except(self.role(name), command.key, command.end)
                 if len(others) == len(self.role(name).permissions):
                     raise errors.PermissionNotGranted
                 self._roles[name] = Role(name, others)
@@ -275,7 +279,7 @@ class Auth:
             del self.tokens[token]
 
 
-def _without(role: Role, key: bytes, end: bytes) -> tuple[Permission, ...]:
+def _permissions_except(role: Role, key: bytes, end: bytes) -> tuple[Permission, ...]:
     return tuple(
         permission
         for permission in role.permissions

@@ -1,4 +1,4 @@
-"""The permission checks for each command. Pure.
+"""Checks a store command against the permissions of its etcd user. Pure.
 
 Source: etcd, server/etcdserver/apply_auth.go. Stricter than etcd for transactions: nested
 operations are checked too, as is read access to requested previous values.
@@ -22,6 +22,7 @@ from .command import (
 from .lease import Leases
 
 ADMIN = frozenset(get_args(AuthCommand))
+"""The types of the commands that need the root role."""
 
 
 class Caller:

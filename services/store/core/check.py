@@ -1,6 +1,6 @@
 """Validates a request by etcd's rules before it is replicated. Pure."""
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections.abc import Iterable
 from math import inf
 
@@ -43,7 +43,7 @@ def check(operation: Operation, *, operations_max: int = TXN_OPERATIONS_MAX) -> 
         _check_txn(operation, operations_max)
         for branch in (operation.success, operation.failure):
             if len(branch) > 1 or (branch and isinstance(branch[0], Txn)):
-                _write_set(branch)
+                _write_set(branch)  # only for its DuplicateKey
         return
     if not operation.key:
         raise EmptyKey
@@ -109,11 +109,8 @@ def _reject_overlap(
 
 def _any_within(keys: list[bytes], delete: DeleteRange) -> bool:
     """Return whether a sorted list has a key in the deleted range."""
-    if not delete.end:
-        at = bisect_left(keys, delete.key)
-        return bisect_right(keys, delete.key) > at
-    at = bisect_left(keys, delete.key)
-    return at < len(keys) and covers(delete.key, delete.end, keys[at])
+    first = bisect_left(keys, delete.key)
+    return first < len(keys) and covers(delete.key, delete.end, keys[first])
 
 
 def is_write(operation: Operation) -> bool:

@@ -79,8 +79,9 @@ class _Command(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Range(_Command, frozen=True, tag=1):
-    """Read keys: one key if `end` is empty, all from `key` on if it is a zero byte, else [key,
-    end).
+    """Read the keys from `key` up to, but not including, `end`.
+
+    An empty `end` selects only `key`, and a zero byte selects all keys from `key` on.
     """
 
     key: bytes

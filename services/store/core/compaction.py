@@ -116,10 +116,11 @@ _PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 def parse_duration(text: str) -> float:
     """Parse a duration into seconds; raise ValueError if it is malformed."""
     seconds = 0.0
-    at = 0
-    while match := _PART.match(text, at):
-        seconds += float(match[1]) * _UNITS_S[match[2]]
-        at = match.end()
-    if at == 0 or at < len(text):
+    position = 0
+    while match := _PART.match(text, position):
+        amount, unit = match.groups()
+        seconds += float(amount) * _UNITS_S[unit]
+        position = match.end()
+    if position == 0 or position < len(text):
         raise ValueError(f"{text!r}: must be a duration such as 300ms, 10s or 1h30m")
     return seconds

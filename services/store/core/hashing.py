@@ -16,37 +16,40 @@ SLICE_RECORDS = 1_000
 
 
 def hash_kv(mvcc: Mvcc, revision: int = 0) -> Generator[None, None, tuple[int, int, int]]:
-    """Hash in slices; return the hash, the compacted revision and the hashed revision.
+    """Return the hash, the compacted revision and the hashed revision, as a generator's result.
 
-    Writes may be applied between slices. Raises Compacted or FutureRevision immediately.
+    The generator pauses after each slice, and writes may be applied in between. Its first step
+    raises Compacted or FutureRevision.
     """
     mvcc.check(revision)
     revision = revision or mvcc.revision
     compacted = mvcc.compact_revision
-    mvcc.hold()
+    mvcc.hold()  # keeps compacted records from being freed between slices
     try:
-        value = 0
+        checksum = 0
+        # First the keys as they were at the compacted revision, if there has been a compaction.
         start = b"\0"
         while compacted:
             records = list(islice(mvcc.live_records(start, ALL_FROM, compacted), SLICE_RECORDS))
-            value = _add(value, records)
+            checksum = _update_checksum(checksum, records)
             if len(records) < SLICE_RECORDS:
                 break
             start = records[-1].key + b"\0"
             yield
+        # Then every later write.
         history = mvcc.since(compacted + 1)
         while records := list(islice(history, SLICE_RECORDS)):
             if records[-1].mod_revision > revision:
-                value = _add(
-                    value, [record for record in records if record.mod_revision <= revision]
+                checksum = _update_checksum(
+                    checksum, [record for record in records if record.mod_revision <= revision]
                 )
                 break
-            value = _add(value, records)
+            checksum = _update_checksum(checksum, records)
             yield
-        return value, compacted, revision
+        return checksum, compacted, revision
     finally:
         mvcc.release()
 
 
-def _add(value: int, records: list[KeyValue]) -> int:
-    return zlib.crc32(b"".join([record.wire for record in records]), value)
+def _update_checksum(checksum: int, records: list[KeyValue]) -> int:
+    return zlib.crc32(b"".join([record.wire for record in records]), checksum)

@@ -2,6 +2,10 @@
 
 Range, watch and transaction responses all contain the same bytes for a key-value pair. A record
 therefore stores these bytes, framed as those messages need them, and the value is a slice of them.
+
+The encoding is protobuf's. In mvccpb.KeyValue, a field is left out if it is 0 or empty, and
+otherwise starts with its tag byte: 0x0a (a newline) for key, 0x10 for create_revision, 0x18 for
+mod_revision, 0x20 for version, 0x2a for value and 0x30 for lease.
 """
 
 from functools import lru_cache
@@ -12,6 +16,9 @@ from pybernetes.schema import wire_parts
 
 varint = lru_cache(maxsize=4_096)(wire_parts.varint)
 """A cached varint encoder: the records and headers of one write repeat the same revision."""
+
+_CONTINUES = 0x80
+"""The bit that is set in every byte of a varint but its last."""
 
 
 class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -28,8 +35,8 @@ class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
     @property
     def value(self) -> bytes:
         """The value, sliced from the wire encoding."""
-        at, end = _value_bounds(self)
-        return self.wire[at:end]
+        start, end = _value_bounds(self)
+        return self.wire[start:end]
 
     def as_field_3(self) -> bytes:
         """Return the wire encoding tagged as field 3, which messages use for prev_kv."""
@@ -67,7 +74,7 @@ def key_value(
             b"\x2a%b%b" % (varint(len(value)), value) if value else b"",
             b"\x30" + varint(lease) if lease else b"",
         )
-    wire = b"\x12%b%b" % (varint(len(body)), body)
+    wire = b"\x12%b%b" % (varint(len(body)), body)  # 0x12 is the tag of field 2
     return KeyValue(key, wire, create_revision, mod_revision, version, lease)
 
 
@@ -77,16 +84,19 @@ def _value_bounds(record: KeyValue) -> tuple[int, int]:
     end = len(wire)
     if record.lease:
         end -= 1 + len(varint(record.lease))
-    at = 1
-    while wire[at] & 0x80:
-        at += 1
-    at += 2 + len(varint(len(record.key))) + len(record.key)
+    # Skip the record's tag and length, the key, and the three numbers. A tag is one byte.
+    offset = 1
+    while wire[offset] & _CONTINUES:
+        offset += 1
+    offset += 1
+    offset += 1 + len(varint(len(record.key))) + len(record.key)
     for number in (record.create_revision, record.mod_revision, record.version):
         if number:
-            at += 1 + len(varint(number))
-    if at == end:
+            offset += 1 + len(varint(number))
+    if offset == end:
         return end, end
-    at += 1
-    while wire[at] & 0x80:
-        at += 1
-    return at + 1, end
+    # Skip the value's own tag and length.
+    offset += 1
+    while wire[offset] & _CONTINUES:
+        offset += 1
+    return offset + 1, end

@@ -38,9 +38,8 @@ class Leases:
     def __init__(self) -> None:
         self._leases: dict[int, Lease] = {}
         self._lease_by_key: dict[bytes, int] = {}
-        self._deadlines: list[
-            tuple[int, int]
-        ] = []  # a heap; renewal does not update a lease's entry
+        # A heap of (deadline, ID). Renewal and removal leave stale entries, which `due` corrects.
+        self._deadlines: list[tuple[int, int]] = []
 
     def __contains__(self, id: int) -> bool:
         return id in self._leases
@@ -92,8 +91,11 @@ class Leases:
     def due(self, now_ms: int, limit: int) -> tuple[int, ...]:
         """Return the IDs of expired leases, earliest deadline first."""
         expired: dict[int, int] = {}
-        while self._deadlines and self._deadlines[0][0] <= now_ms and len(expired) < limit:
-            _, id = heappop(self._deadlines)
+        while self._deadlines and len(expired) < limit:
+            earliest_ms, id = self._deadlines[0]
+            if earliest_ms > now_ms:
+                break
+            heappop(self._deadlines)
             lease = self._leases.get(id)
             if lease is None or id in expired:
                 continue

@@ -75,20 +75,20 @@ class Members:
         check_urls(peer_urls)
         if id in self._removed or id in self._members:
             raise MemberExists
-        self._check_urls_unused(peer_urls, 0)
+        self._check_urls_unused(peer_urls, except_id=0)
         if is_learner:
             if sum(member.is_learner for member in self._members.values()) >= LEARNERS_MAX:
                 raise TooManyLearners
         else:
-            self._check_quorum(1, self._started())
-        self._put(Member(id, "", peer_urls, (), is_learner))
+            self._check_quorum(voter_delta=1, started=_count_started(self.voters()))
+        self._put(Member(id, name="", peer_urls=peer_urls, is_learner=is_learner))
 
     def promote(self, id: int) -> None:
         """Promote a learner to a voter."""
         member = self._require(id)
         if not member.is_learner:
             raise MemberNotLearner
-        self._check_quorum(1, self._started() + bool(member.name))
+        self._check_quorum(voter_delta=1, started=_count_started([*self.voters(), member]))
         self._put(msgspec.structs.replace(member, is_learner=False))
 
     def update(self, id: int, peer_urls: tuple[str, ...]) -> None:
@@ -102,7 +102,8 @@ class Members:
         """Remove a member permanently."""
         member = self._require(id)
         if not member.is_learner:
-            self._check_quorum(-1, self._started() - bool(member.name))
+            remaining = (voter for voter in self.voters() if voter.id != id)
+            self._check_quorum(voter_delta=-1, started=_count_started(remaining))
         del self._members[id]
         self._removed[id] = None
         self._all = self._sorted()
@@ -119,9 +120,6 @@ class Members:
             raise MemberNotFound
         return member
 
-    def _started(self) -> int:
-        return sum(bool(member.name) for member in self.voters())
-
     def _check_urls_unused(self, peer_urls: tuple[str, ...], except_id: int) -> None:
         for member in self._members.values():
             if member.id != except_id and set(member.peer_urls) & set(peer_urls):
@@ -134,6 +132,11 @@ class Members:
             return  # allowed, or a single-member cluster could never grow to two
         if started < voters // 2 + 1:
             raise NotEnoughStarted
+
+
+def _count_started(members: Iterable[Member]) -> int:
+    """Count the members that have started at least once, and so have published their names."""
+    return sum(1 for member in members if member.name)
 
 
 def check_urls(urls: tuple[str, ...]) -> None:

@@ -6,6 +6,9 @@ here reads a clock, a random number, or the iteration order of a set.
 A key's versions are a list, oldest first. The history log holds every version from the compacted
 revision on, in order; `_base` holds the older versions that are still live at that revision.
 Compaction only sets the compacted revision; `sweep` then frees old versions in short steps.
+
+A deletion is a version too: a *tombstone*, whose `version` is 0. A key is *live* if its newest
+version is not one.
 """
 
 from bisect import bisect_left
@@ -27,6 +30,7 @@ _HISTORY_SLACK = 4_096
 """Swept entries tolerated at the front of the history log, to amortize their removal."""
 
 _SWEPT = key_value(b"", b"", 0, 0, 0)
+"""The placeholder for a swept entry of the history log."""
 
 
 class Mvcc:
@@ -54,20 +58,20 @@ class Mvcc:
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
         """Write a key at the current revision."""
-        is_current = self.revision
+        revision = self.revision
         versions = self._versions.get(key)
         if versions is None:
-            record = key_value(key, value, is_current, is_current, 1, lease)
+            record = key_value(key, value, revision, revision, 1, lease)
             self._versions[key] = [record]
             self._keys.add(key)
         else:
-            live = versions[-1]
-            if live.version:
+            newest = versions[-1]
+            if newest.version:
                 record = key_value(
-                    key, value, live.create_revision, is_current, live.version + 1, lease
+                    key, value, newest.create_revision, revision, newest.version + 1, lease
                 )
             else:
-                record = key_value(key, value, is_current, is_current, 1, lease)
+                record = key_value(key, value, revision, revision, 1, lease)
                 self._dead.remove(key)
             versions.append(record)
         self._history.append(record)
@@ -96,7 +100,7 @@ class Mvcc:
         return versions[-1] if versions and versions[-1].version else None
 
     def at(self, key: bytes, revision: int) -> KeyValue | None:
-        """Return a key's version as of a revision."""
+        """Return a key's version as of a revision; None if it did not exist then."""
         for record in reversed(self._versions.get(key, ())):
             if record.mod_revision <= revision:
                 return record if record.version else None
@@ -119,7 +123,7 @@ class Mvcc:
         if not end:
             record = self.get(key) if is_current else self.at(key, revision)
             return iter(()) if record is None else iter((record,))
-        names = self._keys.irange(key, _last(end), inclusive=(True, False))
+        names = self._keys.irange(key, _upper_bound(end), inclusive=(True, False))
         if is_current:
             versions = self._versions
             newest = (versions[name][-1] for name in names)
@@ -134,17 +138,17 @@ class Mvcc:
         """
         if not end:
             return sum(1 for _ in self.live_records(key, end, revision))
-        last = _last(end)
-        if last is not None and last <= key:
+        upper_bound = _upper_bound(end)
+        if upper_bound is not None and upper_bound <= key:
             return 0
-        total = _between(self._keys, key, last)
-        count = total - _between(self._dead, key, last)
+        total = _count_between(self._keys, key, upper_bound)
+        count = total - _count_between(self._dead, key, upper_bound)
         if not 0 < revision < self.revision:
             return count
-        later = self._index(revision + 1)
-        if total < len(self._history) - later:
+        first_later = self._history_position(revision + 1)
+        if total < len(self._history) - first_later:
             return sum(1 for _ in self.live_records(key, end, revision))
-        for record in self._history[later:]:
+        for record in self._history[first_later:]:
             if record.version <= 1 and covers(key, end, record.key):
                 count += -1 if record.version else 1  # undo a creation or a deletion
         return count
@@ -158,15 +162,14 @@ class Mvcc:
     def since(self, start: int) -> Iterator[KeyValue]:
         """Yield every retained write from a revision on, in order."""
         history = self._history
-        return map(history.__getitem__, range(self._index(start), len(history)))
+        return map(history.__getitem__, range(self._history_position(start), len(history)))
 
     def before(self, record: KeyValue) -> KeyValue | None:
-        """Return the version that a write replaced, or None if there was none or it was
-        compacted.
-        """
+        """Return the version that a write replaced; None if there was none or it was compacted."""
         return self.at(record.key, record.mod_revision - 1)
 
-    def _index(self, revision: int) -> int:
+    def _history_position(self, revision: int) -> int:
+        """Return the position in the history log of the first write at or after a revision."""
         return bisect_left(self._history, revision, lo=self._swept, key=attrgetter("mod_revision"))
 
     def leased(self) -> Iterator[tuple[bytes, int]]:
@@ -196,24 +199,24 @@ class Mvcc:
             return False
         history = self._history
         compacted = self.compact_revision
-        at = self._swept
+        position = self._swept
         stop = min(self._swept + limit, len(history))
-        while at < stop and history[at].mod_revision < compacted:
-            self._move_to_base(history[at])
-            history[at] = _SWEPT  # frees the value now; the slot is removed later
-            at += 1
-        self._swept = at
-        if at > _HISTORY_SLACK and at * 2 > len(history):
-            del history[:at]
+        while position < stop and history[position].mod_revision < compacted:
+            self._move_to_base(history[position])
+            history[position] = _SWEPT  # frees the value now; the slot is removed later
+            position += 1
+        self._swept = position
+        if position > _HISTORY_SLACK and position * 2 > len(history):
+            del history[:position]
             self._swept = 0
         return self.has_garbage
 
     @property
     def is_compacting(self) -> bool:
         """Whether compacted writes remain to be swept."""
-        at = self._swept
+        position = self._swept
         history = self._history
-        return at < len(history) and history[at].mod_revision < self.compact_revision
+        return position < len(history) and history[position].mod_revision < self.compact_revision
 
     @property
     def has_garbage(self) -> bool:
@@ -223,11 +226,12 @@ class Mvcc:
     def _move_to_base(self, record: KeyValue) -> None:
         """Move a swept write from the history into the base."""
         versions = self._versions[record.key]
-        if versions[0] is not record:
+        if versions[0] is not record:  # free the base version that this write has replaced
             self.size_bytes -= len(versions.pop(0).wire)
         if record.version:
             self._base[record.key] = record
             return
+        # A tombstone is freed too, and with it the key, unless that was written again.
         self.size_bytes -= len(versions.pop(0).wire)
         self._base.pop(record.key, None)
         if not versions:
@@ -245,7 +249,9 @@ class Mvcc:
         self._holds += 1
         history = self._history
         end = len(history)
-        return iter(self._base.values()), (history[at] for at in range(self._swept, end))
+        return iter(self._base.values()), (
+            history[position] for position in range(self._swept, end)
+        )
 
     def release(self) -> None:
         """End a `hold`."""
@@ -285,11 +291,11 @@ def covers(start: bytes, end: bytes, key: bytes) -> bool:
     return key >= start and (end == ALL_FROM or key < end)
 
 
-def _last(end: bytes) -> bytes | None:
+def _upper_bound(end: bytes) -> bytes | None:
     return None if end == ALL_FROM else end
 
 
-def _between(keys: SortedList, first: bytes, last: bytes | None) -> int:
+def _count_between(keys: SortedList, first: bytes, end: bytes | None) -> int:
     """Return how many keys of a sorted list lie in a range."""
-    to = len(keys) if last is None else keys.bisect_left(last)
-    return int(to - keys.bisect_left(first))
+    end_index = len(keys) if end is None else keys.bisect_left(end)
+    return int(end_index - keys.bisect_left(first))

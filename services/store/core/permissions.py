@@ -14,9 +14,7 @@ class Permission(msgspec.Struct, frozen=True, array_like=True, order=True):
 
     key: bytes
     end: bytes
-    """The range end, as in a Range: empty for a single key, a zero byte for all keys from
-    `key` on.
-    """
+    """The exclusive end; empty for a single key, a zero byte for all keys from `key` on."""
     allowed: PermissionType
 
 
@@ -37,10 +35,10 @@ class Ranges:
     def cover(self, key: bytes, end: bytes) -> bool:
         """Return whether the union contains the whole range."""
         start, stop = _span(key, end)
-        at = bisect_right(self._starts, start) - 1
-        if at < 0:
+        index = bisect_right(self._starts, start) - 1
+        if index < 0:
             return False
-        limit = self._ends[at]
+        limit = self._ends[index]
         if limit is None:
             return True
         return stop is not None and start < limit and stop <= limit
@@ -57,5 +55,5 @@ def _reaches(end: bytes | None, start: bytes) -> bool:
     return end is None or end >= start
 
 
-def _later(one: bytes | None, other: bytes | None) -> bytes | None:
-    return None if one is None or other is None else max(one, other)
+def _later(end: bytes | None, other: bytes | None) -> bytes | None:
+    return None if end is None or other is None else max(end, other)

@@ -1,7 +1,8 @@
 """Serialises and restores the replicated state in slices, so that nothing blocks for long.
 
-A snapshot is a sequence of checksummed frames: a header, slices of records (the base, then the
-history), and an end marker with the record count. A snapshot without its end marker is invalid.
+A snapshot is a sequence of checksummed frames: a header, slices of records, and an end marker with
+the record count. A snapshot without its end marker is invalid. The records are the *base*, the keys
+as compaction has left them, followed by the *history* of all later writes (see `mvcc`).
 """
 
 import zlib
@@ -77,35 +78,35 @@ def encode(state: State, index: int, term: int) -> Generator[bytes, None, None]:
     mvcc = state.mvcc
     alarms = tuple((raised.member, int(raised.alarm)) for raised in state.alarms.all())
     head = Head(
-        index,
-        term,
-        mvcc.revision,
-        mvcc.compact_revision,
-        leases,
-        alarms,
-        state.auth.data(),
-        state.members.all(),
-        state.members.removed(),
+        index=index,
+        term=term,
+        revision=mvcc.revision,
+        compact_revision=mvcc.compact_revision,
+        leases=leases,
+        alarms=alarms,
+        auth=state.auth.data(),
+        members=state.members.all(),
+        removed=state.members.removed(),
     )
     base, history = mvcc.hold()
     try:
         yield MAGIC
-        yield _frame(head)
+        yield _encode_frame(head)
         kinds: tuple[tuple[Literal["base", "history"], Iterator[KeyValue]], ...] = (
             ("base", base),
             ("history", history),
         )
         records = 0
         for kind, source in kinds:
-            while batch := _slice(source):
+            while batch := _take_slice(source):
                 records += len(batch)
-                yield _frame(Slice(kind, batch))
-        yield _frame(End(records))
+                yield _encode_frame(Slice(kind, batch))
+        yield _encode_frame(End(records))
     finally:
         mvcc.release()
 
 
-def _slice(source: Iterator[KeyValue]) -> tuple[KeyValue, ...]:
+def _take_slice(source: Iterator[KeyValue]) -> tuple[KeyValue, ...]:
     batch: list[KeyValue] = []
     size = 0
     for record in source:
@@ -116,14 +117,14 @@ def _slice(source: Iterator[KeyValue]) -> tuple[KeyValue, ...]:
     return tuple(batch)
 
 
-def _frame(content: Head | Slice | End) -> bytes:
+def _encode_frame(content: Head | Slice | End) -> bytes:
     payload = _encoder.encode(content)
     return _FRAME.pack(len(payload), zlib.crc32(payload)) + payload
 
 
 def decode(data: BinaryIO) -> tuple[Head, State]:
     """Rebuild the state; raise CorruptSnapshot if the data is damaged."""
-    frames = _frames(data)
+    frames = _read_frames(data)
     head = next(frames, None)
     if not isinstance(head, Head):
         raise CorruptSnapshot("the header is missing")
@@ -131,31 +132,33 @@ def decode(data: BinaryIO) -> tuple[Head, State]:
     history: list[KeyValue] = []
     for content in frames:
         if isinstance(content, Slice):
-            (base if content.kind == "base" else history).extend(content.records)
+            records = base if content.kind == "base" else history
+            records.extend(content.records)
         elif isinstance(content, End) and content.records == len(base) + len(history):
-            return head, _state(head, base, history)
+            return head, _restore_state(head, base, history)
         else:
             raise CorruptSnapshot("frames are missing")
     raise CorruptSnapshot("the end marker is missing")
 
 
-def _frames(data: BinaryIO) -> Iterator[Head | Slice | End]:
+def _read_frames(data: BinaryIO) -> Iterator[Head | Slice | End]:
     if data.read(len(MAGIC)) != MAGIC:
         raise CorruptSnapshot("not a snapshot of this version of the store")
-    at = len(MAGIC)
+    offset = len(MAGIC)
     while prefix := data.read(_FRAME.size):
         if len(prefix) < _FRAME.size:
-            raise CorruptSnapshot(f"truncated at byte {at}")
+            raise CorruptSnapshot(f"truncated at byte {offset}")
         length, checksum = _FRAME.unpack(prefix)
-        if length > FRAME_BYTES_MAX or len(payload := data.read(length)) < length:
-            raise CorruptSnapshot(f"truncated at byte {at}")
+        payload = data.read(length) if length <= FRAME_BYTES_MAX else b""
+        if len(payload) < length:
+            raise CorruptSnapshot(f"truncated at byte {offset}")
         if zlib.crc32(payload) != checksum:
-            raise CorruptSnapshot(f"wrong checksum at byte {at}")
+            raise CorruptSnapshot(f"wrong checksum at byte {offset}")
         yield _decoder.decode(payload)
-        at += _FRAME.size + length
+        offset += _FRAME.size + length
 
 
-def _state(head: Head, base: Iterable[KeyValue], history: Iterable[KeyValue]) -> State:
+def _restore_state(head: Head, base: Iterable[KeyValue], history: Iterable[KeyValue]) -> State:
     mvcc = Mvcc.restore(head.revision, head.compact_revision, iter(base), iter(history))
     leases = Leases()
     for id, ttl_s, deadline_ms in head.leases:

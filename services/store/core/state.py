@@ -2,13 +2,17 @@
 
 `apply` never raises for a bad request: the error is returned as the result, the same on every
 member. All checks run before the first write.
+
+Each type of command has a handler in `_HANDLERS`. While an alarm is active or authentication is
+enabled, the handlers are wrapped in checks; otherwise those cost nothing.
+
+A transaction's *path* says for it, and then for each nested transaction that runs, whether its
+comparisons hold. The path is decided before any of its operations.
 """
 
-import operator
 from collections.abc import Callable, Iterator
 from itertools import islice
-from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -25,7 +29,6 @@ from .command import (
     Command,
     Compact,
     Compare,
-    CompareResult,
     CompareTarget,
     DeleteRange,
     LeaseExpire,
@@ -42,8 +45,6 @@ from .command import (
     Operation,
     Put,
     Range,
-    SortOrder,
-    SortTarget,
     Txn,
 )
 from .errors import KeyNotFound, StoreError
@@ -51,8 +52,7 @@ from .key_value import KeyValue
 from .lease import Lease, Leases
 from .members import Members
 from .mvcc import Mvcc
-
-C = TypeVar("C")
+from .queries import compare, filter_by_revisions, is_in_key_order, sort_records
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,12 +158,12 @@ class State:
         if request.count_only or not count:
             return RangeResult([], count, more=False)
         limit = request.limit if request.limit > 0 else count
-        if _is_in_order(request):
+        if is_in_key_order(request):
             records = list(islice(live, limit))
             more = limit < count
         else:
-            records = _filtered(list(live), request)
-            _sort(records, request)
+            records = filter_by_revisions(list(live), request)
+            sort_records(records, request)
             more = limit < len(records)
             del records[limit:]
         if request.keys_only:
@@ -191,7 +191,7 @@ class State:
         operations = list(_taken_operations(request, iter(path)))
         for operation in operations:
             self._check(operation)
-        if self._writes(operations):
+        if self._would_write(operations):
             self.mvcc.begin()
         return self._do_txn(request, iter(path))
 
@@ -210,18 +210,21 @@ class State:
         self.auth.change(request)
         self._rebuild_handlers()
 
-    def _as(self, request: As, now_ms: int) -> Result:
-        """Check the caller's permissions at apply time, not at request time."""
+    def _apply_as_user(self, request: As, now_ms: int) -> Result:
+        """Run a command as a user, with the permissions that the user has when it is applied."""
         command = request.command
         if self.auth.is_enabled:
             Caller(self.auth, self.leases, request.user, request.auth_revision).check(command)
-        return self._permitted[type(command)](self, command, now_ms)
+        return self._authorized_handlers[type(command)](self, command, now_ms)
 
     def _rebuild_handlers(self) -> None:
         """Rebuild the handler table for the current alarms and auth setting."""
-        self._permitted = self._handlers = _handlers(self.alarms.severity)
+        self._authorized_handlers = _handlers(
+            self.alarms.severity
+        )  # for a command that passed `_apply_as_user`
+        self._handlers = self._authorized_handlers
         if self.auth.is_enabled:
-            self._handlers = {kind: _anonymous(kind) for kind in self._permitted}
+            self._handlers = {kind: _anonymous_handler(kind) for kind in self._authorized_handlers}
 
     def _lease_grant(self, request: LeaseGrant, now_ms: int) -> LeaseResult:
         return _lease_result(self.leases.grant(request.id, request.ttl_s, now_ms), now_ms)
@@ -319,32 +322,31 @@ class State:
         return path
 
     def _holds(self, comparison: Compare) -> bool:
-        records: list[KeyValue | None]
+        """Return whether a comparison holds for every key in its range."""
         if comparison.end:
             records = list(self.mvcc.live_records(comparison.key, comparison.end))
+            if records:
+                return all(compare(comparison, record) for record in records)
         else:
             record = self.mvcc.get(comparison.key)
             if record is not None:
-                return _compare(comparison, record)
-            records = []
-        if not records:
-            if comparison.target is CompareTarget.VALUE:
-                return False  # as etcd: there is no value to compare with
-            records = [None]
-        return all(_compare(comparison, record) for record in records)
+                return compare(comparison, record)
+        if comparison.target is CompareTarget.VALUE:
+            return False  # as etcd: there is no value to compare with
+        return compare(comparison, None)
 
     def _check(self, operation: Operation) -> None:
+        """Raise the error that an operation would meet, before anything is written."""
         if isinstance(operation, Range):
             self.mvcc.check(operation.revision)
         elif isinstance(operation, Put):
-            if (operation.ignore_value or operation.ignore_lease) and not self.mvcc.get(
-                operation.key
-            ):
+            needs_existing_key = operation.ignore_value or operation.ignore_lease
+            if needs_existing_key and not self.mvcc.get(operation.key):
                 raise KeyNotFound
             if operation.lease:
-                self.leases.get(operation.lease)
+                self.leases.get(operation.lease)  # raises LeaseNotFound
 
-    def _writes(self, operations: list[Operation]) -> bool:
+    def _would_write(self, operations: list[Operation]) -> bool:
         for operation in operations:
             if isinstance(operation, Put):
                 return True
@@ -362,73 +364,6 @@ def _taken_operations(request: Txn, path: Iterator[bool]) -> Iterator[Operation]
             yield from _taken_operations(operation, path)
         else:
             yield operation
-
-
-def _is_in_order(request: Range) -> bool:
-    """Return whether a range needs no sorting or filtering, so that its first keys suffice."""
-    return (
-        request.sort_target is SortTarget.KEY
-        and request.sort_order is not SortOrder.DESCEND
-        and not (request.min_mod_revision or request.max_mod_revision)
-        and not (request.min_create_revision or request.max_create_revision)
-    )
-
-
-def _filtered(records: list[KeyValue], request: Range) -> list[KeyValue]:
-    min_mod = request.min_mod_revision
-    max_mod = request.max_mod_revision
-    min_create = request.min_create_revision
-    max_create = request.max_create_revision
-    if not (min_mod or max_mod or min_create or max_create):
-        return records
-    return [
-        record
-        for record in records
-        if record.mod_revision >= min_mod
-        and (not max_mod or record.mod_revision <= max_mod)
-        and record.create_revision >= min_create
-        and (not max_create or record.create_revision <= max_create)
-    ]
-
-
-_SORT_KEYS: dict[SortTarget, Callable[[KeyValue], Any]] = {
-    SortTarget.KEY: attrgetter("key"),
-    SortTarget.VERSION: attrgetter("version"),
-    SortTarget.CREATE: attrgetter("create_revision"),
-    SortTarget.MOD: attrgetter("mod_revision"),
-    SortTarget.VALUE: attrgetter("value"),
-}
-
-
-def _sort(records: list[KeyValue], request: Range) -> None:
-    order = request.sort_order
-    if request.sort_target is not SortTarget.KEY and order is SortOrder.NONE:
-        order = SortOrder.ASCEND  # as in etcd: other targets default to ascending
-    if order is SortOrder.NONE:
-        return
-    records.sort(key=_SORT_KEYS[request.sort_target], reverse=order is SortOrder.DESCEND)
-
-
-_COMPARED: dict[CompareTarget, Callable[[KeyValue], int | bytes]] = {
-    CompareTarget.VERSION: attrgetter("version"),
-    CompareTarget.CREATE: attrgetter("create_revision"),
-    CompareTarget.MOD: attrgetter("mod_revision"),
-    CompareTarget.VALUE: attrgetter("value"),
-    CompareTarget.LEASE: attrgetter("lease"),
-}
-
-
-_RESULTS: dict[CompareResult, Callable[[Any, Any], bool]] = {
-    CompareResult.EQUAL: operator.eq,
-    CompareResult.NOT_EQUAL: operator.ne,
-    CompareResult.GREATER: operator.gt,
-    CompareResult.LESS: operator.lt,
-}
-
-
-def _compare(comparison: Compare, record: KeyValue | None) -> bool:
-    actual = 0 if record is None else _COMPARED[comparison.target](record)
-    return _RESULTS[comparison.result](actual, comparison.operand)
 
 
 def _lease_result(lease: Lease, now_ms: int, *, with_keys: bool = False) -> LeaseResult:
@@ -458,7 +393,7 @@ _HANDLERS: dict[type, Handler] = {
     MemberPublish: State._member_publish,
     Alarm: State._alarm,
     Authenticate: State._authenticate,
-    As: State._as,
+    As: State._apply_as_user,
     **dict.fromkeys(ADMIN, State._change_auth),
 }
 
@@ -467,22 +402,22 @@ def _handlers(severity: Severity) -> dict[type, Handler]:
     """Return the handler for each command type, with alarm checks if alarms are active."""
     if severity is Severity.NORMAL:
         return _HANDLERS
-    guarded = {kind: _guarded(handler, severity) for kind, handler in _HANDLERS.items()}
-    return guarded | {As: State._as}  # the wrapped command is guarded when dispatched
+    guarded = {kind: _with_alarm_check(handler, severity) for kind, handler in _HANDLERS.items()}
+    return guarded | {As: State._apply_as_user}  # the wrapped command is guarded when dispatched
 
 
-def _anonymous(kind: type) -> Handler:
+def _anonymous_handler(kind: type) -> Handler:
     """Return a handler that runs a command as the anonymous user."""
     if kind is As:
-        return State._as
+        return State._apply_as_user
 
     def handler(state: State, command: Any, now_ms: int) -> Result:
-        return State._as(state, As("", 0, command), now_ms)
+        return State._apply_as_user(state, As(user="", auth_revision=0, command=command), now_ms)
 
     return handler
 
 
-def _guarded(handler: Handler, severity: Severity) -> Handler:
+def _with_alarm_check(handler: Handler, severity: Severity) -> Handler:
     def guarded(state: State, command: Any, now_ms: int) -> Result:
         error = refusal(severity, command)
         if error is not None:

@@ -78,19 +78,19 @@ class Watchers:
         if not watcher.end:
             group = self._keys.setdefault(watcher.key, Group(watcher.key, b""))
         else:
-            range = (watcher.key, watcher.end)
-            existing = self._ranges.get(range)
+            key_range = (watcher.key, watcher.end)
+            existing = self._ranges.get(key_range)
             if existing is None:
-                existing = self._ranges[range] = Group(*range)
-                self._boundaries.update(_boundaries(*range))
+                existing = self._ranges[key_range] = Group(*key_range)
+                self._boundaries.update(_boundaries(*key_range))
                 self._segments.clear()
             group = existing
         group.watchers[watcher] = None
 
     def leave(self, watcher: Watcher) -> None:
         """Remove a watcher from the synced set, if present."""
-        range = (watcher.key, watcher.end)
-        group = self._ranges.get(range) if watcher.end else self._keys.get(watcher.key)
+        key_range = (watcher.key, watcher.end)
+        group = self._ranges.get(key_range) if watcher.end else self._keys.get(watcher.key)
         if group is None or watcher not in group.watchers:
             return
         del group.watchers[watcher]
@@ -99,8 +99,8 @@ class Watchers:
         if not watcher.end:
             del self._keys[watcher.key]
             return
-        del self._ranges[range]
-        for boundary in _boundaries(*range):
+        del self._ranges[key_range]
+        for boundary in _boundaries(*key_range):
             self._boundaries.remove(boundary)
         self._segments.clear()
 
@@ -127,7 +127,9 @@ class Watchers:
                     group for (start, end), group in self._ranges.items() if covers(start, end, key)
                 )
             exact = self._keys.get(key)
-            for group in groups if exact is None else (exact, *groups):
+            if exact is not None:
+                groups = (exact, *groups)
+            for group in groups:
                 by_group.setdefault(group, []).append(record)
         return list(by_group.items())
 
@@ -147,12 +149,14 @@ def catch_up(mvcc: Mvcc, watcher: Watcher) -> list[KeyValue]:
     if watcher.next_revision < mvcc.compact_revision:
         raise Compacted
     events: list[KeyValue] = []
-    last = size = 0
+    last_revision = size = 0
     for scanned, record in enumerate(mvcc.events(watcher.next_revision)):
-        if (scanned >= SCAN_RECORDS or size >= SLICE_BYTES) and record.mod_revision != last:
+        if (
+            scanned >= SCAN_RECORDS or size >= SLICE_BYTES
+        ) and record.mod_revision != last_revision:
             watcher.next_revision = record.mod_revision
             return events
-        last = record.mod_revision
+        last_revision = record.mod_revision
         if covers(watcher.key, watcher.end, record.key) and watcher.wants(record):
             events.append(record)
             size += len(record.wire)

@@ -82,7 +82,9 @@ class Tokens:
         tokens = self.auth.tokens
         now_s = self._now_s()
         deadlines = {token: self._deadlines.get(token, now_s + self._ttl_s) for token in tokens}
-        self._deadlines = {token: at for token, at in deadlines.items() if at > now_s}
+        self._deadlines = {
+            token: deadline_s for token, deadline_s in deadlines.items() if deadline_s > now_s
+        }
         for token in tokens.keys() - self._deadlines.keys():
             del tokens[token]
 
@@ -94,7 +96,7 @@ class AuthorizedStore(Store):
     """A view of the store that enforces one caller's permissions."""
 
     def __init__(self, store: Store, auth_info: AuthInfo) -> None:
-        self.__dict__.update(store.__dict__)
+        self.__dict__.update(store.__dict__)  # inherited methods use the same node and state
         self._store = store
         self._auth_info = auth_info
 
@@ -102,7 +104,7 @@ class AuthorizedStore(Store):
         """Replicate a command as the caller; retry if the auth revision has changed."""
         assert not isinstance(command, As)
         while True:
-            revision = self._revision()
+            revision = self._auth_revision()
             try:
                 return await self._store.write(
                     As(self._auth_info.user, revision, command), leader_only=leader_only
@@ -121,7 +123,8 @@ class AuthorizedStore(Store):
         """Run a read-only transaction after checking the caller's permissions."""
         await self.node.read_barrier()
         self.check(txn)
-        applied = self.machine.state.apply(As(self._auth_info.user, self._revision(), txn), 0)
+        command = As(self._auth_info.user, self._auth_revision(), txn)
+        applied = self.machine.state.apply(command, now_ms=0)  # only leases need the time
         if isinstance(applied.result, StoreError):
             raise applied.result
         return applied.result, applied.revision
@@ -141,7 +144,8 @@ class AuthorizedStore(Store):
     def caller(self) -> Caller:
         """Return the caller, with the permissions from this member's local state."""
         state = self.machine.state
-        return Caller(state.auth, state.leases, self._auth_info.user, self._revision())
+        return Caller(state.auth, state.leases, self._auth_info.user, self._auth_revision())
 
-    def _revision(self) -> int:
+    def _auth_revision(self) -> int:
+        """Return the revision of the users and roles; 0 marks an anonymous caller."""
         return self.machine.state.auth.revision if self._auth_info.user else 0

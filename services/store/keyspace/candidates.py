@@ -63,6 +63,7 @@ class Candidates:
         self._store = store
         self._hub = hub
         self._rng = rng
+        # For each key to delete, its condition, and the copy that has its caller's permissions.
         self._pending_deletes: dict[Compare, Candidates] = {}
         self._wake = asyncio.Event()
 
@@ -91,22 +92,21 @@ class Candidates:
         return candidates
 
     async def enter(self, name: bytes, lease: int, value: bytes) -> Candidate:
-        """Enqueue a candidate unless its lease is already queued; grant a lease if none is
-        given.
-        """
+        """Enqueue a candidate, unless its lease is already queued. With lease 0, one is granted."""
         if not lease:
             lease = self._rng.getrandbits(63) or 1
             await self._store.write(LeaseGrant(lease, LEASE_S))
         key = name + b"/%x" % lease
-        before = self._store.machine.state.mvcc.revision
+        revision_before = self._store.machine.state.mvcc.revision
         try:
             result, revision = await self._write(
-                _created(key, 0),
-                (Put(key, value, lease), _first(name)),
-                (Range(key), _first(name)),
+                _if_created_at(key, 0),  # the key does not exist yet
+                then=(Put(key, value, lease), _range_of_oldest(name)),
+                otherwise=(Range(key), _range_of_oldest(name)),
             )
         except asyncio.CancelledError:
-            self._schedule_delete(_created(key, before, CompareResult.GREATER))
+            # The write may still commit. Delete the key then, but not one that existed before.
+            self._schedule_delete(_if_created_at(key, revision_before, CompareResult.GREATER))
             raise
         own_response, first = result.responses
         assert isinstance(first, RangeResult)
@@ -116,25 +116,26 @@ class Candidates:
             name,
             lease,
             key,
-            created,
-            revision,
-            record.value if record else value,
+            created=created,
+            revision=revision,
+            value=record.value if record else value,
             is_first=first.kvs[0].create_revision == created,
         )
 
     async def wait_until_first(self, candidate: Candidate) -> int | None:
-        """Wait until all earlier candidates are deleted; return None if this one was deleted too.
+        """Wait until all earlier candidates are deleted, and return the store's revision.
 
-        The candidate is removed if the wait is cancelled or fails.
+        The result is None if this candidate was deleted too. It is removed if the wait is cancelled
+        or fails.
         """
         try:
             return await self._wait_until_first(candidate)
         except (asyncio.CancelledError, StoreError):
-            self._schedule_delete(_created(candidate.key, candidate.created))
+            self._schedule_delete(_if_created_at(candidate.key, candidate.created))
             raise
 
     async def _wait_until_first(self, candidate: Candidate) -> int | None:
-        older = _newest_before(candidate)
+        older = _range_of_predecessor(candidate)
         while True:
             page, revision = await self._store.range(older, is_serializable=False)
             if not page.kvs:
@@ -147,17 +148,19 @@ class Candidates:
 
     async def first(self, name: bytes) -> tuple[KeyValue | None, int]:
         """Return the current holder's key-value and the store's revision."""
-        page, revision = await self._store.range(_first(name), is_serializable=False)
+        page, revision = await self._store.range(_range_of_oldest(name), is_serializable=False)
         return (page.kvs[0] if page.kvs else None), revision
 
     async def change(self, key: bytes, created: int, value: bytes, lease: int) -> int | None:
         """Update a candidate's value; return None if the candidate no longer exists."""
-        result, revision = await self._write(_created(key, created), (Put(key, value, lease),), ())
+        result, revision = await self._write(
+            _if_created_at(key, created), (Put(key, value, lease),), ()
+        )
         return revision if result.succeeded else None
 
     async def leave(self, key: bytes, created: int) -> int:
         """Delete a candidate if it still exists; return the store's revision."""
-        _, revision = await self._write(_created(key, created), (DeleteRange(key),), ())
+        _, revision = await self._write(_if_created_at(key, created), (DeleteRange(key),), ())
         return revision
 
     def _schedule_delete(self, condition: Compare) -> None:
@@ -176,19 +179,21 @@ class Candidates:
 
 def prefix(name: bytes) -> tuple[bytes, bytes]:
     """Return the key range that holds the candidates for a name."""
-    return name + b"/", name + b"0"
+    return name + b"/", name + b"0"  # "0" is the byte after "/"
 
 
-def _created(key: bytes, revision: int, result: CompareResult = CompareResult.EQUAL) -> Compare:
+def _if_created_at(
+    key: bytes, revision: int, result: CompareResult = CompareResult.EQUAL
+) -> Compare:
     return Compare(result, CompareTarget.CREATE, key, revision)
 
 
-def _first(name: bytes) -> Range:
+def _range_of_oldest(name: bytes) -> Range:
     key, end = prefix(name)
     return Range(key, end, limit=1, sort_order=SortOrder.ASCEND, sort_target=SortTarget.CREATE)
 
 
-def _newest_before(candidate: Candidate) -> Range:
+def _range_of_predecessor(candidate: Candidate) -> Range:
     key, end = prefix(candidate.name)
     return Range(
         key,

@@ -73,7 +73,7 @@ class Store:
         self.limits = limits
         self.space = space or Space()
         self.proposals_failed = 0
-        self._proposed_bytes = 0
+        self._proposed_bytes = 0  # the size of the writes in flight
         node.queue.validate_change = self._validate_change
         node.queue.is_self_removal = self._is_self_removal
         self._directory = directory
@@ -94,9 +94,9 @@ class Store:
             raise RequestTooLarge
         if self.machine.state.mvcc.size_bytes + size > self._stored_bytes_max and grows(command):
             await self._raise_no_space()
-        if (self.space.is_full and grows(command)) or not self.space.admits(
-            self._proposed_bytes + size
-        ):
+        if self.space.is_full and grows(command):
+            raise DiskFull
+        if not self.space.admits(self._proposed_bytes + size):
             raise DiskFull
         is_change = isinstance(inner, MembershipChange)
         self._proposed_bytes += size
@@ -159,7 +159,7 @@ class Store:
     async def read_txn(self, txn: Txn) -> tuple[Result, int]:
         """Run a read-only transaction."""
         await self.node.read_barrier()
-        applied = self.machine.state.apply(txn, 0)
+        applied = self.machine.state.apply(txn, now_ms=0)  # only leases need the time
         if isinstance(applied.result, StoreError):
             raise applied.result
         return applied.result, applied.revision

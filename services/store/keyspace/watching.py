@@ -1,8 +1,11 @@
 """Delivers writes to watch streams; each event is encoded once and shared by its watchers.
 
-Each stream has a bounded outbox, whose events leave in as few responses as possible. When it is
-full, a watcher becomes unsynced instead of queuing events, and catches up from the history when
-there is room again.
+A `Stream` is one client's Watch call, which can have many watchers. The `Hub` gets every write, and
+pushes it to the *synced* watchers: those that have had all earlier events.
+
+A response is sent at once if possible. Otherwise it waits in the stream's bounded outbox, whose
+events leave in as few responses as possible. When that is full, a watcher becomes *unsynced*
+instead of queuing events, and catches up from the history when there is room again.
 """
 
 import asyncio
@@ -35,6 +38,9 @@ SendNow = Callable[[bytes], bool]
 PROGRESS_ID = -1
 """As in etcd, the watch ID of a progress response for the whole stream."""
 
+INVALID_WATCH_ID = -1
+"""The watch ID in the response that rejects a create request."""
+
 
 class _Queued(NamedTuple):
     """An encoded response in an outbox."""
@@ -51,12 +57,12 @@ class Stream:
         self._hub = hub
         self._send_now = send_now
         self._outbox: deque[_Queued] = deque()
-        self._bytes = 0
+        self._outbox_bytes = 0
         self._wake = asyncio.Event()
         self._next_id = 0
         self._watchers: dict[int, Watcher] = {}
-        self._lagging: dict[Watcher, None] = {}
-        self._sent_to: set[int] = set()
+        self._unsynced: dict[Watcher, None] = {}
+        self._sent_to: set[int] = set()  # the watch IDs with events since the last progress check
         self._wants_progress = False
 
     @property
@@ -67,15 +73,15 @@ class Stream:
     @property
     def slow_watchers(self) -> int:
         """The number of unsynced watchers, which are still reading history."""
-        return len(self._lagging)
+        return len(self._unsynced)
 
     async def next(self) -> bytes:
         """Return the next response, encoded."""
         while True:
             if self._outbox:
                 return self._take_merged()
-            if self._lagging:
-                self._catch_up(next(iter(self._lagging)))
+            if self._unsynced:
+                self._catch_up(next(iter(self._unsynced)))
                 await asyncio.sleep(0)
                 continue
             if self._wants_progress:
@@ -109,7 +115,7 @@ class Stream:
             may_fragment=request.fragment,
         )
         self._watchers[id] = watcher
-        self._put(self._response(id, created=True))
+        self._send_or_enqueue(self._response(id, created=True))
         if watcher.next_revision <= revision:
             self._mark_unsynced(watcher)
         else:
@@ -117,13 +123,15 @@ class Stream:
 
     def refuse(self, reason: str) -> None:
         """Reject a create request with a cancel reason."""
-        self._put(self._response(-1, created=True, canceled=True, cancel_reason=reason))
+        self._send_or_enqueue(
+            self._response(INVALID_WATCH_ID, created=True, canceled=True, cancel_reason=reason)
+        )
 
     def cancel(self, id: int) -> None:
         """Cancel a watcher; an unknown ID is ignored."""
         if id in self._watchers:
             self._drop(self._watchers[id])
-            self._put(self._response(id, canceled=True))
+            self._send_or_enqueue(self._response(id, canceled=True))
 
     def request_progress(self) -> None:
         """Send a progress response once all of the stream's watchers are synced."""
@@ -147,14 +155,14 @@ class Stream:
             message = shared.message(watcher.id)
             if not self._send_now(message):
                 self._enqueue(message, watcher)
-        elif self._bytes > OUTBOX_BYTES_MAX:
+        elif self._outbox_bytes > OUTBOX_BYTES_MAX:
             watcher.next_revision = max(watcher.next_revision, records[0].mod_revision)
             self._mark_unsynced(watcher)
         elif can_share:
             self._sent_to.add(watcher.id)
             self._enqueue(shared.message(watcher.id), watcher)
         else:
-            self._put_events(watcher, [record for record in records if watcher.wants(record)])
+            self._send_events(watcher, [record for record in records if watcher.wants(record)])
 
     def fall_behind(self, watcher: Watcher, revision: int) -> None:
         """After a snapshot install, make a watcher read the history after `revision`."""
@@ -165,8 +173,8 @@ class Stream:
         """Send a progress notification to each idle, synced watcher that requested them."""
         for watcher in self._watchers.values():
             is_due = watcher.wants_progress and watcher.id not in self._sent_to
-            if is_due and watcher not in self._lagging:
-                self._put(self._response(watcher.id))
+            if is_due and watcher not in self._unsynced:
+                self._send_or_enqueue(self._response(watcher.id))
         self._sent_to.clear()
 
     # Internals.
@@ -180,22 +188,23 @@ class Stream:
 
     def _mark_unsynced(self, watcher: Watcher) -> None:
         self._hub.leave(watcher)
-        self._lagging[watcher] = None
+        self._unsynced[watcher] = None
         self._wake.set()
 
     def _drop(self, watcher: Watcher) -> None:
         self._hub.leave(watcher)
-        self._lagging.pop(watcher, None)
+        self._unsynced.pop(watcher, None)
         del self._watchers[watcher.id]
 
     def _catch_up(self, watcher: Watcher) -> None:
+        """Send an unsynced watcher one slice of the history, or cancel it if that is compacted."""
         mvcc = self._hub.mvcc
         try:
             records = catch_up(mvcc, watcher)
         except Compacted:
             self._drop(watcher)
             compacted = mvcc.compact_revision
-            self._put(
+            self._send_or_enqueue(
                 self._response(
                     watcher.id,
                     canceled=True,
@@ -205,14 +214,15 @@ class Stream:
             )
             return
         self._hub.events += len(records)
-        self._put_events(watcher, records)
+        self._send_events(watcher, records)
         if watcher.next_revision > self._hub.notified_revision:
-            del self._lagging[watcher]
+            del self._unsynced[watcher]
             self._hub.join(watcher, self)
         else:
-            self._lagging[watcher] = self._lagging.pop(watcher)  # round-robin
+            self._unsynced[watcher] = self._unsynced.pop(watcher)  # round-robin
 
-    def _put_events(self, watcher: Watcher, records: list[KeyValue]) -> None:
+    def _send_events(self, watcher: Watcher, records: list[KeyValue]) -> None:
+        """Encode events for one watcher alone, and send or queue them."""
         if not records:
             return
         self._sent_to.add(watcher.id)
@@ -221,23 +231,25 @@ class Stream:
         if watcher.may_fragment and len(parts[0]) > FRAGMENT_BYTES:
             parts = _fragments(records, previous)
         events_of = watcher if len(parts) == 1 else None
-        for at, part in enumerate(parts):
-            is_fragment = at < len(parts) - 1
-            self._put(self._response(watcher.id, fragment=is_fragment) + part, events_of)
+        for index, part in enumerate(parts):
+            is_fragment = index < len(parts) - 1
+            self._send_or_enqueue(
+                self._response(watcher.id, fragment=is_fragment) + part, events_of
+            )
 
     def _response(self, id: int, **fields: object) -> bytes:
         header = self._hub.store.header_field(self._hub.notified_revision)
         response = pb.WatchResponse(watch_id=id, **fields)  # type: ignore[arg-type]
         return header + response.SerializeToString()
 
-    def _put(self, message: bytes, events_of: Watcher | None = None) -> None:
+    def _send_or_enqueue(self, message: bytes, events_of: Watcher | None = None) -> None:
         if self._outbox or not self._send_now(message):
             self._enqueue(message, events_of)
 
     def _enqueue(self, message: bytes, events_of: Watcher | None) -> None:
         """Queue a message for the stream's own task to send."""
         self._outbox.append(_Queued(message, events_of))
-        self._bytes += len(message)
+        self._outbox_bytes += len(message)
         self._wake.set()
 
     def _take_merged(self) -> bytes:
@@ -255,7 +267,7 @@ class Stream:
             self._outbox.popleft()
             messages.append(message)
             size += len(message)
-        self._bytes -= size
+        self._outbox_bytes -= size
         return b"".join(messages)
 
 
@@ -270,8 +282,9 @@ class SharedEvents:
         self._messages: dict[int, bytes] = {}
 
     def message(self, watch_id: int) -> bytes:
-        """Return the response for a watch ID, cached: most streams have one watcher, with the same
-        ID.
+        """Return the response for a watch ID.
+
+        It is cached, because most streams have one watcher, and so use the same ID.
         """
         message = self._messages.get(watch_id)
         if message is None:
@@ -290,6 +303,7 @@ class Hub:
         self._watchers = Watchers()
         self._streams: dict[Watcher, Stream] = {}
         self._open: dict[Stream, None] = {}
+        # Writes that are not pushed to all their watchers yet, with the remaining watchers.
         self._due: deque[tuple[Iterator[Watcher], list[KeyValue], SharedEvents]] = deque()
         self._is_scheduled = False
         self.events = 0  # events sent to clients
@@ -404,10 +418,11 @@ class Hub:
 def _fragments(
     records: Sequence[KeyValue], previous: Sequence[KeyValue | None] | None
 ) -> list[bytes]:
+    """Encode events in parts of at most FRAGMENT_BYTES, unless a single event is larger."""
     parts: list[list[bytes]] = []
-    size = FRAGMENT_BYTES
-    for at, record in enumerate(records):
-        part = wire.events((record,), previous and (previous[at],))
+    size = FRAGMENT_BYTES  # so that the first event starts a part
+    for index, record in enumerate(records):
+        part = wire.events((record,), (previous[index],) if previous else None)
         if size + len(part) > FRAGMENT_BYTES:
             parts.append([])
             size = 0

@@ -1,4 +1,4 @@
-"""etcdserverpb.Auth."""
+"""etcd's Auth service (etcdserverpb.Auth), which manages users and roles and issues tokens."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,7 +8,7 @@ from pybernetes.logs import get_logger
 from pybernetes.rpc.etcd import auth_pb2, rpc_auth_pb2_grpc
 from pybernetes.rpc.etcd import rpc_auth_pb2 as pb
 
-from ..core import command as c
+from ..core import command as commands
 from ..core.auth import ROOT
 from ..core.errors import AuthFailed, PermissionNotGiven, StoreError
 from ..core.mvcc import ALL_FROM
@@ -37,7 +37,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self._store = store
         self._tokens = tokens
 
-    async def _change(self, command: c.AuthCommand, response_type: Callable[..., A]) -> A:
+    async def _change(self, command: commands.AuthCommand, response_type: Callable[..., A]) -> A:
         _, revision = await self._store.write(command)
         log.info("users or roles changed", change=type(command).__name__)
         return response_type(header=self._store.header(revision))
@@ -47,14 +47,14 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self, request: pb.AuthEnableRequest, context: Context
     ) -> pb.AuthEnableResponse:
         """Enable authentication."""
-        return await self._change(c.AuthEnable(), pb.AuthEnableResponse)
+        return await self._change(commands.AuthEnable(), pb.AuthEnableResponse)
 
     @maps_errors
     async def AuthDisable(
         self, request: pb.AuthDisableRequest, context: Context
     ) -> pb.AuthDisableResponse:
         """Disable authentication."""
-        return await self._change(c.AuthDisable(), pb.AuthDisableResponse)
+        return await self._change(commands.AuthDisable(), pb.AuthDisableResponse)
 
     @maps_errors
     async def AuthStatus(
@@ -78,15 +78,16 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
             auth_revision = self._tokens.auth.revision
             try:
                 stored = self._tokens.auth.password(request.name)
-                if not await loop.run_in_executor(
+                is_correct = await loop.run_in_executor(
                     None, passwords.matches, request.password, stored
-                ):
+                )
+                if not is_correct:
                     raise AuthFailed
             except StoreError:
                 log.warning("authentication refused", user=request.name)
                 raise
             token = self._tokens.new()
-            _, revision = await self._store.write(c.Authenticate(request.name, token))
+            _, revision = await self._store.write(commands.Authenticate(request.name, token))
             if self._tokens.auth.revision == auth_revision:  # else the password may have changed
                 return pb.AuthenticateResponse(header=self._store.header(revision), token=token)
 
@@ -96,8 +97,8 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
     ) -> pb.AuthUserAddResponse:
         """Create a user."""
         no_password = request.options.no_password
-        password = b"" if no_password else await _hashed(request.password)
-        command = c.UserAdd(request.name, password, no_password)
+        password = b"" if no_password else await _hash_in_thread(request.password)
+        command = commands.UserAdd(request.name, password, no_password)
         return await self._change(command, pb.AuthUserAddResponse)
 
     @maps_errors
@@ -126,14 +127,14 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self, request: pb.AuthUserDeleteRequest, context: Context
     ) -> pb.AuthUserDeleteResponse:
         """Delete a user."""
-        return await self._change(c.UserDelete(request.name), pb.AuthUserDeleteResponse)
+        return await self._change(commands.UserDelete(request.name), pb.AuthUserDeleteResponse)
 
     @maps_errors
     async def UserChangePassword(
         self, request: pb.AuthUserChangePasswordRequest, context: Context
     ) -> pb.AuthUserChangePasswordResponse:
         """Change a user's password and invalidate the user's tokens."""
-        command = c.UserChangePassword(request.name, await _hashed(request.password))
+        command = commands.UserChangePassword(request.name, await _hash_in_thread(request.password))
         return await self._change(command, pb.AuthUserChangePasswordResponse)
 
     @maps_errors
@@ -141,7 +142,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self, request: pb.AuthUserGrantRoleRequest, context: Context
     ) -> pb.AuthUserGrantRoleResponse:
         """Grant a role to a user."""
-        command = c.UserGrantRole(request.user, request.role)
+        command = commands.UserGrantRole(request.user, request.role)
         return await self._change(command, pb.AuthUserGrantRoleResponse)
 
     @maps_errors
@@ -149,7 +150,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self, request: pb.AuthUserRevokeRoleRequest, context: Context
     ) -> pb.AuthUserRevokeRoleResponse:
         """Revoke a role from a user."""
-        command = c.UserRevokeRole(request.name, request.role)
+        command = commands.UserRevokeRole(request.name, request.role)
         return await self._change(command, pb.AuthUserRevokeRoleResponse)
 
     @maps_errors
@@ -157,7 +158,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self, request: pb.AuthRoleAddRequest, context: Context
     ) -> pb.AuthRoleAddResponse:
         """Create a role."""
-        return await self._change(c.RoleAdd(request.name), pb.AuthRoleAddResponse)
+        return await self._change(commands.RoleAdd(request.name), pb.AuthRoleAddResponse)
 
     @maps_errors
     async def RoleGet(
@@ -166,11 +167,13 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         """List a role's permissions; allowed for root and for users with that role."""
         auth = self._tokens.auth
         user_name = await self._caller(context)
-        if auth.is_enabled and not (user_name and request.role in auth.user(user_name).roles):
-            auth.check_admin(user_name)
+        if auth.is_enabled:
+            has_role = user_name and request.role in auth.user(user_name).roles
+            if not has_role:
+                auth.check_admin(user_name)
         permissions = auth.role(request.role).permissions
         if request.role == ROOT:
-            permissions = (Permission(b"", ALL_FROM, c.PermissionType.READWRITE),)
+            permissions = (Permission(b"", ALL_FROM, commands.PermissionType.READWRITE),)
         return pb.AuthRoleGetResponse(
             header=self._store.header(), perm=map(_permission, permissions)
         )
@@ -189,7 +192,7 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self, request: pb.AuthRoleDeleteRequest, context: Context
     ) -> pb.AuthRoleDeleteResponse:
         """Delete a role and revoke it from all users."""
-        return await self._change(c.RoleDelete(request.role), pb.AuthRoleDeleteResponse)
+        return await self._change(commands.RoleDelete(request.role), pb.AuthRoleDeleteResponse)
 
     @maps_errors
     async def RoleGrantPermission(
@@ -200,10 +203,12 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
             raise PermissionNotGiven
         permission = request.perm
         try:
-            allowed = c.PermissionType(permission.permType)
+            allowed = commands.PermissionType(permission.permType)
         except ValueError:
             raise PermissionNotGiven from None
-        command = c.RoleGrantPermission(request.name, allowed, permission.key, permission.range_end)
+        command = commands.RoleGrantPermission(
+            request.name, allowed, permission.key, permission.range_end
+        )
         return await self._change(command, pb.AuthRoleGrantPermissionResponse)
 
     @maps_errors
@@ -211,17 +216,20 @@ class Auth(rpc_auth_pb2_grpc.AuthServicer):
         self, request: pb.AuthRoleRevokePermissionRequest, context: Context
     ) -> pb.AuthRoleRevokePermissionResponse:
         """Revoke a role's permission on a key range."""
-        command = c.RoleRevokePermission(request.role, request.key, request.range_end)
+        command = commands.RoleRevokePermission(request.role, request.key, request.range_end)
         return await self._change(command, pb.AuthRoleRevokePermissionResponse)
 
     async def _caller(self, context: Context) -> str:
-        """Return the caller's user name, after a linearizable read barrier."""
+        """Return the caller's user name after a read barrier; "" if authentication is off."""
         await self._store.node.read_barrier()
-        return (await self._tokens.identify(context)).user if self._tokens.auth.is_enabled else ""
+        if not self._tokens.auth.is_enabled:
+            return ""
+        auth_info = await self._tokens.identify(context)
+        return auth_info.user
 
 
-async def _hashed(password: str) -> bytes:
-    return await asyncio.get_running_loop().run_in_executor(None, passwords.hashed, password)
+async def _hash_in_thread(password: str) -> bytes:
+    return await asyncio.get_running_loop().run_in_executor(None, passwords.hash_password, password)
 
 
 def _permission(permission: Permission) -> auth_pb2.Permission:

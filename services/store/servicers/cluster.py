@@ -1,4 +1,4 @@
-"""etcdserverpb.Cluster."""
+"""etcd's Cluster service (etcdserverpb.Cluster), behind `etcdctl member`."""
 
 import asyncio
 import random
@@ -109,7 +109,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
             error = errors.exceptions[0]
         else:
             return
-        raise error
+        raise error  # on its own, as `maps_errors` does not look into an exception group
 
     def _voters(self) -> tuple[Member, ...]:
         return self._store.machine.state.members.voters()

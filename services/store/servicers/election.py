@@ -1,4 +1,7 @@
-"""v3electionpb.Election."""
+"""etcd's Election service (v3electionpb.Election), with which clients elect one of themselves.
+
+It has nothing to do with the store's own Raft elections.
+"""
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

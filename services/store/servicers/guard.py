@@ -1,4 +1,8 @@
-"""Authenticates callers in front of the servicers. It costs nothing until auth is enabled."""
+"""Authenticates the callers of the store's gRPC services, once etcd authentication is enabled.
+
+The servicers need not know about it. For each call, a new one is built on an `AuthorizedStore`, a
+view of the store with that caller's permissions. Until then, one servicer handles all calls.
+"""
 
 import inspect
 from collections.abc import AsyncIterator, Callable
@@ -41,7 +45,7 @@ class Guarded:
             return method
         machine = self._store.machine
         is_stream = inspect.isasyncgenfunction(inspect.unwrap(method))
-        guarded = self._stream(name) if is_stream else self._unary(name)
+        guarded = self._guard_stream(name) if is_stream else self._guard_unary(name)
 
         def call(request: Any, context: Context) -> Any:
             if machine.state.auth.is_enabled:
@@ -50,25 +54,25 @@ class Guarded:
 
         return call
 
-    def _unary(self, name: str) -> Callable[[Any, Context], Any]:
+    def _guard_unary(self, name: str) -> Callable[[Any, Context], Any]:
         async def guarded(request: Any, context: Context) -> Any:
             try:
                 auth_info = await self._authenticate(name, context)
             except StoreError as error:
                 await abort(context, error)
                 raise  # not reached: abort raises
-            return await self._method(name, auth_info)(request, context)
+            return await self._method_for_caller(name, auth_info)(request, context)
 
         return guarded
 
-    def _stream(self, name: str) -> Callable[[Any, Context], AsyncIterator[Any]]:
+    def _guard_stream(self, name: str) -> Callable[[Any, Context], AsyncIterator[Any]]:
         async def guarded(request: Any, context: Context) -> AsyncIterator[Any]:
             try:
                 auth_info = await self._authenticate(name, context)
             except StoreError as error:
                 await abort(context, error)
                 return
-            async for response in self._method(name, auth_info)(request, context):
+            async for response in self._method_for_caller(name, auth_info)(request, context):
                 yield response
 
         return guarded
@@ -79,5 +83,5 @@ class Guarded:
             self._tokens.auth.check_admin(auth_info.user)
         return auth_info
 
-    def _method(self, name: str, auth_info: AuthInfo) -> Any:
+    def _method_for_caller(self, name: str, auth_info: AuthInfo) -> Any:
         return getattr(self._make(AuthorizedStore(self._store, auth_info)), name)

@@ -1,4 +1,4 @@
-"""etcdserverpb.KV."""
+"""etcd's KV service (etcdserverpb.KV): converts each request to a command, and runs it."""
 
 from typing import Any
 
@@ -6,7 +6,7 @@ import grpc
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
-from ..core import command as c
+from ..core import command as commands
 from ..core.check import check, is_write
 from ..core.errors import InvalidCompare, InvalidSortOption
 from ..core.state import DeleteResult, PutResult, TxnResult
@@ -61,7 +61,7 @@ class KV:
     @maps_errors
     async def delete_range(self, request: pb.DeleteRangeRequest, context: Context) -> bytes:
         """Delete keys."""
-        command = c.DeleteRange(request.key, request.range_end, request.prev_kv)
+        command = commands.DeleteRange(request.key, request.range_end, request.prev_kv)
         check(command)
         result, revision = await self._store.write(command)
         assert isinstance(result, DeleteResult)
@@ -82,43 +82,49 @@ class KV:
     @maps_errors
     async def compact(self, request: pb.CompactionRequest, context: Context) -> bytes:
         """Compact the history; with `physical`, wait until it has been freed."""
-        _, revision = await self._store.write(c.Compact(request.revision))
+        _, revision = await self._store.write(commands.Compact(request.revision))
         if request.physical:
             await self._store.machine.wait_swept()
         return self._store.header_field(revision)
 
 
 # A lookup costs a fifth of what calling an enum does.
-_ORDERS: dict[int, c.SortOrder] = {int(each): each for each in c.SortOrder}
-_SORTED: dict[int, c.SortTarget] = {int(each): each for each in c.SortTarget}
-_TARGETS: dict[int, c.CompareTarget] = {int(each): each for each in c.CompareTarget}
-_RESULTS: dict[int, c.CompareResult] = {int(each): each for each in c.CompareResult}
+_SORT_ORDERS: dict[int, commands.SortOrder] = {int(member): member for member in commands.SortOrder}
+_SORT_TARGETS: dict[int, commands.SortTarget] = {
+    int(member): member for member in commands.SortTarget
+}
+_COMPARE_TARGETS: dict[int, commands.CompareTarget] = {
+    int(member): member for member in commands.CompareTarget
+}
+_COMPARE_RESULTS: dict[int, commands.CompareResult] = {
+    int(member): member for member in commands.CompareResult
+}
 
 
-def range_command(request: pb.RangeRequest) -> c.Range:
+def range_command(request: pb.RangeRequest) -> commands.Range:
     """Convert a RangeRequest; raise InvalidSortOption for unknown enum values."""
-    order = _ORDERS.get(request.sort_order)
-    target = _SORTED.get(request.sort_target)
+    order = _SORT_ORDERS.get(request.sort_order)
+    target = _SORT_TARGETS.get(request.sort_target)
     if order is None or target is None:
         raise InvalidSortOption
-    return c.Range(
-        request.key,
-        request.range_end,
-        request.limit,
-        request.revision,
-        order,
-        target,
-        request.keys_only,
-        request.count_only,
-        request.min_mod_revision,
-        request.max_mod_revision,
-        request.min_create_revision,
-        request.max_create_revision,
+    return commands.Range(
+        key=request.key,
+        end=request.range_end,
+        limit=request.limit,
+        revision=request.revision,
+        sort_order=order,
+        sort_target=target,
+        keys_only=request.keys_only,
+        count_only=request.count_only,
+        min_mod_revision=request.min_mod_revision,
+        max_mod_revision=request.max_mod_revision,
+        min_create_revision=request.min_create_revision,
+        max_create_revision=request.max_create_revision,
     )
 
 
-def put_command(request: pb.PutRequest) -> c.Put:
-    return c.Put(
+def put_command(request: pb.PutRequest) -> commands.Put:
+    return commands.Put(
         request.key,
         request.value,
         request.lease,
@@ -129,29 +135,32 @@ def put_command(request: pb.PutRequest) -> c.Put:
 
 
 _OPERANDS = {
-    c.CompareTarget.VERSION: "version",
-    c.CompareTarget.CREATE: "create_revision",
-    c.CompareTarget.MOD: "mod_revision",
-    c.CompareTarget.VALUE: "value",
-    c.CompareTarget.LEASE: "lease",
+    commands.CompareTarget.VERSION: "version",
+    commands.CompareTarget.CREATE: "create_revision",
+    commands.CompareTarget.MOD: "mod_revision",
+    commands.CompareTarget.VALUE: "value",
+    commands.CompareTarget.LEASE: "lease",
 }
 
 
-def txn_command(request: pb.TxnRequest) -> c.Txn:
+def txn_command(request: pb.TxnRequest) -> commands.Txn:
     """Convert a TxnRequest; raise InvalidCompare for unknown enum values."""
     compare = []
     for comparison in request.compare:
-        target = _TARGETS.get(comparison.target)
-        result = _RESULTS.get(comparison.result)
+        target = _COMPARE_TARGETS.get(comparison.target)
+        result = _COMPARE_RESULTS.get(comparison.result)
         if target is None or result is None:
             raise InvalidCompare
         operand = getattr(comparison, _OPERANDS[target])
-        compare.append(c.Compare(result, target, comparison.key, operand, comparison.range_end))
+        compare.append(
+            commands.Compare(result, target, comparison.key, operand, comparison.range_end)
+        )
     success = tuple(map(_operation, request.success))
-    return c.Txn(tuple(compare), success, tuple(map(_operation, request.failure)))
+    failure = tuple(map(_operation, request.failure))
+    return commands.Txn(tuple(compare), success, failure)
 
 
-def _operation(request: pb.RequestOp) -> c.Operation:
+def _operation(request: pb.RequestOp) -> commands.Operation:
     match request.WhichOneof("request"):
         case "request_range":
             return range_command(request.request_range)
@@ -159,7 +168,7 @@ def _operation(request: pb.RequestOp) -> c.Operation:
             return put_command(request.request_put)
         case "request_delete_range":
             delete = request.request_delete_range
-            return c.DeleteRange(delete.key, delete.range_end, delete.prev_kv)
+            return commands.DeleteRange(delete.key, delete.range_end, delete.prev_kv)
         case "request_txn":
             return txn_command(request.request_txn)
-    return c.Txn((), (), ())  # as in etcd: an empty operation is a no-op
+    return commands.Txn((), (), ())  # as in etcd: an empty operation is a no-op

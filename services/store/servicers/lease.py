@@ -1,4 +1,4 @@
-"""etcdserverpb.Lease."""
+"""etcd's Lease service (etcdserverpb.Lease): keys attached to a lease expire with it."""
 
 import random
 from collections.abc import AsyncIterator
@@ -62,6 +62,7 @@ class Lease(rpc_pb2_grpc.LeaseServicer):
     ) -> pb.LeaseTimeToLiveResponse:
         """Return a lease's remaining TTL, or -1 if it does not exist."""
         try:
+            # This read goes through the log, because deadlines are on the leader's clock.
             result, revision = await self._store.write(LeaseTimeToLive(request.ID, request.keys))
         except LeaseNotFound:
             return pb.LeaseTimeToLiveResponse(header=self._store.header(), ID=request.ID, TTL=-1)

@@ -1,4 +1,4 @@
-"""v3lockpb.Lock."""
+"""etcd's Lock service (v3lockpb.Lock): distributed locks for the store's clients."""
 
 from pybernetes.rpc.etcd import lock_pb2 as pb
 from pybernetes.rpc.etcd import lock_pb2_grpc

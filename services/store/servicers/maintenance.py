@@ -1,4 +1,4 @@
-"""etcdserverpb.Maintenance."""
+"""etcd's Maintenance service (etcdserverpb.Maintenance), for operators and backups."""
 
 import asyncio
 import zlib
@@ -49,7 +49,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         state = store.machine.state
         leader = store.leader_id()
         errors = [] if leader else ["etcdserver: no leader"]
-        errors += [_text(alarm) for alarm in state.alarms.all()]
+        errors += [_alarm_text(alarm) for alarm in state.alarms.all()]
         quota = store.limits.stored_bytes_max
         return pb.StatusResponse(
             header=store.header(),
@@ -85,7 +85,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         state = self._store.machine.state
         leases = [(lease.id, lease.ttl_s) for lease in state.leases.all()]
         metadata = msgspec.msgpack.encode((leases, state.alarms.all()))
-        value, _, revision = await _in_slices(hash_kv(state.mvcc))
+        value, _, revision = await _run_in_slices(hash_kv(state.mvcc))
         return pb.HashResponse(
             header=self._store.header(revision), hash=zlib.crc32(metadata, value)
         )
@@ -93,7 +93,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
     @maps_errors
     async def HashKV(self, request: pb.HashKVRequest, context: Context) -> pb.HashKVResponse:
         """Return the checksum of all keys as of a revision: the same on every member."""
-        value, compacted, revision = await _in_slices(
+        value, compacted, revision = await _run_in_slices(
             hash_kv(self._store.machine.state.mvcc, request.revision)
         )
         return pb.HashKVResponse(
@@ -151,7 +151,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         )
 
 
-async def _in_slices(work: Generator[None, None, T]) -> T:
+async def _run_in_slices(work: Generator[None, None, T]) -> T:
     """Run a generator to completion, yielding to the event loop between steps."""
     try:
         while True:
@@ -168,7 +168,7 @@ def _alarm_member(raised: RaisedAlarm) -> pb.AlarmMember:
     return pb.AlarmMember(memberID=raised.member, alarm=int(raised.alarm))  # type: ignore[arg-type]
 
 
-def _text(raised: RaisedAlarm) -> str:
+def _alarm_text(raised: RaisedAlarm) -> str:
     """Return an alarm as etcd's Status prints it: protobuf's compact text."""
     member = f"memberID:{raised.member} " if raised.member else ""
     return f"{member}alarm:{raised.alarm.name} "

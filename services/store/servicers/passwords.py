@@ -1,4 +1,4 @@
-"""Salted password hashing. It is deliberately slow, so verify in a thread."""
+"""Hashes the passwords of etcd users. That is deliberately slow, so call it in a thread."""
 
 import hashlib
 import hmac
@@ -13,7 +13,7 @@ _LANES = 1
 _KEY_BYTES = 32
 
 
-def hashed(password: str) -> bytes:
+def hash_password(password: str) -> bytes:
     """Return a random salt followed by the password's scrypt hash."""
     salt = os.urandom(SALT_BYTES)
     return salt + _derive(password, salt)

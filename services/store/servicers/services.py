@@ -44,9 +44,9 @@ def register(
     candidates: Candidates,
     rng: random.Random,
 ) -> None:
-    """Register all services on a server."""
-    keys: Any = Guarded(kv.KV, store, tokens)
-    kv.KV.register(keys, rpc.server)
+    """Register all services on a server. `Guarded` adds authentication to a servicer."""
+    guarded_kv: Any = Guarded(kv.KV, store, tokens)
+    kv.KV.register(guarded_kv, rpc.server)  # as `self`, so that the wrapped methods are registered
     serve_batches(rpc, BATCHED_METHODS)
     watch.Watch(hub, tokens).register(rpc.server)
     servicer: Any = Guarded(

@@ -1,4 +1,4 @@
-"""etcdserverpb.Watch."""
+"""etcd's Watch service (etcdserverpb.Watch): connects each gRPC stream to the watch hub."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -84,9 +84,7 @@ class Watch:
                     stream.request_progress()
 
     async def _denial_reason(self, create: pb.WatchCreateRequest, context: Context) -> str:
-        """Return etcd's cancel reason if the caller may not watch the range, else an empty
-        string.
-        """
+        """Return etcd's cancel reason if the caller may not watch the range, or else ""."""
         if not self._tokens.auth.is_enabled:
             return ""
         try:

@@ -154,7 +154,7 @@ class SystemFile:
     """A `File` backed by a file descriptor."""
 
     def __init__(self, path: Path, flags: int, space: Space | None = None) -> None:
-        """With `space`, the file may use the reserve when the disk is full."""
+        """Open a file. When the disk is full, it may take over what `space` has kept in reserve."""
         self._space = space or Space()
         self._fd = self._retry_if_full(
             os.open, path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | flags, 0o600
@@ -179,7 +179,8 @@ class SystemFile:
         if written < len(data):  # a signal, or the disk is nearly full
             view = memoryview(data)[written:]
             while view:
-                view = view[self._retry_if_full(os.write, self._fd, view) :]
+                written = self._retry_if_full(os.write, self._fd, view)
+                view = view[written:]
 
     def reserve(self, size: int) -> None:
         try:
@@ -211,7 +212,7 @@ class SystemThread:
         future: asyncio.Future[T] = loop.create_future()
 
         def job() -> None:
-            result, error = self._timed(work, args)
+            result, error = self._run_timed(work, args)
             loop.call_soon_threadsafe(_finish, future, result, error)
 
         self._jobs.put(job)
@@ -219,23 +220,23 @@ class SystemThread:
 
     def wait(self, work: Callable[..., T], *args: object) -> T:
         done: SimpleQueue[tuple[T | None, BaseException | None]] = SimpleQueue()
-        self._jobs.put(lambda: done.put(_outcome(work, args)))
+        self._jobs.put(lambda: done.put(_run_catching(work, args)))
         result, error = done.get()
         if error is not None:
             raise error
         return cast("T", result)
 
     def run_inline(self, work: Callable[..., T], *args: object) -> T:
-        result, error = self._timed(work, args)
+        result, error = self._run_timed(work, args)
         if error is not None:
             raise error
         return cast("T", result)
 
-    def _timed(
+    def _run_timed(
         self, work: Callable[..., T], args: tuple[object, ...]
     ) -> tuple[T | None, BaseException | None]:
         started_s = time.perf_counter()
-        outcome = _outcome(work, args)
+        outcome = _run_catching(work, args)
         elapsed_s = time.perf_counter() - started_s
         # One slow sync raises the estimate at once; it decays over the following fast ones.
         self.latency_s = max(elapsed_s, self.latency_s * LATENCY_DECAY)
@@ -250,7 +251,7 @@ class SystemThread:
             job()
 
 
-def _outcome(
+def _run_catching(
     work: Callable[..., T], args: tuple[object, ...]
 ) -> tuple[T | None, BaseException | None]:
     try:

@@ -1,4 +1,4 @@
-"""Limits on the length of the Raft log and the chunk size of snapshot transfers."""
+"""The store's size limits for its Raft log, its snapshots and replication."""
 
 from pybernetes.primitives.dataclass import dataclass
 
@@ -11,9 +11,7 @@ class LogLimits:
     """Size of a WAL segment: large enough to rotate rarely, small enough to be deleted soon."""
 
     reserve_bytes: int = 512 << 10
-    """Zero-filled preallocation in a segment: a sync that does not grow the file takes half the
-    time.
-    """
+    """Zeros preallocated in a segment: a sync that does not grow the file takes half the time."""
 
     snapshot_entries: int = 100_000
     snapshot_bytes: int = 64 << 20

@@ -23,9 +23,7 @@ IDLE_SHARE = 4
 """After each chunk of a snapshot, pause for this multiple of the time that the chunk took."""
 
 PAUSE_MAX_S = 0.25
-"""Maximum throttling pause, so that a disk stall or a frozen process does not cause an even longer
-one.
-"""
+"""The longest such pause, so that a stall of the disk or the process is not multiplied."""
 
 log = get_logger("snapshots")
 
@@ -55,7 +53,7 @@ class SnapshotFiles:
             disk.unlink(scratch)  # left by a crash during a write
         disk.sync_directory(directory)  # a killed process may not have synced it
         self.newest = max(
-            (_parse(path) for path in disk.files(directory, SUFFIX)),
+            (_parse_file_name(path) for path in disk.files(directory, SUFFIX)),
             key=lambda file: file.index,
             default=None,
         )
@@ -97,23 +95,25 @@ class SnapshotFiles:
         in_use = Lock()  # a cancelled write goes on in its thread, and needs the descriptor
         try:
             buffer = [first]
-            size = 0
-            unsynced = 0
+            buffered_bytes = 0
+            unsynced_bytes = 0
             started_s = loop.time()
             for chunk in chunks:
                 buffer.append(chunk)
-                size += len(chunk)
-                if size >= limits.write_bytes:
-                    unsynced += size
-                    is_sync = unsynced >= limits.sync_bytes
-                    await disk.run(_write, path, file, in_use, b"".join(buffer), is_sync)
+                buffered_bytes += len(chunk)
+                if buffered_bytes >= limits.write_bytes:
+                    unsynced_bytes += buffered_bytes
+                    should_sync = unsynced_bytes >= limits.sync_bytes
+                    await disk.run(_write, path, file, in_use, b"".join(buffer), should_sync)
                     buffer = []
-                    size = 0
-                    unsynced = 0 if is_sync else unsynced
+                    buffered_bytes = 0
+                    if should_sync:
+                        unsynced_bytes = 0
                 pause_s = min((loop.time() - started_s) * IDLE_SHARE, PAUSE_MAX_S)
                 await asyncio.sleep(0 if is_urgent() else pause_s)
                 started_s = loop.time()
-            await disk.run(_write, path, file, in_use, b"".join(buffer), True)
+            should_sync = True
+            await disk.run(_write, path, file, in_use, b"".join(buffer), should_sync)
         finally:
             chunks.close()
             with in_use:
@@ -150,14 +150,14 @@ class SnapshotFiles:
                 disk.unlink(other)
 
 
-def _write(path: Path, file: File, in_use: Lock, data: bytes, is_sync: bool) -> None:
+def _write(path: Path, file: File, in_use: Lock, data: bytes, should_sync: bool) -> None:
     """Write and optionally sync; runs in a thread."""
     with in_use, writing(path):
         file.write(data)
-        if is_sync:
+        if should_sync:
             file.sync()
 
 
-def _parse(path: Path) -> SnapshotFile:
+def _parse_file_name(path: Path) -> SnapshotFile:
     index, _, term = path.stem.partition("-")
     return SnapshotFile(path, int(index), int(term))

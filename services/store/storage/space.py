@@ -29,6 +29,7 @@ MARGIN_BYTES = 1 << 20
 
 CHECK_S = 0.5
 REMIND_CHECKS = 10
+"""While nothing fits on the disk, `on_full` is called again after this many checks."""
 
 log = get_logger("space")
 
@@ -75,12 +76,15 @@ class Reserve(Space):
     def has_room(self, size: int) -> bool:
         """Return whether `size` bytes fit without the reserve."""
         fs_stat = os.fstatvfs(self._fd)
-        blocks = fs_stat.f_bfree if os.geteuid() == 0 else fs_stat.f_bavail
-        return not fs_stat.f_blocks or blocks * fs_stat.f_frsize >= size + MARGIN_BYTES
+        if not fs_stat.f_blocks:  # the file system does not report its size
+            return True
+        free_blocks = fs_stat.f_bfree if os.geteuid() == 0 else fs_stat.f_bavail
+        return free_blocks * fs_stat.f_frsize >= size + MARGIN_BYTES
 
     def admits(self, size: int) -> bool:
         """Return whether the log can accept `size` bytes, using the reserve if needed."""
-        return size <= min(MARGIN_BYTES, self._bytes - RESERVE_BYTES // 2) or self.has_room(size)
+        usable_reserve = self._bytes - RESERVE_BYTES // 2
+        return size <= min(MARGIN_BYTES, usable_reserve) or self.has_room(size)
 
     def release(self) -> bool:
         """Shrink the reserve by one step; return whether any was left."""

@@ -68,8 +68,8 @@ class Record:
         """Return the on-disk encoding."""
         checksum = zlib.crc32(self.payload)
         fields = (self.kind, self.index, self.term)
-        head = zlib.crc32(_FIELDS.pack(len(self.payload), checksum, *fields))
-        return _HEAD.pack(len(self.payload), head, checksum, *fields) + self.payload
+        header_checksum = zlib.crc32(_FIELDS.pack(len(self.payload), checksum, *fields))
+        return _HEAD.pack(len(self.payload), header_checksum, checksum, *fields) + self.payload
 
 
 def segment_start(number: int, index: int, term: int) -> Record:
@@ -146,8 +146,8 @@ class Wal:
         try:
             self._file.write(data)
             self.segment_bytes += len(data)
-            is_beyond = self.segment_bytes > self._reserved_until
-            if is_beyond and len(data) <= self._reserve_bytes // RESERVE_APPENDS_MIN:
+            is_beyond_reserved = self.segment_bytes > self._reserved_until
+            if is_beyond_reserved and len(data) <= self._reserve_bytes // RESERVE_APPENDS_MIN:
                 self._file.reserve(self._reserve_bytes)
                 self._reserved_until = self.segment_bytes + self._reserve_bytes
             self._file.sync()
@@ -165,7 +165,10 @@ class Wal:
         for path, following in pairwise(disk.files(self._directory, SUFFIX)):
             beginning = disk.read(following, 0, START_BYTES)
             start = next(records(beginning, following, is_last=True), None)
-            if start is None or start[0].index > index:  # None: `begin` is writing it
+            if start is None:  # `begin` is still writing it
+                return
+            first_record, _ = start
+            if first_record.index > index:
                 return
             disk.unlink(path)
 
@@ -187,32 +190,32 @@ def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record,
 
     Raises CorruptLog for damage that a crash cannot explain.
     """
-    at = 0
-    while at < len(data):
-        end = at + _HEAD.size
+    offset = 0
+    while offset < len(data):
+        end = offset + _HEAD.size
         if end > len(data):
             break
-        length, head, checksum, kind, index, term = _HEAD.unpack_from(data, at)
-        if zlib.crc32(_FIELDS.pack(length, checksum, kind, index, term)) != head:
-            if _has_unwritten_sector(data, at, at + _HEAD.size):
+        length, header_checksum, checksum, kind, index, term = _HEAD.unpack_from(data, offset)
+        if zlib.crc32(_FIELDS.pack(length, checksum, kind, index, term)) != header_checksum:
+            if _has_unwritten_sector(data, offset, offset + _HEAD.size):
                 break
-            raise _corrupt(path, at, "a record header has a wrong checksum")
+            raise _corrupt(path, offset, "a record header has a wrong checksum")
         end += length
         if end > len(data):
             break
-        payload = data[at + _HEAD.size : end]
+        payload = data[offset + _HEAD.size : end]
         if zlib.crc32(payload) != checksum:
-            if _has_unwritten_sector(data, at, end):
+            if _has_unwritten_sector(data, offset, end):
                 break
-            raise _corrupt(path, at, "a record has a wrong checksum")
+            raise _corrupt(path, offset, "a record has a wrong checksum")
         try:
             record = Record(Kind(kind), index, term, payload)
         except ValueError:
-            raise _corrupt(path, at, f"a record of unknown kind {kind}") from None
+            raise _corrupt(path, offset, f"a record of unknown kind {kind}") from None
         yield record, end
-        at = end
-    if at < len(data) and not is_last:
-        raise _corrupt(path, at, "a record is truncated, and later segments exist")
+        offset = end
+    if offset < len(data) and not is_last:
+        raise _corrupt(path, offset, "a record is truncated, and later segments exist")
 
 
 def _is_initialized(data: bytes, path: Path) -> bool:
@@ -220,13 +223,13 @@ def _is_initialized(data: bytes, path: Path) -> bool:
     return len(list(islice(records(data, path, is_last=True), 2))) == 2
 
 
-def _has_unwritten_sector(data: bytes, at: int, until: int) -> bool:
+def _has_unwritten_sector(data: bytes, offset: int, until: int) -> bool:
     """Return whether a byte range contains a disk sector, or the tail of one, that is all zeros."""
-    while at < until:
-        end = (at // SECTOR_BYTES + 1) * SECTOR_BYTES
-        if not any(data[at:end]):
+    while offset < until:
+        end = (offset // SECTOR_BYTES + 1) * SECTOR_BYTES
+        if not any(data[offset:end]):
             return True
-        at = end
+        offset = end
     return False
 
 
@@ -240,5 +243,5 @@ def _check_start(record: Record, path: Path, number: int) -> None:
         raise _corrupt(path, 0, f"the file name does not match segment {header_number}")
 
 
-def _corrupt(path: Path, at: int, problem: str) -> CorruptLog:
-    return CorruptLog(f"{path}: byte {at}: {problem}. The log is corrupt. {DAMAGE_ADVICE}")
+def _corrupt(path: Path, offset: int, problem: str) -> CorruptLog:
+    return CorruptLog(f"{path}: byte {offset}: {problem}. The log is corrupt. {DAMAGE_ADVICE}")

@@ -20,10 +20,11 @@ import pytest
 from pybernetes.services.proxy.core.balancer import Balancer, Load
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import Backend, Front, Route
-from pybernetes.services.proxy.relay.engine import BUFFER_BYTES, Engine
+from pybernetes.services.proxy.relay.engine import Engine
 from pybernetes.services.proxy.relay.listeners import Listeners
 from pybernetes.services.proxy.relay.pipes import PIPE_BYTES
 from pybernetes.services.proxy.relay.sockets import listening_socket
+from pybernetes.services.proxy.relay.streams import BUFFER_BYTES
 from tests.support.waiting import eventually
 
 SOCKET_TIMEOUT_S = 8.0

@@ -1,1 +1,4 @@
-"""Ingress and Gateway API objects → one routing model and their status → a decision per request."""
+"""The pure logic of the gateway, which serves HTTP for Ingresses and Gateway API.
+
+`model` describes what is served. The other modules decide what happens to each request.
+"""

@@ -1,4 +1,7 @@
-"""Access control as in ingress-nginx: source ranges, basic auth and external auth."""
+"""Access control for an Ingress as in ingress-nginx: source ranges, basic auth and external auth.
+
+These are the pure steps. `gateway/authentication.py` runs them, and talks to the auth server.
+"""
 
 import base64
 import binascii
@@ -14,7 +17,10 @@ from .model import Access, BasicAuth, ExternalAuth
 from .variables import Routed
 
 _NOT_FOR_AUTH: Final = (b"content-type", b"x-forwarded-method", b"x-forwarded-uri")
-"""An auth server may trust the last two. With a gRPC content type, errors would have status 200."""
+"""The client's headers that the auth server does not get.
+
+With a gRPC content type, its errors would have status 200. It may trust the other two.
+"""
 
 
 class Denied(HttpError):
@@ -30,8 +36,8 @@ class Denied(HttpError):
 def is_listed(access: Access, client_ip: str) -> bool:
     """Return whether a client is on the allow list. Raises Denied if a list excludes it."""
     address = ip_address(client_ip)
-    is_allowed = any(address in each for each in access.allowed)
-    if (access.allowed and not is_allowed) or any(address in each for each in access.denied):
+    is_allowed = any(address in network for network in access.allowed)
+    if (access.allowed and not is_allowed) or any(address in network for network in access.denied):
         raise Denied(403, f"the address {client_ip} is not allowed")
     return is_allowed
 
@@ -56,8 +62,8 @@ def credentials(auth: BasicAuth, request: Request) -> tuple[bytes, bytes]:
 
 def without(headers: Fields, names: Iterable[bytes]) -> Fields:
     """Remove headers. As in CGI and WSGI, `-` and `_` are the same."""
-    removed = {_canonical(each) for each in names}
-    return [field for field in headers if _canonical(field[0]) not in removed]
+    removed = {_canonical(name) for name in names}
+    return [(name, value) for name, value in headers if _canonical(name) not in removed]
 
 
 def _canonical(name: bytes) -> bytes:
@@ -72,19 +78,24 @@ def auth_request(auth: ExternalAuth, routed: Routed) -> Request:
     }
     headers = without(routed.request.headers, (*added, *_NOT_FOR_AUTH))
     return Request(
-        auth.method.encode(),
-        variables.expand_url(auth.path, routed),
-        variables.expand_url(auth.authority, routed),
-        headers + [field for field in added.items() if field[1]],
-        None,
+        method=auth.method.encode(),
+        target=variables.expand_url(auth.path, routed),
+        authority=variables.expand_url(auth.authority, routed),
+        headers=headers + [(name, value) for name, value in added.items() if value],
+        length=None,
     )
 
 
 def identity(auth: ExternalAuth, response: Response, routed: Routed) -> Fields:
-    """Return the auth server's headers for the backend. Raises HttpError unless it agrees."""
+    """Return the auth server's headers for the backend.
+
+    Raises HttpError unless it allows access.
+    """
     if 200 <= response.status < 300:
-        names = _copied(auth)
-        return [field for field in response.headers if field[0].lower() in names and field[1]]
+        names = _identity_header_names(auth)
+        return [
+            (name, value) for name, value in response.headers if name.lower() in names and value
+        ]
     if response.status == 403:
         raise Denied(403, "the auth server denies the request")
     if response.status != 401:
@@ -92,17 +103,22 @@ def identity(auth: ExternalAuth, response: Response, routed: Routed) -> Fields:
     if auth.signin:
         location = variables.expand_url(auth.signin, routed)
         raise Denied(302, "authentication is required", [(b"Location", location)])
-    challenges = (field for field in response.headers if field[0].lower() == b"www-authenticate")
+    challenges = (
+        (name, value) for name, value in response.headers if name.lower() == b"www-authenticate"
+    )
     raise Denied(401, "authentication is required", challenges)
 
 
 def backend_headers(access: Access, headers: Fields, granted: Fields) -> Fields:
-    """Return a client's headers without its password, and without an identity that it claims."""
-    removed = _copied(access.external) if access.external else []
+    """Return the headers for the backend, with those that the auth server has `granted`.
+
+    The client's password is removed, and so is any header by which it claims an identity itself.
+    """
+    removed = _identity_header_names(access.external) if access.external else []
     if access.basic is not None:
         removed = [*removed, b"authorization"]
     return without(headers, removed) + granted
 
 
-def _copied(auth: ExternalAuth) -> list[bytes]:
-    return [each.encode() for each in auth.response_headers]
+def _identity_header_names(auth: ExternalAuth) -> list[bytes]:
+    return [name.encode() for name in auth.response_headers]

@@ -4,9 +4,7 @@ import re
 from typing import Final
 
 HELLO_BYTES_MAX: Final = 32 << 10
-"""Maximum ClientHello size, including record headers; with post-quantum key shares it is about 2
-KiB.
-"""
+"""Maximum ClientHello size, with record headers. Even a post-quantum one has about 2 KiB."""
 
 _HANDSHAKE = 22
 _CLIENT_HELLO = 1
@@ -26,42 +24,49 @@ def server_name(data: bytes) -> str | int:
 
     Raises MalformedHello.
     """
+    # The message may span several TLS records. Its header is a type byte and three length bytes,
+    # and a record's header ends with two length bytes.
     message = bytearray()
     start = 0
     while len(message) < _MESSAGE_HEADER_BYTES + int.from_bytes(message[1:4]):
-        body = end = start + _RECORD_HEADER_BYTES
+        body_start = end = start + _RECORD_HEADER_BYTES
         if len(data) > start and data[start] != _HANDSHAKE:
             raise MalformedHello("not a TLS handshake")
-        if len(data) >= body:
-            end += int.from_bytes(data[body - 2 : body])
+        if len(data) >= body_start:
+            end += int.from_bytes(data[body_start - 2 : body_start])
         if end > HELLO_BYTES_MAX:
             raise MalformedHello("the ClientHello is too large")
         if len(data) < end:
             return end
-        message += data[body:end]
+        message += data[body_start:end]
         start = end
     if message[0] != _CLIENT_HELLO:
         raise MalformedHello("not a ClientHello")
-    hello, _ = _vector(memoryview(message)[1:], 3)
+    hello, _ = _split_vector(memoryview(message)[1:], length_bytes=3)
     return _name_in(hello[_VERSION_AND_RANDOM_BYTES:])
 
 
 def _name_in(rest: memoryview) -> str:
+    """Return the server name in a ClientHello, given the part after its version and random."""
     for length_bytes in (1, 2, 1):  # session ID, cipher suites, compression methods
-        _, rest = _vector(rest, length_bytes)
-    extensions = _vector(rest, 2)[0] if rest else rest
+        _, rest = _split_vector(rest, length_bytes)
+    if not rest:
+        return ""
+    extensions, _ = _split_vector(rest, length_bytes=2)
     while extensions:
         kind = int.from_bytes(extensions[:2])
-        extension, extensions = _vector(extensions[2:], 2)
+        extension, extensions = _split_vector(extensions[2:], length_bytes=2)
         if kind == _SERVER_NAME:
-            name = bytes(_vector(_vector(extension, 2)[0][1:], 2)[0])
+            name_list, _ = _split_vector(extension, length_bytes=2)
+            first_name, _ = _split_vector(name_list[1:], length_bytes=2)  # after its type byte
+            name = bytes(first_name)
             if not _HOST_NAME.fullmatch(name):
                 raise MalformedHello("malformed server name")
             return name.decode().lower().removesuffix(".")
     return ""
 
 
-def _vector(data: memoryview, length_bytes: int) -> tuple[memoryview, memoryview]:
+def _split_vector(data: memoryview, length_bytes: int) -> tuple[memoryview, memoryview]:
     """Split a length-prefixed field from the remaining bytes."""
     end = length_bytes + int.from_bytes(data[:length_bytes])
     if len(data) < end:

@@ -24,7 +24,9 @@ def is_preflight(cors: Cors, request: Request) -> bool:
         return False
     if cors.is_nginx:
         return _allowed_origin(cors, request) is not None
-    return all(value_of(request.headers, x) for x in (b"origin", b"access-control-request-method"))
+    return all(
+        value_of(request.headers, name) for name in (b"origin", b"access-control-request-method")
+    )
 
 
 def response_headers(cors: Cors, request: Request) -> Fields:
@@ -34,16 +36,16 @@ def response_headers(cors: Cors, request: Request) -> Fields:
     if origin is None:
         return vary
 
-    def listed(text: str, requested: bytes) -> bytes | None:
-        """Browsers take `*` literally in a request with credentials."""
+    def allowed_values(text: str, requested: bytes) -> bytes | None:
+        # Browsers take `*` literally in a request with credentials, so echo what was requested.
         is_echoed = text == "*" and not cors.is_nginx
         return value_of(request.headers, requested) if is_echoed else text.encode()
 
     values = {
         b"Allow-Origin": origin,
         b"Allow-Credentials": b"true" if cors.allows_credentials else b"",
-        b"Allow-Methods": listed(cors.methods, b"access-control-request-method"),
-        b"Allow-Headers": listed(cors.headers, b"access-control-request-headers"),
+        b"Allow-Methods": allowed_values(cors.methods, b"access-control-request-method"),
+        b"Allow-Headers": allowed_values(cors.headers, b"access-control-request-headers"),
         b"Expose-Headers": cors.exposed_headers.encode(),
         b"Max-Age": b"%d" % cors.max_age_s,
     }
@@ -51,6 +53,7 @@ def response_headers(cors: Cors, request: Request) -> Fields:
 
 
 def _allowed_origin(cors: Cors, request: Request) -> bytes | None:
+    """Return the value for Access-Control-Allow-Origin; None if the origin is not allowed."""
     if cors.is_nginx and "*" in cors.origins:
         return b"*"  # echoing the origin would let any site send credentials
     if not (origin := value_of(request.headers, b"origin")):
@@ -58,10 +61,10 @@ def _allowed_origin(cors: Cors, request: Request) -> bytes | None:
     text = canonical_origin(origin.decode("latin-1"))
     wildcard = _LABEL if cors.is_nginx else _LABELS
     for pattern in cors.origins:
-        start, star, end = pattern.partition("*")
-        is_framed = star and text.startswith(start) and text.endswith(end)
-        if pattern in ("*", text) or (
-            is_framed and wildcard.fullmatch(text, len(start), len(text) - len(end))
-        ):
+        if pattern in ("*", text):
+            return origin
+        prefix, star, suffix = pattern.partition("*")
+        has_fixed_parts = star and text.startswith(prefix) and text.endswith(suffix)
+        if has_fixed_parts and wildcard.fullmatch(text, len(prefix), len(text) - len(suffix)):
             return origin
     return None

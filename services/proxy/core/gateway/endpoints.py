@@ -1,6 +1,7 @@
-"""Selects the endpoints of a Service's port from its EndpointSlices.
+"""Selects the backends of an Ingress or route: a Service's endpoints, or an external host's IPs.
 
-Unlike the L4 proxy, the gateway serves headless Services, and ignores topology hints.
+Unlike connections to a cluster IP, these requests can reach headless Services, and ignore topology
+hints.
 """
 
 from collections.abc import Iterable
@@ -24,9 +25,9 @@ def backends_of(slices: Iterable[EndpointSlice], port_name: str) -> tuple[Backen
     terminating: set[Backend] = set()
     for endpoint_slice in slices:
         ports = {
-            each.name or "": each.port
-            for each in endpoint_slice.ports
-            if (each.protocol or TCP) == TCP
+            port.name or "": port.port
+            for port in endpoint_slice.ports
+            if (port.protocol or TCP) == TCP
         }
         number = ports.get(port_name)
         if endpoint_slice.address_type != "IPv4" or not number:
@@ -43,13 +44,13 @@ def backends_of(slices: Iterable[EndpointSlice], port_name: str) -> tuple[Backen
 
 def external_backends(name: ExternalRef, addresses: Iterable[str]) -> tuple[Backend, ...]:
     """Return the endpoints for the addresses that a name resolved to. Raises HttpError."""
-    backends = tuple(sorted({Backend(each, name.port) for each in addresses}))
-    if any(is_forbidden(IPv4Address(each.address)) for each in backends):
+    backends = tuple(sorted({Backend(address, name.port) for address in addresses}))
+    if any(is_forbidden(IPv4Address(backend.address)) for backend in backends):
         raise ForbiddenAddress(502, f"{name.host} is a loopback, link-local or multicast address")
     return backends
 
 
 def is_forbidden(address: IPv4Address) -> bool:
-    """Return whether an external name may not lead to an address."""
+    """Return whether an address is off limits for external hosts, such as a loopback address."""
     is_this_network = address.packed[0] == 0  # Linux connects 0.0.0.0 to the loopback interface
     return is_this_network or address.is_loopback or address.is_link_local or address.is_multicast

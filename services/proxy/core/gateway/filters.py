@@ -16,12 +16,13 @@ from .routing import path_groups
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _GROUP: Final = re.compile(r"\$([1-9])")
+_GROUPS_MAX: Final = 9
 _NAME: Final = re.compile(rb"[\w!#$%&'*+.^`|~-]+")
 _VALUE: Final = re.compile(rb"[\t\x20-\x7e\x80-\xff]*")
 
 
 def pick_target(targets: Sequence[Target], rng: random.Random) -> Target | None:
-    """Return a target, with a probability proportional to its weight."""
+    """Return a target, with a probability proportional to its weight; None if all are 0."""
     if len(targets) == 1:
         return targets[0] if targets[0].weight > 0 else None
     weights = [target.weight for target in targets]
@@ -38,10 +39,11 @@ def changed_target(change: PathChange | None, match: Match, path: str, query: st
         value = value.rstrip("/") + path[len(matched) :]
     elif change.kind == "template":
         groups = path_groups(match, path) if match.path_type == "regex" else None
-        padded = (*(groups or ()), *[None] * 9)
-        value = _GROUP.sub(lambda found: padded[int(found[1]) - 1] or "", value)
+        padded = (*(groups or ()), *[None] * _GROUPS_MAX)  # a missing group is empty
+        value = _GROUP.sub(lambda reference: padded[int(reference[1]) - 1] or "", value)
         paths.check_length(value)
-        paths.lenient_reading(value.partition("?")[0])  # a group may begin or end within a segment
+        # A group may begin or end within a segment, and so create a dot segment. This rejects that.
+        paths.lenient_reading(value.partition("?")[0])
     if "?" in value and query:
         query = "&" + query[1:]
     return (value if value.startswith("/") else "/" + value) + query
@@ -58,7 +60,9 @@ def redirect_response(
     else:
         scheme = redirect.scheme or ("http" if origin.server_name is None else "https")
         port = redirect.port or _DEFAULT_PORTS.get(redirect.scheme, port)
-        host = paths.escape(redirect.hostname) or parse_authority(request.authority)[0]
+        host = paths.escape(redirect.hostname)
+        if not host:
+            host, _ = parse_authority(request.authority)
         suffix = "" if port == _DEFAULT_PORTS.get(scheme) else f":{port}"
         location = f"{scheme}://{host}{suffix}{target}"
     return Response(redirect.status, [(b"Location", location.encode("latin-1"))], 0)
@@ -69,21 +73,23 @@ def backend_request(
 ) -> Request:
     """Build the request to forward to `target`. Raises HttpError."""
     authority = request.authority
+    _, requested_port = parse_authority(authority)
     client_ip = origin.client_ip.encode()
     headers = [
         *request.headers,
         (b"X-Forwarded-For", client_ip),
         (b"X-Forwarded-Host", authority),
-        (b"X-Forwarded-Port", parse_authority(authority)[1] or b"%d" % port),
+        (b"X-Forwarded-Port", requested_port or b"%d" % port),
         (b"X-Forwarded-Proto", b"http" if origin.server_name is None else b"https"),
         (b"X-Real-IP", client_ip),
     ]
     if rule.rewrite_host:
-        authority = _checked(b"Host", rule.rewrite_host)
+        authority = _encode_header_value(b"Host", rule.rewrite_host)
     for changes in (rule.request_headers, target.request_headers):
         if changes is not None:
             headers = changed_headers(headers, changes)
-            authority = _encoded(changes)[2] or authority
+            _, _, new_host = _encode_changes(changes)
+            authority = new_host or authority
     forwarded = Request(
         request.method, path_and_query.encode("latin-1"), authority, headers, request.length
     )
@@ -94,12 +100,12 @@ def backend_request(
 
 def changed_headers(headers: Fields, changes: HeaderChanges) -> Fields:
     """Return headers after the changes, except those to framing. Raises HttpError."""
-    removed, added, _ = _encoded(changes)
+    removed, added, _ = _encode_changes(changes)
     return [field for field in headers if field[0].lower() not in removed] + added
 
 
 @memoized
-def _encoded(changes: HeaderChanges) -> tuple[frozenset[bytes], Fields, bytes]:
+def _encode_changes(changes: HeaderChanges) -> tuple[frozenset[bytes], Fields, bytes]:
     """Return the names to remove, the headers to append, and the new Host if there is one."""
     names = (*changes.remove, *(name for name, _ in changes.set))
     added = []
@@ -107,13 +113,13 @@ def _encoded(changes: HeaderChanges) -> tuple[frozenset[bytes], Fields, bytes]:
     for text, value in (*changes.set, *changes.add):
         name = text.encode()
         if name.lower() == b"host":
-            host = _checked(name, value)
+            host = _encode_header_value(name, value)
         elif name.lower() not in HOP_BY_HOP:
-            added.append((name, _checked(name, value)))
+            added.append((name, _encode_header_value(name, value)))
     return frozenset(name.lower().encode() for name in names), added, host
 
 
-def _checked(name: bytes, text: str) -> bytes:
+def _encode_header_value(name: bytes, text: str) -> bytes:
     value = text.encode()
     if not _NAME.fullmatch(name) or not _VALUE.fullmatch(value):
         raise HttpError(500, "the route sets an invalid header")

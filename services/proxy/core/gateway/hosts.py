@@ -18,7 +18,8 @@ def parse_authority(authority: bytes) -> tuple[str, bytes]:
     match = _AUTHORITY.fullmatch(authority)
     if match is None:
         raise HttpError(400, "malformed Host header")
-    return match[1].decode().lower().removesuffix("."), match[2] or b""
+    host, port = match.groups(b"")
+    return host.decode().lower().removesuffix("."), port
 
 
 class HostTable(Generic[T]):

@@ -1,4 +1,8 @@
-"""The gateway's requests and responses from and to HTTP/1.1."""
+"""Converts between HTTP/1.1 and the gateway's `Request` and `Response`.
+
+The readers split a message's headers in two. End-to-end headers are forwarded. The *consumed* ones,
+such as Host and Content-Length, become attributes, from which the next hop's are written.
+"""
 
 from typing import Final
 
@@ -24,11 +28,13 @@ def read_request(reader: RequestReader) -> Request | None:
     consumed = reader.consumed
     authority = consumed.get(b"host", b"").rstrip()
     request = Request(reader.method, reader.target, authority, reader.end_to_end(), reader.length)
-    if len(consumed) > 1 and not reader.is_http_10:
+    has_more_than_host = len(consumed) > 1
+    if has_more_than_host and not reader.is_http_10:
         read_options(request, consumed)
-        # Never to HTTP/2, which would bypass routing.
-        if (protocol := reader.upgrade) and not any(
-            each.startswith((b"h2", b"http", b"tls")) for each in tokens(protocol)
+        # Pass on upgrades such as WebSocket, but none to HTTP or TLS, which would bypass routing.
+        protocol = reader.upgrade
+        if protocol and not any(
+            name.startswith((b"h2", b"http", b"tls")) for name in tokens(protocol)
         ):
             request.upgrade = protocol
     return request
@@ -47,24 +53,24 @@ def read_response(reader: ResponseReader, method: bytes) -> Response | None:
 def format_request(request: Request, body: bytes, *, is_end: bool) -> bytes:
     """Return a request's head and first body bytes: chunked, if the length is not known."""
     if request.length is not None:
-        hop = b"Content-Length: %d\r\n" % request.length
+        hop_headers = b"Content-Length: %d\r\n" % request.length
     elif not is_end:
-        hop = CHUNKED
+        hop_headers = CHUNKED
         body = format_chunk(body)
     elif body or request.method in _METHODS_WITH_BODY:
-        hop = b"Content-Length: %d\r\n" % len(body)
+        hop_headers = b"Content-Length: %d\r\n" % len(body)
     else:
-        hop = b""
+        hop_headers = b""
     if request.upgrade:
-        hop += b"Connection: Upgrade\r\nUpgrade: %b\r\n" % request.upgrade
+        hop_headers += b"Connection: Upgrade\r\nUpgrade: %b\r\n" % request.upgrade
     elif request.accepts_trailers:
-        hop += b"Connection: TE\r\nTE: trailers\r\n"
+        hop_headers += b"Connection: TE\r\nTE: trailers\r\n"
     return b"%b %b HTTP/1.1\r\nHost: %b\r\n%b%b\r\n%b" % (
         request.method,
         request.target,
         request.authority,
         format_fields(request.headers),
-        hop,
+        hop_headers,
         body,
     )
 

@@ -1,4 +1,7 @@
-"""HTTP/2 header blocks to and from messages. libnghttp2 has checked their syntax."""
+"""Converts between HTTP/2 header blocks and the gateway's `Request` and `Response`.
+
+libnghttp2 has already checked the syntax of a received block.
+"""
 
 from collections.abc import Iterable
 
@@ -12,7 +15,7 @@ Block = Iterable[tuple[bytes, bytes]]
 def parse_request(block: Block) -> Request:
     """Return the request in a header block. Raises HttpError."""
     headers: Fields = []
-    consumed: dict[bytes, bytes] = {}
+    consumed: dict[bytes, bytes] = {}  # the headers that are not forwarded as they are
     cookies = []
     for name, value in block:
         if name in NOT_FORWARDED or name.startswith(b":"):

@@ -4,7 +4,7 @@ Framing and hop-by-hop headers are never in `headers`. Each hop writes its own f
 attributes, so a backend cannot disagree with the gateway about where a message ends.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from http import HTTPStatus
 from itertools import product
 from typing import Final, NamedTuple
@@ -19,22 +19,32 @@ _FORWARDING: Final = (
     b"forwarded proxy x-real-ip x-forwarded-for x-forwarded-host x-forwarded-port "
     b"x-forwarded-prefix x-forwarded-proto x-forwarded-scheme x-forwarded-ssl"
 )
+
+
+def _spellings(name: bytes) -> Iterator[bytes]:
+    """Yield a header name with every mix of "-" and "_", which CGI and WSGI read as the same."""
+    for separators in product((b"-", b"_"), repeat=name.count(b"-")):
+        yield name.replace(b"-", b"%b") % separators
+
+
 NOT_FORWARDED: Final = HOP_BY_HOP.union(
     (b"host", b"expect", b"proxy-authorization"),
-    (  # CGI and WSGI read "-" and "_" as the same
-        name.replace(b"-", b"%b") % separators
-        for name in _FORWARDING.split()
-        for separators in product((b"-", b"_"), repeat=name.count(b"-"))
-    ),
+    (spelling for name in _FORWARDING.split() for spelling in _spellings(name)),
 )
 """Request headers that the gateway consumes, or does not accept from untrusted clients."""
 
 REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
 
-_GRPC_STATUSES: Final = {401: 16, 403: 7, 404: 12, 408: 4, 413: 8, 431: 8, 504: 4}
-_GRPC_UNAVAILABLE_FOR: Final = (421, 429, 502, 503)
 _GRPC_INTERNAL = 13
-_GRPC_UNAVAILABLE = 14
+_GRPC_STATUSES: Final = {
+    401: 16,  # UNAUTHENTICATED
+    403: 7,  # PERMISSION_DENIED
+    404: 12,  # UNIMPLEMENTED
+    **dict.fromkeys((408, 504), 4),  # DEADLINE_EXCEEDED
+    **dict.fromkeys((413, 431), 8),  # RESOURCE_EXHAUSTED
+    **dict.fromkeys((421, 429, 502, 503), 14),  # UNAVAILABLE
+}
+"""The gRPC status code for each HTTP status; all others become INTERNAL."""
 
 
 class Origin(NamedTuple):
@@ -117,8 +127,7 @@ def read_options(request: Request, consumed: dict[bytes, bytes]) -> None:
 
 def grpc_status(error: HttpError) -> Fields:
     """Return the trailers that report an error to a gRPC client."""
-    other = _GRPC_UNAVAILABLE if error.status in _GRPC_UNAVAILABLE_FOR else _GRPC_INTERNAL
-    code = _GRPC_STATUSES.get(error.status, other)
+    code = _GRPC_STATUSES.get(error.status, _GRPC_INTERNAL)
     return [(b"grpc-status", b"%d" % code), (b"grpc-message", error.reason.encode())]
 
 

@@ -48,4 +48,5 @@ def verify(password: bytes, hashed: bytes) -> bool:
 
 
 def _scheme(hashed: bytes) -> str:
+    """Return the name of a hash's scheme, or "" if it is not in `_SCHEMES`."""
     return next((name for name, form in _SCHEMES.items() if re.fullmatch(form, hashed)), "")

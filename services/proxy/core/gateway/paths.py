@@ -1,4 +1,8 @@
-"""URL path normalization (RFC 3986, section 6.2.2), so that no spelling gets around a route."""
+"""URL path normalization (RFC 3986, section 6.2.2), so that no spelling gets around a route.
+
+`/admin`, `/%61dmin` and `/x/../admin` may all be the same to a backend. So the router looks at up
+to three readings of a path: the standard one, nginx's, and that of the most lenient backend.
+"""
 
 import re
 from typing import Final
@@ -8,7 +12,7 @@ from pybernetes.formats.http1 import HttpError
 from pybernetes.primitives.memo import memoized
 
 PATH_BYTES_MAX: Final = 8_192
-"""Also the longest header or query value that a regular expression is run on."""
+"""The longest path, and the longest header or query value that a regex is run on."""
 
 _UNESCAPED: Final = "/!$&'()*+,;=:@"
 """Characters allowed unescaped in a path, besides letters, digits and `-._~`."""
@@ -37,7 +41,7 @@ def normalize(path: str) -> str:
     """
     if _MALFORMED.search(path):
         raise HttpError(400, "malformed percent-encoding in the path")
-    return _resolved(_ESCAPE_OR_RAW.sub(_canonical, path))
+    return _resolve_dot_segments(_ESCAPE_OR_RAW.sub(_canonical, path))
 
 
 def nginx_reading(path: str) -> str:
@@ -47,10 +51,10 @@ def nginx_reading(path: str) -> str:
     decoded = unquote_to_bytes(path.encode("latin-1")).decode(errors="replace")
     if decoded.endswith("\n"):  # `$` matches before it in PCRE, but not in RE2
         raise HttpError(400, "the path ends with a line break")
-    return _resolved(decoded)
+    return _resolve_dot_segments(decoded)
 
 
-def _resolved(path: str) -> str:
+def _resolve_dot_segments(path: str) -> str:
     segments = path.split("/")
     resolved: list[str] = []
     for segment in segments:
@@ -64,6 +68,7 @@ def _resolved(path: str) -> str:
 
 
 def _canonical(match: re.Match[str]) -> str:
+    """Return an escape or a raw byte in normal form: plain if unreserved, or else as %XX."""
     text = match[0]
     code = ord(text) if len(text) == 1 else int(text[1:], 16)
     return chr(code) if _UNRESERVED.match(chr(code)) else f"%{code:02X}"
@@ -89,8 +94,9 @@ def escape(text: str) -> str:
 @memoized
 def rule_path(path: str) -> str:
     """Return a rule's path in the form that `normalize` gives to the requests for it."""
-    return normalize(_MALFORMED.sub(lambda match: "%25" + match[0][1:], _bytewise(path)))
-
-
-def _bytewise(text: str) -> str:
-    return text.encode().decode("latin-1")
+    one_character_per_byte = path.encode().decode("latin-1")
+    # A "%" that starts no valid escape stands for itself.
+    escaped = _MALFORMED.sub(
+        lambda match: "%25" + match[0].removeprefix("%"), one_character_per_byte
+    )
+    return normalize(escaped)

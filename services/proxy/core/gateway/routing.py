@@ -1,4 +1,13 @@
-"""Finds the rule for a request, and the certificate or backends for a TLS connection."""
+"""Finds the rule for a request, and the certificate or backends for a TLS connection.
+
+The host name selects a listener and then its virtual hosts, the most specific first. The first rule
+that matches wins. For most requests, that is all.
+
+The rest of this module keeps requests from slipping past a *protected* rule, one that restricts
+access, or a *closed* one, which has a fixed error status. A path with escapes or dot segments is
+routed in each way that a backend might read it (see `paths`). And a host with protected Ingresses
+has `locations`: its paths as ingress-nginx would match them, which are checked first.
+"""
 
 import re
 from collections.abc import Iterator
@@ -46,7 +55,11 @@ def _value_regex(condition: ValueMatch) -> _Regex:
 def _regexes(match: Match) -> Iterator[_Regex]:
     if match.path_type == "regex":
         yield _regex(match.path)
-    yield from (_value_regex(each) for each in (*match.headers, *match.query) if each.is_regex)
+    yield from (
+        _value_regex(condition)
+        for condition in (*match.headers, *match.query)
+        if condition.is_regex
+    )
 
 
 class _Listener:
@@ -56,62 +69,77 @@ class _Listener:
         self.hosts = HostTable((host.hostname, host) for host in listener.hosts)
         self.passthrough = HostTable(listener.passthrough)
         self.certificates = HostTable(listener.certificates)
-        self.first_certificate = listener.certificates[0][1] if listener.certificates else None
+        self.first_certificate = next(
+            (certificate for _, certificate in listener.certificates), None
+        )
         matches = (rule.match for host in listener.hosts for rule in host.rules + host.locations)
-        self._regexes = [each for match in matches for each in _regexes(match)]
+        self._regexes = [regex for match in matches for regex in _regexes(match)]  # for `_IN_USE`
 
     def rule_for(self, host: str, path: str, query: str, request: Request) -> Rule | None:
-        for virtual in self.hosts.matches(host):
-            if virtual.is_one_label and virtual.hostname.count(".") not in (0, host.count(".")):
-                continue
-            if virtual.locations and (location := _protected(virtual, path, query, request)):
-                return location
-            for rule in virtual.rules:
+        """Return the rule for one reading of a path, or None if no rule matches."""
+        for virtual_host in self.hosts.matches(host):
+            # An Ingress's `*` stands for one label. A name without dots has no wildcard.
+            if virtual_host.is_one_label:
+                dots = virtual_host.hostname.count(".")
+                if dots and dots != host.count("."):
+                    continue
+            if virtual_host.locations:
+                location = _protected_location(virtual_host, path, query, request)
+                if location:
+                    return location
+            for rule in virtual_host.rules:
                 match = rule.match
-                if (
-                    _matches_path(match, path)
-                    or ((rule.status or rule.is_protected) and _matches_decoded_path(match, path))
-                ) and (
-                    not (match.method or match.headers or match.query)
-                    or _matches_conditions(match, query, request)
-                ):
+                if not _matches_path(match, path):
+                    is_restricted = rule.status or rule.is_protected
+                    if not (is_restricted and _matches_decoded_path(match, path)):
+                        continue
+                has_conditions = match.method or match.headers or match.query
+                if not has_conditions or _matches_conditions(match, query, request):
                     return rule
-            if virtual.locations:
-                break
+            if virtual_host.locations:
+                break  # a protected host passes no request on to a less specific one
         return None
 
     def rule_for_any_spelling(
-        self, host: str, sent: str, query: str, request: Request
+        self, host: str, sent_path: str, query: str, request: Request
     ) -> tuple[Rule | None, str]:
         """Return the rule for a path that backends read differently, and the path to forward.
 
         That is the client's spelling only if it cannot be taken for a path of another rule.
         """
-        path = paths.normalize(sent)
+        path = paths.normalize(sent_path)
         paths.check_length(path)
         lenient = paths.lenient_reading(path)
         rule = self.rule_for(host, path, query, request)
-        if "%2f" in sent.lower() and paths.has_dot_segment(sent):  # nginx decodes, then resolves
-            other = self.rule_for(host, sent, query, request)
-            if other is not None and other is not rule and other.is_protected:
+
+        # nginx decodes "%2F" before it resolves dot segments, and may end up at another rule.
+        if "%2f" in sent_path.lower() and paths.has_dot_segment(sent_path):
+            nginx_rule = self.rule_for(host, sent_path, query, request)
+            if nginx_rule is not None and nginx_rule is not rule and nginx_rule.is_protected:
                 raise HttpError(400, "ambiguous dot segment in the path")
-        other = self.rule_for(host, lenient, query, request) if lenient != path else None
-        if other is not None and (other.status or other.is_protected):
-            is_served = not (other.status or other.redirect)
-            if is_served and rule and rule.is_protected and _access(rule) != _access(other):
+
+        # If the lenient reading has a closed or protected rule, that rule gets the request.
+        lenient_rule = self.rule_for(host, lenient, query, request) if lenient != path else None
+        if lenient_rule is not None and (lenient_rule.status or lenient_rule.is_protected):
+            is_served = not (lenient_rule.status or lenient_rule.redirect)
+            if is_served and rule and rule.is_protected and _access(rule) != _access(lenient_rule):
                 raise HttpError(400, "the path could belong to two protected routes")
-            if other is not rule or _lacks_groups(other, path):
-                return other, lenient
-        if rule is None or sent == path or paths.has_dot_segment(sent):
+            if lenient_rule is not rule or _lacks_groups(lenient_rule, path):
+                return lenient_rule, lenient
+
+        # The rule is settled. Decide whether to forward the client's spelling or the normal one.
+        if rule is None or sent_path == path or paths.has_dot_segment(sent_path):
             return rule, path
         if rule.rewrite_path or (rule.redirect and rule.redirect.path):
             return rule, path
-        readings = [sent]
-        if sent.startswith("//"):  # a URL parser takes the first segment for a host
-            after_host = "/" + sent.lstrip("/").partition("/")[2]
+        readings = [sent_path]
+        if sent_path.startswith("//"):  # a URL parser takes the first segment for a host
+            after_host = "/" + sent_path.lstrip("/").partition("/")[2]
             readings += (after_host, paths.lenient_reading(after_host))
-        is_clear = all(self.rule_for(host, each, query, request) is rule for each in readings)
-        return rule, sent if is_clear else path
+        is_unambiguous = all(
+            self.rule_for(host, reading, query, request) is rule for reading in readings
+        )
+        return rule, sent_path if is_unambiguous else path
 
 
 class Router:
@@ -119,7 +147,9 @@ class Router:
 
     def __init__(self, port: Port) -> None:
         self.port = port
-        self._listeners = HostTable((each.hostname, _Listener(each)) for each in port.listeners)
+        self._listeners = HostTable(
+            (listener.hostname, _Listener(listener)) for listener in port.listeners
+        )
 
     def for_handshake(
         self, server_name: str
@@ -147,7 +177,7 @@ class Router:
         is_plain = paths.is_plain(path)
         if query or not is_plain:
             _check_characters(target)
-        host = parse_authority(request.authority)[0]
+        host, _ = parse_authority(request.authority)
         listener = self._listeners.best(host)
         if listener is None:
             raise HttpError(404, "no route matches the request")
@@ -166,24 +196,30 @@ class Router:
 
         `is_own_host` says that its host is that of the protected request, which may be a wildcard.
         """
-        found = self.route(request, None)
-        host = parse_authority(request.authority)[0]
+        rule, path, query = self.route(request, server_name=None)
+        host, _ = parse_authority(request.authority)
         listener = self._listeners.best(host)
-        name = "" if _IPV4.fullmatch(host) else host
-        for virtual in listener.hosts.matches(host) if listener else ():
-            is_intended = bool(virtual.locations) if is_own_host else virtual.hostname == name
-            rules = virtual.rules + virtual.locations if is_intended else ()
-            if not found[0].is_default and any(each is found[0] for each in rules):
-                return found
-        raise HttpError(404, f"no Ingress has a rule for {host}{found[1]}")
+        expected_name = "" if _IPV4.fullmatch(host) else host  # only the default host serves an IP
+        if listener is not None and not rule.is_default:
+            for virtual_host in listener.hosts.matches(host):
+                if is_own_host:
+                    is_intended = bool(virtual_host.locations)
+                else:
+                    is_intended = virtual_host.hostname == expected_name
+                host_rules = virtual_host.rules + virtual_host.locations
+                if is_intended and any(host_rule is rule for host_rule in host_rules):
+                    return rule, path, query
+        raise HttpError(404, f"no Ingress has a rule for {host}{path}")
 
 
-def _protected(virtual: VirtualHost, path: str, query: str, request: Request) -> Rule | None:
+def _protected_location(
+    virtual_host: VirtualHost, path: str, query: str, request: Request
+) -> Rule | None:
+    """Return the location that ingress-nginx would choose, if that is protected; else None."""
     decoded = paths.nginx_reading(path)
-    for rule in virtual.locations:
-        if matches_location(rule.match, decoded) and _matches_conditions(
-            rule.match, query, request
-        ):
+    for rule in virtual_host.locations:
+        match = rule.match
+        if matches_location(match, decoded) and _matches_conditions(match, query, request):
             return rule if rule.is_protected else None
     return None
 
@@ -198,6 +234,7 @@ def matches_location(match: Match, decoded: str) -> bool:
 
 
 def _access(rule: Rule) -> object:
+    """Return a value that is equal for two rules that restrict access in the same way."""
     return rule.status, rule.policy and rule.policy.access
 
 
@@ -213,12 +250,14 @@ def _check_characters(target: bytes) -> None:
 
 
 def _split_absolute(request: Request) -> tuple[bytes, bytes]:
+    """Split a target such as `http://host/path` into its authority and the rest."""
     if request.method == b"CONNECT":
         raise HttpError(405, "CONNECT is not supported")
     regex_match = _ABSOLUTE_FORM.fullmatch(request.target)
     if regex_match is None:
         raise HttpError(400, "malformed request target")
-    return regex_match[1], b"/" + regex_match[2]
+    authority, rest = regex_match.groups()
+    return authority, b"/" + rest
 
 
 def path_groups(match: Match, path: str) -> tuple[str | None, ...] | None:
@@ -235,9 +274,10 @@ def _matches_path(match: Match, path: str) -> bool:
     if match.path == "/":
         return True
     prefix = paths.rule_path(match.path).rstrip("/")
-    return path.startswith(prefix) and (
-        path[len(prefix) : len(prefix) + 1] in ("", "/") or match.path_type == "string"
-    )
+    if not path.startswith(prefix):
+        return False
+    is_at_segment_end = path[len(prefix) : len(prefix) + 1] in ("", "/")
+    return is_at_segment_end or match.path_type == "string"
 
 
 def _matches_decoded_path(match: Match, path: str) -> bool:
@@ -260,13 +300,17 @@ def _matches_conditions(match: Match, query: str, request: Request) -> bool:
     for condition in match.headers:
         name = condition.name.lower().encode()
         value = request.authority if name == b"host" else value_of(request.headers, name)
-        if value is None or not _matches_value(condition, value.decode(errors="replace"), 431):
+        if value is None:
+            return False
+        if not _matches_value(condition, value.decode(errors="replace"), too_long_status=431):
             return False
     if not match.query:
         return True
-    first = dict(reversed(parse_qsl(query, keep_blank_values=True)))
+    first_values = dict(reversed(parse_qsl(query, keep_blank_values=True)))
     return all(
-        each.name in first and _matches_value(each, first[each.name], 414) for each in match.query
+        condition.name in first_values
+        and _matches_value(condition, first_values[condition.name], too_long_status=414)
+        for condition in match.query
     )
 
 

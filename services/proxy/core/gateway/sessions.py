@@ -22,12 +22,12 @@ _CHOICES: Final = {b"always": True, b"never": False}
 def cookie(request: Request, name: str) -> bytes | None:
     """Return the value of a request's first cookie with this name."""
     lines = (value for key, value in request.headers if key.lower() == b"cookie")
-    pairs = (each.strip().partition(b"=") for line in lines for each in line.split(b";"))
+    pairs = (pair.strip().partition(b"=") for line in lines for pair in line.split(b";"))
     return next((value for key, _, value in pairs if key == name.encode()), None)
 
 
 def selects_canary(canary: Canary, request: Request, rng: random.Random) -> bool:
-    """Decide by the header, else by the cookie, else by weight."""
+    """Return whether a request goes to the canary: by its header, else its cookie, else weight."""
     value = value_of(request.headers, canary.header.encode()) if canary.header else None
     if value is not None:
         if canary.header_value:
@@ -39,19 +39,20 @@ def selects_canary(canary: Canary, request: Request, rng: random.Random) -> bool
                 return True
         elif value in _CHOICES:
             return _CHOICES[value]
-    if (
-        canary.cookie
-        and (choice := _CHOICES.get(cookie(request, canary.cookie) or b"")) is not None
-    ):
-        return choice
+    if canary.cookie:
+        cookie_value = cookie(request, canary.cookie) or b""
+        if cookie_value in _CHOICES:
+            return _CHOICES[cookie_value]
     return rng.random() < canary.share
 
 
-def pinned(affinity: Affinity, request: Request, backends: Iterable[Backend]) -> Backend | None:
-    """Return the endpoint that a request's cookie names."""
+def pinned_backend(
+    affinity: Affinity, request: Request, backends: Iterable[Backend]
+) -> Backend | None:
+    """Return the endpoint that a request's affinity cookie names, if it is among `backends`."""
     if (value := cookie(request, affinity.name)) is None:
         return None
-    return next((each for each in backends if _token(affinity.salt, each) == value), None)
+    return next((backend for backend in backends if _token(affinity.salt, backend) == value), None)
 
 
 def set_cookie(
@@ -68,5 +69,6 @@ def set_cookie(
 
 @memoized
 def _token(salt: str, backend: Backend) -> bytes:
+    """Return the cookie value for an endpoint, which does not reveal its address."""
     digest = hashlib.sha256(f"{salt} {backend.address}:{backend.port}".encode()).digest()
     return digest[:TOKEN_BYTES].hex().encode()

@@ -26,27 +26,40 @@ class Routed(NamedTuple):
     query: str
 
 
+def _host_name(routed: Routed) -> str:
+    host, _ = parse_authority(routed.request.authority)
+    return host
+
+
+def _scheme(routed: Routed) -> str:
+    return "http" if routed.origin.server_name is None else "https"
+
+
 _VALUES: Final[Mapping[str, Callable[[Routed], str]]] = {
-    **dict.fromkeys(HOSTS[:2], lambda x: parse_authority(x.request.authority)[0]),
-    **dict.fromkeys(HOSTS[2:], lambda x: x.request.authority.decode()),
-    **dict.fromkeys(
-        ("scheme", "pass_access_scheme"),
-        lambda x: "http" if x.origin.server_name is None else "https",
+    "host": _host_name,
+    "server_name": _host_name,
+    "http_host": lambda routed: routed.request.authority.decode(),
+    "best_http_host": lambda routed: routed.request.authority.decode(),
+    "scheme": _scheme,
+    "pass_access_scheme": _scheme,
+    "args": lambda routed: routed.query[1:],
+    "query_string": lambda routed: routed.query[1:],
+    "is_args": lambda routed: routed.query[:1],
+    "uri": lambda routed: routed.path,
+    "request_uri": lambda routed: routed.path + routed.query,
+    "escaped_request_uri": lambda routed: quote(
+        routed.path + routed.query, safe="", encoding="latin-1"
     ),
-    **dict.fromkeys(("args", "query_string"), lambda x: x.query[1:]),
-    "is_args": lambda x: x.query[:1],
-    "uri": lambda x: x.path,
-    "request_uri": lambda x: x.path + x.query,
-    "escaped_request_uri": lambda x: quote(x.path + x.query, "", "latin-1"),
-    "request_method": lambda x: x.request.method.decode("latin-1"),
-    "remote_addr": lambda x: x.origin.client_ip,
+    "request_method": lambda routed: routed.request.method.decode("latin-1"),
+    "remote_addr": lambda routed: routed.origin.client_ip,
 }
+"""The supported variables. In addition, `$http_NAME` is the request header NAME."""
 
 
 def unknown(template: str) -> list[str]:
     """Return the variables in a template that have no value here."""
     names = (braced or plain for braced, plain in _VARIABLE.findall(template))
-    return [f"${each}" for each in names if each not in _VALUES and not each.startswith("http_")]
+    return [f"${name}" for name in names if name not in _VALUES and not name.startswith("http_")]
 
 
 def expand(template: str, routed: Routed) -> str:
@@ -55,12 +68,15 @@ def expand(template: str, routed: Routed) -> str:
 
     def value(match: re.Match[str]) -> str:
         nonlocal room
-        if (name := match[1] or match[2]) in _VALUES:
+        braced_name, plain_name = match.groups()
+        name = braced_name or plain_name
+        if name in _VALUES:
             text = _VALUES[name](routed)
         else:
             header = name.removeprefix("http_").replace("_", "-").lower().encode()
             text = (value_of(routed.request.headers, header) or b"").decode("latin-1")
-        if (room := room - len(text)) < 0:
+        room -= len(text)
+        if room < 0:
             raise HttpError(414, "the request is too long for the route's nginx variables")
         return text
 
@@ -69,4 +85,4 @@ def expand(template: str, routed: Routed) -> str:
 
 def expand_url(template: str, routed: Routed) -> bytes:
     """Like `expand`, but escapes the characters that would break a request line."""
-    return _NOT_IN_URL.sub(lambda x: f"%{ord(x[0]):02X}", expand(template, routed)).encode()
+    return _NOT_IN_URL.sub(lambda match: f"%{ord(match[0]):02X}", expand(template, routed)).encode()

@@ -2,7 +2,7 @@ from pybernetes.services.store.servicers import passwords
 
 
 def test_only_the_correct_password_matches() -> None:
-    stored = passwords.hashed("secret")
+    stored = passwords.hash_password("secret")
     assert passwords.matches("secret", stored)
     assert not passwords.matches("Secret", stored)
     assert not passwords.matches("", stored)
@@ -13,5 +13,5 @@ def test_empty_hash_matches_no_password() -> None:
 
 
 def test_equal_passwords_get_different_salted_hashes() -> None:
-    assert passwords.hashed("secret") != passwords.hashed("secret")
-    assert b"secret" not in passwords.hashed("secret")
+    assert passwords.hash_password("secret") != passwords.hash_password("secret")
+    assert b"secret" not in passwords.hash_password("secret")

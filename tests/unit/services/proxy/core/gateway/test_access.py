@@ -56,5 +56,5 @@ def test_a_session_cookie_leads_back_to_its_backend(is_secure):
     backends = [Backend("10.0.0.1", 80), Backend("10.0.0.2", 80)]
     _, cookie = sessions.set_cookie(affinity, backends[1], Origin("192.0.2.1"), 0)
     assert (b"Secure" in cookie, b"Expires" in cookie) == (is_secure, is_secure)
-    assert sessions.pinned(affinity, request((b"Cookie", cookie)), backends) == backends[1]
-    assert sessions.pinned(affinity, request(), backends) is None
+    assert sessions.pinned_backend(affinity, request((b"Cookie", cookie)), backends) == backends[1]
+    assert sessions.pinned_backend(affinity, request(), backends) is None
