@@ -164,7 +164,7 @@ def _terms(spec: Json) -> Iterator[Json]:
 
 
 def _matches(term: Json, group_resource: GroupResource, obj: Json) -> bool:
-    scope = term.get("scopeName")
+    scope = term.get("scopeName") or ""
     if group_resource == PODS and scope in _POD_SCOPES:
         return _POD_SCOPES[scope](obj)
     if group_resource == PODS and scope == "PriorityClass":

@@ -165,9 +165,7 @@ class ServiceRoutes:
         return ""
 
     def _add_health_checks(self, ready: Mapping[str, Collection[str]]) -> None:
-        """Request the healthCheckNodePort, which reports the ready endpoints of a node or
-        machine.
-        """
+        """Request the healthCheckNodePort of this machine and of each of its nodes."""
         counts = dict.fromkeys(self._nodes.machine, sum(map(len, ready.values())))
         for name in self._nodes.local_names:
             counts[self._nodes.by_name[name].address] = len(ready.get(name, ()))

@@ -118,9 +118,7 @@ class Zone:
         self.responses.clear()
 
     def lookup(self, name: bytes) -> RecordSets | Missing:
-        """Return the records of a lower-case wire name; an empty result if it exists without
-        any.
-        """
+        """Return the records of a lower-case wire name; empty if it exists without any."""
         labels = wire.labels_of(name)
         depth = len(self._apex_labels)
         if labels[-depth:] != self._apex_labels:

@@ -178,9 +178,7 @@ class HostFirewall:
             yield Restriction(cause, f"{fix} && sudo firewall-cmd --reload")
 
     def _set_guard(self, desired: Sequence[Opening]) -> None:
-        """Write our own table that limits a trusted bridge to the openings; with none, delete
-        it.
-        """
+        """Write our table that limits a trusted bridge to the openings; with none, delete it."""
         exists = self._nftables.has_table(self._guard_table)
         if desired and not (exists and desired == self._guarded):
             self._nftables.commit(openings.guard(self._guard_table, self._pods, desired))

@@ -19,9 +19,7 @@ class GatewayLimits:
     stall_s: float = 60.0
     """The longest pause of a client that is sending a body or reading a response."""
     linger_s: float = 5.0
-    """How long a rejected request's body is still read, so that the client can read the
-    response.
-    """
+    """How long a rejected request's body is still read, so that the client gets the response."""
     backend_idle_s: float = 60.0
     """How long a backend connection stays in the pool."""
     sweep_s: float = 1.0

@@ -1,6 +1,4 @@
-"""The state shared by all connections of the gateway, the HTTP server for Ingresses and
-Gateways.
-"""
+"""The state that all connections share in the gateway, which serves Ingresses and Gateways."""
 
 import random
 import socket

@@ -139,6 +139,7 @@ class PortRules:
 
     def _encode_route(self, kernel: Netlink) -> bytes:
         """Encode the table's only route, which delivers every packet locally."""
+        # The header: family, two prefix lengths, TOS, table, then protocol, scope, type and flags.
         kind = (netlink.RTPROT_OURS, netlink.RT_SCOPE_HOST, netlink.RTN_LOCAL)
         return (
             RTMSG.pack(socket.AF_INET, 0, 0, 0, 0, *kind, 0)

@@ -166,9 +166,7 @@ class Listeners:
         self._unbound.pop(front, None)
 
     def _listen(self, route: Route, place: Place) -> None:
-        """Bind one socket, and hand it to what serves it: the TCP or UDP relay, or health
-        checks.
-        """
+        """Bind one socket, and hand it to the TCP relay, the UDP relay or the health checks."""
         front = route.front
         if front.protocol == UDP:
             sock = self._engine.network.listen_for_datagrams(place, RECEIVE_BYTES)

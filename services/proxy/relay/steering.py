@@ -92,9 +92,7 @@ class Steering:
     def __init__(
         self, services: IPv4Network, listener_map: int, refused_map: int, port: int
     ) -> None:
-        """Take the descriptors of the two eBPF maps, and the port that all listeners are bound
-        to.
-        """
+        """Take the descriptors of the two eBPF maps, and the port that all listeners bind."""
         self._services = services
         self._listener_map = listener_map
         self._refused_map = refused_map

@@ -40,17 +40,13 @@ class Gateways:
         self._route_statuses: dict[Key, dict[Key, list[Json]]] = {}
         """For each of our Gateways, its entries in the status of each route."""
         self._statuses: dict[Key, tuple[object, Json]] = {}
-        """For each of our Gateways, the `_spec_version` that was compiled, and its desired
-        status.
-        """
+        """For each of our Gateways, its compiled `_spec_version` and its desired status."""
         self._namespaces = lookups.namespaces = proxy.informers.of(Namespace)
         lookups.follow(self._namespaces, lookups.mark_dependents)
         self._kinds = Kinds(proxy, lookups, writer, self._on_change)
 
     def sync(self) -> None:
-        """Recompile the stale objects and queue their status writes, once all caches have
-        synced.
-        """
+        """Recompile stale objects and queue their status writes, once all caches have synced."""
         lookups = self._lookups
         if not (self._kinds.is_synced and self._namespaces.synced.is_set()):
             return

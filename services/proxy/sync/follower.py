@@ -264,8 +264,9 @@ def _service_of(endpoint_slice: EndpointSlice | None) -> list[Key]:
 
 
 def _observe_nodes(nodes: list[Node], pods: IPv4Network) -> Observed:
+    infos = {node.metadata.name: _node_info(node) for node in nodes}
     return Observed(
-        nodes={node.metadata.name: info for node in nodes if (info := _node_info(node)).address},
+        nodes={name: info for name, info in infos.items() if info.address},
         host_ports=tuple(local_claims(nodes_with_valid_ip(nodes, pods))),
         machine=machine(nodes),
     )

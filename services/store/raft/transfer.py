@@ -258,9 +258,7 @@ class Transfers:
         log.info("snapshot installed", index=head.index, revision=head.revision)
 
     def _acknowledge_if_redundant(self, peer: str, head: Head) -> bool:
-        """If the log has reached the snapshot's index meanwhile, tell the leader and return
-        True.
-        """
+        """If the log has meanwhile reached the snapshot, tell the leader and return True."""
         engine = self._engine
         if engine.commit_index >= head.index:
             engine.acknowledge_committed(peer)  # that entry may even be compacted

@@ -58,7 +58,8 @@ def redirect_response(
         routed = variables.Routed(request, origin, path, mark + query)
         location = variables.expand_url(redirect.location, routed).decode()
     else:
-        scheme = redirect.scheme or ("http" if origin.server_name is None else "https")
+        request_scheme = "http" if origin.server_name is None else "https"
+        scheme = redirect.scheme or request_scheme
         port = redirect.port or _DEFAULT_PORTS.get(redirect.scheme, port)
         host = paths.escape(redirect.hostname)
         if not host:

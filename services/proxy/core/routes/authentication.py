@@ -95,7 +95,8 @@ def _parse_basic_auth(read: Reader, namespace: str, secrets: Secrets) -> BasicAu
     users: dict[bytes, bytes] = {}
     for number, line in enumerate(lines, 1):
         if line.strip() and not line.startswith(b"#"):
-            user, hashed, *_ = *line.strip().split(b":"), b""
+            user, _, rest = line.strip().partition(b":")
+            hashed, _, _comment = rest.partition(b":")
             # no content is quoted: readers of events may not read the Secret
             if not passwords.is_supported(hashed):
                 cause = f"entry {number} must have a user and a hash: {passwords.FORMATS}"

@@ -109,13 +109,14 @@ class RuleBuilder:
 
     def _add_app_root_redirects(self) -> None:
         """Redirect "/" on each host to the path in the app-root annotation."""
-        rule = replace(
-            self._settings.template,
-            match=Match(path="/", path_type="exact"),
-            redirect=Redirect(path=PathChange(kind="full", value=self._settings.app_root)),
-            policy=None,
-        )
         for host in self._hosts:
+            # Each host gets a rule of its own, because the router compares rules by identity.
+            rule = replace(
+                self._settings.template,
+                match=Match(path="/", path_type="exact"),
+                redirect=Redirect(path=PathChange(kind="full", value=self._settings.app_root)),
+                policy=None,
+            )
             self._entries.append(self._entry(host, Rank(Tier.APP_ROOT), rule))
 
     def _add_path(self, host: str, path: HTTPIngressPath) -> None:
@@ -131,7 +132,9 @@ class RuleBuilder:
         else:
             # If the Ingress is closed or protected, all that the path may mean gets an error.
             template = settings.template
-            status = template.status or (503 if template.is_protected else 0)
+            status = template.status
+            if template.is_protected and not status:
+                status = 503
             rule = replace(template, match=ingress_paths.stem(path.path), status=status)
         entry = self._entry(host, ingress_paths.rank(path), rule, path)
         if is_usable or rule.status:

@@ -294,7 +294,7 @@ def _path_change(spec: PathModifier | None, matches: list[Match]) -> PathChange 
         return None
     if spec.type == "ReplaceFullPath":
         return PathChange(kind="full", value=checked_path(spec.replace_full_path or "/"))
-    if any(each.path_type != "prefix" for each in matches):
+    if any(match.path_type != "prefix" for match in matches):
         raise Invalid("ReplacePrefixMatch needs a match of type PathPrefix")
     return PathChange(kind="prefix", value=checked_path(spec.replace_prefix_match or "/"))
 
