@@ -122,9 +122,8 @@ class ServiceRoutes:
     def _add_node_port(self, port: ServicePort, endpoints: Endpoints) -> None:
         for name, node in self._nodes.by_name.items():
             clients: Clients | Backends = endpoints.cluster([name])
-            if (
-                self._is_external_policy_local
-            ):  # the traffic policy never blocks the node's own pods or its host
+            # The traffic policy never blocks the node's own pods or its host.
+            if self._is_external_policy_local:
                 local = endpoints.local([name])
                 cluster = endpoints.cluster([name])
                 clients = Clients(

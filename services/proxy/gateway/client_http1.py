@@ -201,9 +201,8 @@ class Http1Client(BatchingProtocol):
             hop_headers = b"Content-Length: %d\r\n" % length
         else:
             hop_headers = CHUNKED if self._is_chunked else b""
-        if (
-            self._is_last_request or self._awaits_continue
-        ):  # the client may or may not still send the body
+        # A client that awaits "100 Continue" may or may not still send the body.
+        if self._is_last_request or self._awaits_continue:
             self._is_last_request = True
             hop_headers += b"Connection: close\r\n"
         elif is_http_10:

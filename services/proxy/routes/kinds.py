@@ -80,9 +80,8 @@ class Kinds:
         _, _, name = key
         if name in KINDS:
             self._unread.add(name)
-            self._writer.add(
-                key, partial(self._update_informer, name)
-            )  # the writer's queue retries failures
+            # The writer's queue retries failures.
+            self._writer.add(key, partial(self._update_informer, name))
 
     async def _update_informer(self, name: str) -> None:
         """Fetch a CRD, and start, replace or stop the informer of its kind accordingly."""

@@ -113,9 +113,8 @@ class Lookups:
         finally:
             self._current_reader = None
             for key in old_reads:
-                if (
-                    key not in self._readers and key in self._auth_secrets
-                ):  # a Secret is no longer used
+                # Stop watching a Secret that has lost its last reader.
+                if key not in self._readers and key in self._auth_secrets:
                     informer = self._auth_secrets.pop(key)
                     self._informers.drop(informer)
                     self.unfollow(informer)

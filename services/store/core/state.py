@@ -219,9 +219,8 @@ class State:
 
     def _rebuild_handlers(self) -> None:
         """Rebuild the handler table for the current alarms and auth setting."""
-        self._authorized_handlers = _handlers(
-            self.alarms.severity
-        )  # for a command that passed `_apply_as_user`
+        # The handlers for a command that has passed `_apply_as_user`.
+        self._authorized_handlers = _handlers(self.alarms.severity)
         self._handlers = self._authorized_handlers
         if self.auth.is_enabled:
             self._handlers = {kind: _anonymous_handler(kind) for kind in self._authorized_handlers}

@@ -64,9 +64,7 @@ class Engine(Library):
         self._peers: tuple[str, ...] = ()  # all other members, learners included
 
         # Elections.
-        self._announced_leader: tuple[str, int] | None = (
-            None  # the leader and term that the host knows
-        )
+        self._announced_leader: tuple[str, int] | None = None  # with its term
         self._votes: set[str] = set()
         self._has_yielded = False  # to another member's PreVote; reset by our next PreVote
         self._election_reason: _ElectionReason | None = None  # set during `_start_election`
@@ -362,9 +360,8 @@ class Engine(Library):
                 is_heartbeat = False
         elif is_heartbeat:
             self._send_entries(peer, last_sent, batch_end(journal, last_sent, last_sent))
-            self._set_progress(
-                peer, match_index, next_index
-            )  # a probe is repeated until acknowledged
+            # A probe is repeated until acknowledged.
+            self._set_progress(peer, match_index, next_index)
 
     def _on_ack(self, peer: str, ack: Ack) -> None:
         """Handle a follower's response: an acknowledgement, a rejection or a sign of life."""
