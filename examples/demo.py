@@ -15,7 +15,9 @@ import tempfile
 import time
 from base64 import b64decode
 from collections import Counter
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
@@ -39,6 +41,7 @@ CONFIGMAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 ENTRIES_PER_STEP = 10
 """Entries written before the store's leader is killed, around the kill, and after it."""
 LOCALHOST_PORTS = "pybernetes.io/localhost-ports"
+"""The annotation that maps the Ingress controller's ports to those of localhost: `80=8080,...`."""
 
 
 class Api:
@@ -65,53 +68,57 @@ class Api:
     async def __aexit__(self, *_: object) -> None:
         await self.http.close()
 
+    @asynccontextmanager
+    async def watch(self, path: str, name: str) -> AsyncIterator[aiohttp.StreamReader]:
+        """Watch one object of a collection. Each line of the stream is a watch event in JSON."""
+        query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
+        no_timeout = aiohttp.ClientTimeout(total=None)
+        async with self.http.get(path, params=query, timeout=no_timeout) as response:
+            yield response.content
+
     async def apply(self, manifest: dict[str, Any]) -> str:
-        """Create an object, or merge-patch it if it exists."""
+        """Create an object, or merge-patch it if it exists. Return what was done, in one word."""
         group = "/api/v1" if manifest["apiVersion"] == "v1" else f"/apis/{manifest['apiVersion']}"
         plural = "ingresses" if manifest["kind"] == "Ingress" else f"{manifest['kind'].lower()}s"
         path = f"{group}/namespaces/{NAMESPACE}/{plural}"
         async with self.http.post(path, json=manifest) as response:
-            if response.status != 409:
-                await check(response)
+            if response.status != HTTPStatus.CONFLICT:
+                await exit_on_error(response)
                 return "created"
         headers = {"Content-Type": "application/merge-patch+json"}
         body = json.dumps(manifest)
         name = manifest["metadata"]["name"]
         async with self.http.patch(f"{path}/{name}", data=body, headers=headers) as response:
-            if response.status != 422 or manifest["kind"] != "StatefulSet":
-                await check(response)
+            is_invalid = response.status == HTTPStatus.UNPROCESSABLE_ENTITY
+            if not (is_invalid and manifest["kind"] == "StatefulSet"):
+                await exit_on_error(response)
                 return "configured"
         # An earlier run could not use volumes, and volumeClaimTemplates are immutable.
         async with self.http.delete(f"{path}/{name}") as response:
-            await check(response)
+            await exit_on_error(response)
         async with self.http.post(path, json=manifest) as response:
-            await check(response)
+            await exit_on_error(response)
             return "replaced"
 
-    async def rolled_out(self, kind: str, name: str) -> None:
+    async def wait_for_rollout(self, kind: str, name: str) -> None:
         """Return once every replica is updated and available."""
         path = f"/apis/apps/v1/namespaces/{NAMESPACE}/{kind}s"
-        query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
-        no_timeout = aiohttp.ClientTimeout(total=None)
-        async with self.http.get(path, params=query, timeout=no_timeout) as response:
-            async for line in response.content:
-                event = json.loads(line)["object"]
-                spec = event["spec"]
-                status = event.get("status", {})
-                is_observed = status.get("observedGeneration") == event["metadata"]["generation"]
-                counts = {
-                    status.get(x) for x in ("replicas", "updatedReplicas", "availableReplicas")
-                }
+        async with self.watch(path, name) as events:
+            async for line in events:
+                workload = json.loads(line)["object"]
+                spec = workload["spec"]
+                status = workload.get("status", {})
+                is_observed = status.get("observedGeneration") == workload["metadata"]["generation"]
+                fields = ("replicas", "updatedReplicas", "availableReplicas")
+                counts = {status.get(field) for field in fields}
                 if is_observed and counts == {spec["replicas"]}:
                     return
 
-    async def rolled_back(self, name: str) -> str:
+    async def wait_for_rollback(self, name: str) -> str:
         """Return the reason once a Deployment's template has been restored."""
         path = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments"
-        query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
-        no_timeout = aiohttp.ClientTimeout(total=None)
-        async with self.http.get(path, params=query, timeout=no_timeout) as response:
-            async for line in response.content:
+        async with self.watch(path, name) as events:
+            async for line in events:
                 for condition in json.loads(line)["object"]["status"]["conditions"]:
                     if (condition["type"], condition["reason"]) == ("Stalled", "RolledBack"):
                         return str(condition["message"])
@@ -120,23 +127,26 @@ class Api:
     async def replace_pod(self, name: str) -> None:
         """Delete a StatefulSet's pod, and return once its successor is ready."""
         path = f"/api/v1/namespaces/{NAMESPACE}/pods"
-        query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
-        no_timeout = aiohttp.ClientTimeout(total=None)
-        async with self.http.get(path, params=query, timeout=no_timeout) as response:
-            old = json.loads(await response.content.readline())["object"]["metadata"]["uid"]
+        async with self.watch(path, name) as events:
+            old_uid = json.loads(await events.readline())["object"]["metadata"]["uid"]
             await self.delete_pod(name)
-            async for line in response.content:
+            async for line in events:
                 pod = json.loads(line)["object"]
-                conditions = {x["type"]: x["status"] for x in pod["status"].get("conditions", ())}
-                if pod["metadata"]["uid"] != old and conditions.get("Ready") == "True":
+                is_ready = any(
+                    condition["type"] == "Ready" and condition["status"] == "True"
+                    for condition in pod["status"].get("conditions", ())
+                )
+                if pod["metadata"]["uid"] != old_uid and is_ready:
                     return
 
     async def node_address(self) -> str:
         """Return a node's InternalIP; 127.0.0.1 may lead to another cluster's Service."""
         async with self.http.get("/api/v1/nodes") as response:
-            await check(response)
+            await exit_on_error(response)
             addresses = json.loads(await response.text())["items"][0]["status"]["addresses"]
-        address: str = next(each["address"] for each in addresses if each["type"] == "InternalIP")
+        address: str = next(
+            entry["address"] for entry in addresses if entry["type"] == "InternalIP"
+        )
         return address
 
     async def ingress_urls(self) -> list[str]:
@@ -145,14 +155,15 @@ class Api:
         async with self.http.get(path) as response:
             if response.status == 404:
                 return []
-            await check(response)
+            await exit_on_error(response)
             annotations = json.loads(await response.text())["metadata"]["annotations"]
-        pairs = (each.split("=") for each in annotations[LOCALHOST_PORTS].split(",") if each)
-        return [
-            f"{'https' if port == '443' else 'http'}://guestbook.localhost"
-            f"{'' if local == port else ':' + local}/"
-            for port, local in pairs
-        ]
+        urls = []
+        for mapping in filter(None, annotations[LOCALHOST_PORTS].split(",")):
+            port, local_port = mapping.split("=")
+            scheme = "https" if port == "443" else "http"
+            port_suffix = "" if local_port == port else f":{local_port}"
+            urls.append(f"{scheme}://guestbook.localhost{port_suffix}/")
+        return urls
 
     async def record(self, entry: str) -> bool:
         """Create a ConfigMap for an entry; return whether the write was acknowledged."""
@@ -160,26 +171,26 @@ class Api:
         async with self.http.post(CONFIGMAPS, json={"metadata": metadata}) as response:
             if response.status >= 500:  # the store's leader died with this write in flight
                 return False
-            await check(response)
+            await exit_on_error(response)
             return True
 
     async def take_records(self) -> set[str]:
         """Delete the entries' ConfigMaps; return those that existed."""
         query = {"labelSelector": "app=guestbook-entry"}
         async with self.http.get(CONFIGMAPS, params=query) as response:
-            await check(response)
+            await exit_on_error(response)
             items = json.loads(await response.text())["items"]
         async with self.http.delete(CONFIGMAPS, params=query) as response:
-            await check(response)
-        return {each["metadata"]["name"] for each in items}
+            await exit_on_error(response)
+        return {item["metadata"]["name"] for item in items}
 
     async def delete_pod(self, name: str) -> None:
         """Delete a pod, as `kubectl delete pod` does."""
         async with self.http.delete(f"/api/v1/namespaces/{NAMESPACE}/pods/{name}") as response:
-            await check(response)
+            await exit_on_error(response)
 
 
-async def check(response: aiohttp.ClientResponse) -> None:
+async def exit_on_error(response: aiohttp.ClientResponse) -> None:
     """Exit with the server's message if the response is an error."""
     if response.status >= 400:
         raise SystemExit(f"{response.method} {response.url.path}: {await response.text()}")
@@ -191,7 +202,9 @@ def without_volumes(manifest: dict[str, Any]) -> dict[str, Any]:
         del manifest["spec"]["volumeClaimTemplates"]
         for container in manifest["spec"]["template"]["spec"]["containers"]:
             del container["volumeMounts"]
-            container["env"] = [each for each in container["env"] if each["name"] != "DATA"]
+            container["env"] = [
+                variable for variable in container["env"] if variable["name"] != "DATA"
+            ]
     return manifest
 
 
@@ -201,25 +214,25 @@ async def sign(url: str, entry: str) -> None:
         response.raise_for_status()
 
 
-async def entries(url: str) -> list[str]:
+async def read_entries(url: str) -> list[str]:
     """Return the guestbook's entries."""
     async with aiohttp.ClientSession() as http, http.get(f"{url}/entries") as response:
         response.raise_for_status()
-        found: list[str] = json.loads(await response.text())
-        return found
+        texts: list[str] = json.loads(await response.text())
+        return texts
 
 
-async def reachable(url: str) -> None:
+async def wait_until_reachable(url: str) -> None:
     """Return once the guestbook reaches its database: Services lag a moment behind their pods."""
     while True:
         try:
-            await entries(url)
+            await read_entries(url)
             return
         except aiohttp.ClientConnectionError:
             await asyncio.sleep(POLL_S)
 
 
-async def ask(url: str, times: int) -> Counter[str]:
+async def count_responses(url: str, times: int) -> Counter[str]:
     """Send requests to the Service, each on a new connection; count the responses by pod."""
     pods: Counter[str] = Counter()
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as http:
@@ -239,14 +252,14 @@ async def release_broken_version(api: Api, url: str, deployment: dict[str, Any])
     print("releasing a version that crashes, with automatic rollback, while requests run ...")
     await api.apply(broken)
     async with asyncio.TaskGroup() as tasks:
-        rollback = tasks.create_task(api.rolled_back("guestbook"))
+        rollback = tasks.create_task(api.wait_for_rollback("guestbook"))
         answered = 0
         while not rollback.done():
-            answered += (await ask(url, 5)).total()
+            answered += (await count_responses(url, 5)).total()
             await asyncio.wait([rollback], timeout=0.25)
     print(f"{rollback.result()}\n{answered} requests meanwhile, none failed")
     await api.apply(deployment)  # until the next write, its status reports the failed release
-    await api.rolled_out("deployment", "guestbook")
+    await api.wait_for_rollout("deployment", "guestbook")
 
 
 def local_cluster(kubeconfig: Path) -> ClusterSpec | None:
@@ -271,7 +284,7 @@ async def store_leader(spec: ClusterSpec) -> str:
 def wait_restarted(spec: ClusterSpec, name: str, killed_pid: int) -> None:
     """Return once the supervisor has replaced a killed process, and the new one is ready."""
     for status in control.statuses(spec, TIMEOUT_S):
-        process = next(each for each in status["processes"] if each["name"] == name)
+        process = next(process for process in status["processes"] if process["name"] == name)
         if process["state"] == "ready" and process["pid"] != killed_pid:
             return
     raise SystemExit(f"the cluster stopped before {name} was restarted")
@@ -283,7 +296,7 @@ async def kill_store_leader(api: Api, url: str, spec: ClusterSpec) -> None:
     The guestbook's database does not use the store, so each entry is also written as a ConfigMap.
     """
     signed: set[str] = set()
-    waits_s: dict[str, float] = {}  # by acknowledged ConfigMap
+    waits_s: dict[str, float] = {}  # how long each acknowledged ConfigMap write took
 
     async def write() -> None:
         goal = len(waits_s) + ENTRIES_PER_STEP
@@ -306,7 +319,9 @@ async def kill_store_leader(api: Api, url: str, spec: ClusterSpec) -> None:
     print(
         f"{await store_leader(spec)} was elected; no write took over {max(waits_s.values()):.1f} s"
     )
-    if lost := (signed - set(await entries(url))) | (waits_s.keys() - await api.take_records()):
+    lost_from_guestbook = signed - set(await read_entries(url))
+    lost_from_store = waits_s.keys() - await api.take_records()
+    if lost := lost_from_guestbook | lost_from_store:
         raise SystemExit(f"acknowledged entries were lost: {sorted(lost)}")
     print(
         f"no acknowledged entry was lost: {len(signed)} in the guestbook,"
@@ -319,27 +334,27 @@ async def kill_store_leader(api: Api, url: str, spec: ClusterSpec) -> None:
 
 
 async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
-    """Run the demo."""
+    """Run the demo. `restriction` says why this host cannot mount volumes; None if it can."""
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
         manifests = list(yaml.safe_load_all(MANIFEST.read_text()))
-        for each in manifests:
-            obj = without_volumes(each) if restriction else each
+        for manifest in manifests:
+            obj = without_volumes(manifest) if restriction else manifest
             print(f"{obj['kind'].lower()}/{obj['metadata']['name']} {await api.apply(obj)}")
         for kind, name in (("statefulset", "guestbook-db"), ("deployment", "guestbook")):
-            await api.rolled_out(kind, name)
+            await api.wait_for_rollout(kind, name)
             print(f"{kind} {name} successfully rolled out")
         url = f"http://{await api.node_address()}:{PORT}"
-        await reachable(url)
+        await wait_until_reachable(url)
         await sign(url, "Hello from the demo")
-        print(f"{url}/ says: {reprlib.repr(await entries(url))}")
-        pods = await ask(url, 60)
+        print(f"{url}/ says: {reprlib.repr(await read_entries(url))}")
+        pods = await count_responses(url, 60)
         print("60 requests were answered by:", dict(pods))
         victim = next(iter(pods))
         print(f"deleting pod {victim} while requests run ...")
         await api.delete_pod(victim)
-        print("60 more, none failed:", dict(await ask(url, 60)))
-        await api.rolled_out("deployment", "guestbook")
-        print("three replicas are available again:", dict(await ask(url, 60)))
+        print("60 more, none failed:", dict(await count_responses(url, 60)))
+        await api.wait_for_rollout("deployment", "guestbook")
+        print("three replicas are available again:", dict(await count_responses(url, 60)))
         await release_broken_version(api, url, manifests[-1])
         spec = local_cluster(kubeconfig)
         if spec is None or spec.machine or spec.etcd_servers:
@@ -356,10 +371,10 @@ async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
             print(f"the database has no volume, and would lose its entries, because {restriction}")
         else:
             print("deleting the database's pod ...")
-            before = await entries(url)
+            before = await read_entries(url)
             await api.replace_pod("guestbook-db-0")
-            await reachable(url)
-            if lost := set(before) - set(await entries(url)):
+            await wait_until_reachable(url)
+            if lost := set(before) - set(await read_entries(url)):
                 raise SystemExit(f"the database has lost entries: {sorted(lost)}")
             print("its successor has kept all entries:", reprlib.repr(before))
         print(f"\nThe guestbook stays at {url}/ ; `make down` stops the cluster.")

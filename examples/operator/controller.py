@@ -21,7 +21,8 @@ public = set()
 
 
 def reconcile(database):
-    name, generation = database.metadata.name, database.metadata.generation
+    name = database.metadata.name
+    generation = database.metadata.generation
     if database.get("status", {}).get("observedGeneration") == generation:
         return
     pods = {"database": name}
@@ -50,7 +51,8 @@ def exists(kind, name):
 
 
 def create(kind, database, **fields):
-    name, uid = database.metadata.name, database.metadata.uid
+    name = database.metadata.name
+    uid = database.metadata.uid
     owner = {"apiVersion": database.apiVersion, "kind": database.kind, "name": name, "uid": uid}
     client.create(kind.from_dict({"metadata": {"name": name, "ownerReferences": [owner]}} | fields))
 

@@ -8,7 +8,7 @@ import msgspec
 
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.diagnosis.core import diagnose
-from pybernetes.diagnosis.core.findings import Finding, Ref, reworded
+from pybernetes.diagnosis.core.findings import Finding, Ref, reword_findings
 from pybernetes.diagnosis.core.snapshot import BY_RESOURCE, FIELD_SELECTORS
 from pybernetes.machinery.resource import Json
 
@@ -27,7 +27,7 @@ async def health_view(cluster: Cluster, scope: params.Scope) -> AsyncGenerator[J
     """Yield the findings and the counts."""
     async with cluster.live.watch(scope.namespace) as watcher:
         async for namespace, findings in watcher.updates(scope.namespace):
-            shown = reworded(watcher.logs.added_to(findings), cluster.hint)
+            shown = reword_findings(watcher.logs.added_to(findings), cluster.hint)
             yield health(watcher.model, namespace, shown)
 
 
@@ -65,7 +65,7 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
                 raise mirror.error
             cards = Cards(watcher.model, findings)
             obj = snapshot.find(ref) or other.typed()
-            shown = reworded(watcher.logs.added_to(explain()), cluster.hint)
+            shown = reword_findings(watcher.logs.added_to(explain()), cluster.hint)
             yield relations(cards, ref, obj, shown)
 
 

@@ -36,9 +36,7 @@ LOG_BYTES_MAX: Final = 256 << 10
 LOGS_MAX: Final = 20
 """The maximum number of findings, worst first, for which logs are fetched."""
 TIMEOUT_S: Final = 3.0
-"""The timeout for one log or report, so that a frozen node or component cannot block the
-diagnosis.
-"""
+"""The timeout for one log or report, so that a frozen component cannot block the diagnosis."""
 FORBIDDEN: Final = "forbidden"
 
 Addresses = Mapping[str, str]
@@ -59,8 +57,8 @@ class Gap(NamedTuple):
 
 
 async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Finding], list[Gap]]:
-    """Return the findings with the last lines of the logs that they request."""
-    requests = list(dict.fromkeys(each.wants_log for each in findings if each.wants_log))
+    """Return the findings with the last lines of the logs that they request, and any gaps."""
+    requests = list(dict.fromkeys(finding.wants_log for finding in findings if finding.wants_log))
     logs: dict[LogRequest | None, tuple[str, ...]] = {}
     gaps: set[Gap] = set()
     if len(requests) > LOGS_MAX:
@@ -73,13 +71,14 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
             gaps.add(Gap.of("pods/log", error))
 
     async with TaskGroup() as tasks:
-        for each in requests[:LOGS_MAX]:
-            tasks.create_task(read(each))
-    return [with_log(x, logs.get(x.wants_log, ())) for x in findings], sorted(gaps)
+        for request in requests[:LOGS_MAX]:
+            tasks.create_task(read(request))
+    completed = [with_log(finding, logs.get(finding.wants_log, ())) for finding in findings]
+    return completed, sorted(gaps)
 
 
 def with_log(finding: Finding, log: Sequence[str]) -> Finding:
-    """Return a finding with its log, and with a cause on the host that shows there."""
+    """Return a finding with its log, and with any tracer limit or port conflict that it shows."""
     return shared_ports.with_hint(tracer.with_log(finding, log))
 
 
@@ -95,9 +94,8 @@ async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:
         query = {"sealed": request.sealed}
     path = path_of(Pod.resource, request.namespace, request.pod, "log")
     body = (await rest.request("GET", path, query, timeout_s=TIMEOUT_S)).body
-    lines = (
-        strip_escapes(each.decode(errors="replace")) for each in body.splitlines()[-LOG_LINES:]
-    )
+    raw_lines = body.splitlines()[-LOG_LINES:]
+    lines = (strip_escapes(raw.decode(errors="replace")) for raw in raw_lines)
     return tuple(_format_line(line, len([*repeats])) for line, repeats in groupby(lines))
 
 
@@ -109,14 +107,14 @@ def _format_line(line: str, count: int) -> str:
 async def read_reports(
     snapshot: Snapshot, access: Access, addresses: Addresses, namespace: str = ""
 ) -> list[Gap]:
-    """Put the controllers' errors and the proxy's routes into a snapshot."""
+    """Put the controllers' errors and the proxy's routes into a snapshot. Return any gaps."""
     gaps = []
 
-    async def controller(channel: grpc.aio.Channel) -> None:
-        snapshot.sync_errors = await _sync_errors(channel)
+    async def read_controller(channel: grpc.aio.Channel) -> None:
+        snapshot.sync_errors = await _read_sync_errors(channel)
 
-    async def proxy(channel: grpc.aio.Channel) -> None:
-        snapshot.routes = await _routes(channel, namespace)
+    async def read_proxy(channel: grpc.aio.Channel) -> None:
+        snapshot.routes = await _read_routes(channel, namespace)
 
     async def read(name: str, call: Callable[[grpc.aio.Channel], Awaitable[None]]) -> None:
         try:
@@ -127,9 +125,10 @@ async def read_reports(
     snapshot.sync_errors = ()
     snapshot.routes = {}
     async with TaskGroup() as tasks:
-        tasks.create_task(read("controller", controller))
-        if "proxy" in addresses or not addresses:  # a cluster on macOS has none
-            tasks.create_task(read("proxy", proxy))
+        tasks.create_task(read("controller", read_controller))
+        # A cluster on macOS has no proxy. If no address is known, the call records a gap.
+        if "proxy" in addresses or not addresses:
+            tasks.create_task(read("proxy", read_proxy))
     return sorted(gaps)
 
 
@@ -151,9 +150,13 @@ async def call_component(
         raise api_error(error) from None
 
 
-async def _sync_errors(channel: grpc.aio.Channel) -> list[SyncError]:
+async def _read_sync_errors(channel: grpc.aio.Channel) -> list[SyncError]:
     reply = await ControllersStub(channel).List(ListControllersRequest(), timeout=TIMEOUT_S)
-    failing = [(each.name, each.last_error) for each in reply.controllers if each.failing]
+    failing = [
+        (controller.name, controller.last_error)
+        for controller in reply.controllers
+        if controller.failing
+    ]
     return [
         SyncError(name, error.key, error.message, datetime.fromisoformat(error.time))
         for name, error in failing
@@ -161,16 +164,22 @@ async def _sync_errors(channel: grpc.aio.Channel) -> list[SyncError]:
     ]
 
 
-async def _routes(channel: grpc.aio.Channel, namespace: str) -> dict[str, list[RouteReport]]:
+async def _read_routes(channel: grpc.aio.Channel, namespace: str) -> dict[str, list[RouteReport]]:
     routes: dict[str, list[RouteReport]] = {}
     request = ListRoutesRequest(namespace=namespace)
     while True:
         reply = await RoutesStub(channel).List(request, timeout=TIMEOUT_S)
-        for each in reply.routes:
-            unhealthy = tuple(backend.address for backend in each.backends if not backend.healthy)
-            counts = (each.backend_count, each.healthy_backend_count)
-            report = RouteReport(each.port_name, each.address, *counts, unhealthy, each.error)
-            routes.setdefault(each.service, []).append(report)
+        for route in reply.routes:
+            unhealthy = tuple(backend.address for backend in route.backends if not backend.healthy)
+            report = RouteReport(
+                port_name=route.port_name,
+                address=route.address,
+                backend_count=route.backend_count,
+                healthy_backend_count=route.healthy_backend_count,
+                unhealthy_backends=unhealthy,
+                error=route.error,
+            )
+            routes.setdefault(route.service, []).append(report)
         if not reply.next_page_token:
             return routes
         request.page_token = reply.next_page_token

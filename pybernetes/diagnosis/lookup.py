@@ -1,4 +1,9 @@
-"""Finds objects of any kind: by name, or as the rules request them."""
+"""Reads objects of any kind for a diagnosis: by name, or as its rules request them.
+
+The rules do no I/O. One that needs more than the snapshot has records a `Lookup` there; `Lookups`
+reads the objects and runs the rules again. Whatever cannot be read becomes a `Gap`, which the
+report lists as not checked.
+"""
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -21,20 +26,21 @@ from .reading import run_concurrently
 
 NAMESAKES_MAX: Final = 20
 """How many missing objects are looked for in other namespaces; each costs a request."""
-_REFERENCED: Final = {
-    f"{each.resource.kind}NotFound": each.resource
-    for each in (ConfigMap, PersistentVolumeClaim, Secret, Service, ServiceAccount)
+_MISSING_RESOURCES: Final = {
+    f"{kind.resource.kind}NotFound": kind.resource
+    for kind in (ConfigMap, PersistentVolumeClaim, Secret, Service, ServiceAccount)
 }
+"""The resource of the missing object, by the reason of the finding that reports it."""
 
 
 class _Metadata(msgspec.Struct, frozen=True):
-    """Keeps the API server from sending more, such as a Secret's data."""
+    """Only the metadata of an object. The API server then omits the rest, such as Secret data."""
 
     metadata_only: ClassVar[bool] = True
     metadata: ObjectMeta = ObjectMeta()
 
 
-def _metadata_of(resource: Resource) -> type[Any]:
+def _metadata_only_kind(resource: Resource) -> type[Any]:
     return msgspec.defstruct("Named", [], bases=(_Metadata,), namespace={"resource": resource})
 
 
@@ -53,25 +59,26 @@ class Lookups:
         """Run the rules until they ask for nothing new. Raises ApiError."""
         lookups = self._snapshot.lookups
         findings = run()
-        while pending := [each for each, result in lookups.items() if result is None]:
+        while pending := [lookup for lookup, result in lookups.items() if result is None]:
             if not self._served:
                 served = await self._client.preferred_resources()
-                self._served = [each.resource for each in served if "watch" in each.verbs]
+                self._served = [entry.resource for entry in served if "watch" in entry.verbs]
             await run_concurrently(map(self._answer, pending))
-            if any(lookups[each] for each in pending):
+            if any(lookups[lookup] for lookup in pending):
                 findings = run()
         if len(lookups) == LOOKUPS_MAX:
             self.gaps.add(Gap("managers", f"only {LOOKUPS_MAX} related objects are read"))
         return findings
 
     async def _answer(self, lookup: Lookup) -> None:
-        found: dict[Ref, Json] = {}
+        """Read the objects that a lookup asks for, and store them in the snapshot."""
+        objects: dict[Ref, Json] = {}
 
         async def read(resource: Resource) -> None:
             try:
                 for tree in await self._read(resource, lookup):
                     meta = tree["metadata"]
-                    found[Ref.to(resource, meta.get("namespace", ""), meta["name"])] = tree
+                    objects[Ref.to(resource, meta.get("namespace", ""), meta["name"])] = tree
             except errors.NotFound:
                 return
             except errors.ApiError as error:
@@ -79,30 +86,36 @@ class Lookups:
                 what = "custom resources" if is_search else resource_name(resource)
                 self.gaps.add(Gap.of(what, error))
 
-        await run_concurrently(read(each) for each in self._served if _concerns(lookup, each))
-        self._snapshot.lookups[lookup] = dict(sorted(found.items()))
+        await run_concurrently(
+            read(resource) for resource in self._served if _is_searched(lookup, resource)
+        )
+        self._snapshot.lookups[lookup] = dict(sorted(objects.items()))
 
     async def _read(self, resource: Resource, lookup: Lookup) -> Sequence[Json]:
         client = self._client
         ref = Ref.to(resource, lookup.ref.namespace, lookup.ref.name)
         if lookup.dependents_of:
-            return [
-                await client.get_raw(resource, each.metadata.name, ref.namespace)
-                for each in (await client.list(_metadata_of(resource), ref.namespace)).items
-                if any(x.uid == lookup.dependents_of for x in each.metadata.owner_references)
-            ]
+            candidates = await client.list(_metadata_only_kind(resource), ref.namespace)
+            dependents = []
+            for candidate in candidates.items:
+                meta = candidate.metadata
+                if any(owner.uid == lookup.dependents_of for owner in meta.owner_references):
+                    dependents.append(await client.get_raw(resource, meta.name, ref.namespace))
+            return dependents
         if ref.name:
             return [await client.get_raw(resource, ref.name, ref.namespace)]
         if lookup.metadata_only:
-            items = (await client.list(_metadata_of(resource), ref.namespace)).items
+            items = (await client.list(_metadata_only_kind(resource), ref.namespace)).items
             trees: Sequence[Json] = msgspec.to_builtins(items)
         else:
             trees = await client.list_raw(resource, ref.namespace)
-        self.listed.update(() if ref.namespace else [ref.resource])
+        if not ref.namespace:
+            self.listed.add(ref.resource)
         return trees
 
 
-def _concerns(lookup: Lookup, resource: Resource) -> bool:
+def _is_searched(lookup: Lookup, resource: Resource) -> bool:
+    """Return whether a resource may have objects that a lookup asks for."""
     if lookup.dependents_of:
         is_custom = "." in resource.group and not resource.group.endswith(".k8s.io")
         return is_custom and resource.namespaced
@@ -119,14 +132,15 @@ async def get(client: ObjectsClient, resource: Resource, name: str, namespace: s
 async def find(
     client: ObjectsClient, name: str, namespace: str
 ) -> tuple[dict[Ref, Json], list[Gap]]:
-    """Return the objects in the namespace, or else the cluster-scoped ones. Raises ApiError.
+    """Return the objects of any kind with this name, and the kinds that could not be searched.
 
-    It needs `get` on a kind, but not `list`. The gaps are the kinds that were not searched.
+    Cluster-scoped objects are tried only if the namespace has none. The caller needs the permission
+    to get a kind, but not to list it. Raises ApiError.
     """
     resources: dict[Ref, Resource] = {}
-    for each in await client.preferred_resources():
-        if {"get", "watch"} <= {*each.verbs}:  # the others are views, such as PodMetrics
-            resources.setdefault(Ref.to(each.resource, namespace, name), each.resource)
+    for served in await client.preferred_resources():
+        if {"get", "watch"} <= {*served.verbs}:  # the others are views, such as PodMetrics
+            resources.setdefault(Ref.to(served.resource, namespace, name), served.resource)
     objects = {}
     gaps = []
     forbidden = []
@@ -143,9 +157,9 @@ async def find(
                 raise
             gaps.append(Gap.of(ref.resource, error))
 
-    await run_concurrently(read(each) for each in resources if each.namespace)
+    await run_concurrently(read(ref) for ref in resources if ref.namespace)
     if not objects:
-        await run_concurrently(read(each) for each in resources if not each.namespace)
+        await run_concurrently(read(ref) for ref in resources if not ref.namespace)
     if forbidden:
         gaps.append(Gap(f"that name in {pluralize(len(forbidden), 'kind')}", FORBIDDEN))
     return dict(sorted(objects.items())), sorted(gaps)
@@ -158,29 +172,37 @@ async def namespaces_with(
 
     This is only for hints, so a resource that cannot be listed is skipped.
     """
-    found: set[str] = set()
+    namespaces: set[str] = set()
 
     async def search(resource: Resource) -> None:
         with suppress(errors.ApiError):
-            page = await client.list(_metadata_of(resource), field_selector=f"metadata.name={name}")
-            found.update(each.metadata.namespace for each in page.items)
+            page = await client.list(
+                _metadata_only_kind(resource), field_selector=f"metadata.name={name}"
+            )
+            namespaces.update(item.metadata.namespace for item in page.items)
 
     if resources is None:
-        resources = (x.resource for x in await client.preferred_resources() if "watch" in x.verbs)
-    await run_concurrently(search(each) for each in resources if each.namespaced)
-    return sorted(found)
+        served = await client.preferred_resources()
+        resources = [entry.resource for entry in served if "watch" in entry.verbs]
+    await run_concurrently(search(resource) for resource in resources if resource.namespaced)
+    return sorted(namespaces)
 
 
 async def with_namesakes(client: ObjectsClient, findings: Sequence[Finding]) -> list[Finding]:
     """Add to each finding about a missing object the other namespaces that have its name."""
     result = list(findings)
-    missing = [(index, each) for index, each in enumerate(findings) if each.reason in _REFERENCED]
+    missing = [
+        (index, finding)
+        for index, finding in enumerate(findings)
+        if finding.reason in _MISSING_RESOURCES
+    ]
     for index, finding in missing[:NAMESAKES_MAX]:
         root = finding.chain[-1]
-        resource = _REFERENCED[finding.reason]
+        resource = _MISSING_RESOURCES[finding.reason]
         if root.kind != resource.kind:
             continue
-        if others := {*await namespaces_with(client, root.name, [resource])} - {root.namespace}:
+        namespaces = await namespaces_with(client, root.name, [resource])
+        if others := set(namespaces) - {root.namespace}:
             text = f"{root.title} exists in namespace {abbreviate(others)}"
             text += f", but is needed in {root.namespace}."
             result[index] = replace(finding, evidence=(*finding.evidence, text))

@@ -1,4 +1,8 @@
-"""Reads a snapshot once: of all objects that the caller may list, or of those related to one."""
+"""Fills the snapshot for one diagnosis: with a cluster, a namespace, or what concerns one object.
+
+The caller's RBAC permissions may not cover everything. A resource that cannot be read does not end
+the diagnosis; it becomes a `Gap`, which the report lists as not checked.
+"""
 
 import asyncio
 from collections.abc import Collection, Coroutine, Iterable, Iterator
@@ -28,15 +32,13 @@ from .core.snapshot import FIELD_SELECTORS, KINDS, Snapshot
 from .evidence import FORBIDDEN, Gap
 from .secrets import read_secrets
 
-NAMESPACED: Final = tuple(each for each in KINDS if each.resource.namespaced)
+NAMESPACED: Final = tuple(kind for kind in KINDS if kind.resource.namespaced)
 CLASSES: Final[tuple[type[Any], ...]] = (StorageClass, IngressClass)
 GETS_MAX: Final = 50
 """The maximum number of individual GETs; beyond it, one list is cheaper."""
 NAMESPACES_SHOWN: Final = 5
 _FATAL: Final = (errors.Unauthorized, errors.Unavailable, errors.Timeout)
-"""Errors that abort the diagnosis; any other error affects one resource and is recorded as
-a gap.
-"""
+"""The errors that abort the diagnosis. Any other affects one resource, and becomes a gap."""
 
 
 async def run_concurrently(work: Iterable[Coroutine[Any, Any, None]]) -> None:
@@ -48,12 +50,12 @@ async def run_concurrently(work: Iterable[Coroutine[Any, Any, None]]) -> None:
             await call
         except errors.ApiError as error:
             failures.append(error)
-            for each in tasks:
-                if each is not asyncio.current_task():
-                    each.cancel()
+            for task in tasks:
+                if task is not asyncio.current_task():
+                    task.cancel()
 
     async with TaskGroup() as group:
-        tasks = [group.create_task(run(each)) for each in work]
+        tasks = [group.create_task(run(call)) for call in work]
     if failures:
         raise failures[0]
 
@@ -66,77 +68,84 @@ class Reader:
         self._client = client
         self._failures: dict[type[Any], errors.ApiError] = {}
         self._read_in: dict[type[Any], set[str]] = {}
+        """The namespaces in which each kind has been listed; "" stands for all."""
         self._gaps: list[Gap] = []
 
-    async def cluster(self, own_namespace: str) -> None:
+    async def read_cluster(self, own_namespace: str) -> None:
         """Read all kinds. Kinds that are forbidden cluster-wide are read namespace by namespace.
 
         For a user who may not list namespaces, only `own_namespace` is tried.
         """
-        custom = await self._gateway_kinds()
-        await run_concurrently(self._list(each) for each in (*KINDS, *custom))
-        names = [each.metadata.name for each in self.snapshot.list(Namespace)] or [own_namespace]
+        gateway_kinds = await self._gateway_kinds()
+        await run_concurrently(self._list(kind) for kind in (*KINDS, *gateway_kinds))
+        namespaces = [obj.metadata.name for obj in self.snapshot.list(Namespace)] or [own_namespace]
         refused = [
-            item
-            for item in (*NAMESPACED, *custom)
-            if isinstance(self._failures.get(item), errors.Forbidden)
+            kind
+            for kind in (*NAMESPACED, *gateway_kinds)
+            if isinstance(self._failures.get(kind), errors.Forbidden)
         ]
-        for name in names:
+        for name in namespaces:
             await run_concurrently(self._list(kind, name) for kind in refused)
         for kind in refused:
-            if self.snapshot.has_read(Namespace) and len(self._read_in.get(kind, ())) == len(names):
+            is_read_in_all = len(self._read_in.get(kind, ())) == len(namespaces)
+            if self.snapshot.has_read(Namespace) and is_read_in_all:
                 del self._failures[kind]
-        await self._secrets()
-        self._finish()
+        await self._read_secrets()
+        self._mark_unreadable_kinds()
 
-    async def namespace(self, name: str) -> None:
+    async def read_namespace(self, name: str) -> None:
         """Read a namespace, and the cluster-scoped objects that can explain its problems."""
-        custom = await self._gateway_kinds()
-        lists = [self._list(each, name) for each in (*NAMESPACED, *CLASSES, *custom)]
+        gateway_kinds = await self._gateway_kinds()
+        lists = [self._list(kind, name) for kind in (*NAMESPACED, *CLASSES, *gateway_kinds)]
         await run_concurrently([*lists, self._get(Namespace, [name])])
         snapshot = self.snapshot
+        # These are the pods whose nodes will be read.
         pods = [
             *snapshot.suspect_pods(),
             *(item for item in snapshot.terminating() if type(item) is Pod),
         ]
-        if any(each.spec.host_network for each in pods):  # another node's pod may have its port
-            pods += (each for each in snapshot.list(Pod) if each.spec.host_network)
+        if any(pod.spec.host_network for pod in pods):  # another node's pod may have its port
+            pods += (pod for pod in snapshot.list(Pod) if pod.spec.host_network)
         work = []
-        # a node may not enforce the policies, or they may block the gateway
+        # A node may not enforce the policies, or they may block the Ingress controller or DNS.
         if snapshot.list(NetworkPolicy):
             pods += snapshot.list(Pod)
             work.append(self._get(Namespace, [GATEWAY.namespace]))
-            work.append(self._cluster_dns())
+            work.append(self._read_dns_service())
         if snapshot.list(Ingress):  # it may conflict with another, or use an auth Service elsewhere
-            work += (self._list_everywhere(each) for each in (Ingress, Service))
+            work += (self._list_everywhere(kind) for kind in (Ingress, Service))
         if snapshot.gateway_objects():
-            work += (self._list_everywhere(x) for x in custom if x.resource.kind == "Gateway")
-        work.append(self._nodes({each.spec.node_name for each in pods}))
-        if any(each.status.phase != "Bound" for each in snapshot.list(PersistentVolumeClaim)):
+            work += (
+                self._list_everywhere(kind)
+                for kind in gateway_kinds
+                if kind.resource.kind == "Gateway"
+            )
+        work.append(self._read_nodes({pod.spec.node_name for pod in pods}))
+        if any(pvc.status.phase != "Bound" for pvc in snapshot.list(PersistentVolumeClaim)):
             work.append(self._list(PersistentVolume))
         await run_concurrently(work)
-        await self._secrets(name)
-        self._finish()
+        await self._read_secrets(name)
+        self._mark_unreadable_kinds()
 
-    async def around(self, ref: Ref) -> None:
+    async def read_around(self, ref: Ref) -> None:
         """Read the objects that can explain the problems of one object."""
         if ref.namespace or ref.resource == "namespaces":
-            await self.namespace(ref.namespace or ref.name)
+            await self.read_namespace(ref.namespace or ref.name)
             return
         work = [self._list(Event, selector=f"involvedObject.kind={ref.kind}")]
         if ref.resource == "nodes":
             work.append(self._list(Pod, selector=f"spec.nodeName={ref.name}"))
         await run_concurrently(work)
-        self._finish()
+        self._mark_unreadable_kinds()
 
     def require_any(self) -> None:
         """Raise the error for pods if no namespaced resource could be listed."""
-        if not any(each in self._read_in for each in NAMESPACED):
+        if not any(kind in self._read_in for kind in NAMESPACED):
             raise self._failures[Pod]
 
     def resources(self) -> set[str]:
         """Return the resources that were listed, in at least one namespace."""
-        return {resource_name(each.resource) for each in self._read_in}
+        return {resource_name(kind.resource) for kind in self._read_in}
 
     def gaps(self) -> list[Gap]:
         """Return the resources that were not read, or only in some namespaces."""
@@ -152,11 +161,12 @@ class Reader:
         return sorted(gap_list + self._gaps)
 
     async def _list(self, kind: type[Any], namespace: str = "", selector: str = "") -> None:
+        """Add the objects of a kind. `selector` is a field selector."""
         fields = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))
-        with self._reading(kind):
+        with self._record_failure(kind):
             response = await self._client.list(kind, namespace, field_selector=fields)
-            for each in response.items:
-                self.snapshot.put(each)
+            for item in response.items:
+                self.snapshot.put(item)
             if not selector:
                 self.snapshot.mark_read(kind, namespace)
                 self._read_in.setdefault(kind, set()).add(namespace)
@@ -164,41 +174,45 @@ class Reader:
     async def _list_everywhere(self, kind: type[Any]) -> None:
         """Add the objects of other namespaces, if the caller may list them."""
         with suppress(errors.Forbidden):
-            for each in (await self._client.list(kind)).items:
-                self.snapshot.put(each)
+            for item in (await self._client.list(kind)).items:
+                self.snapshot.put(item)
             self.snapshot.mark_read(kind)
 
     async def _gateway_kinds(self) -> list[type[Any]]:
-        resources = (each.resource for each in await self._client.preferred_resources())
+        resources = (resource.resource for resource in await self._client.preferred_resources())
         return [*map(gateway_objects.kind_of, filter(gateway_objects.is_examined, resources))]
 
-    async def _cluster_dns(self) -> None:
+    async def _read_dns_service(self) -> None:
         with suppress(errors.NotFound, errors.Forbidden):  # its address then counts as allowed
             self.snapshot.put(await self._client.get(Service, dns.SERVICE, dns.NAMESPACE))
 
-    async def _secrets(self, namespace: str = "") -> None:
+    async def _read_secrets(self, namespace: str = "") -> None:
         keys = ingress_problems.secrets_used(self.snapshot, namespace)
         self._gaps += await read_secrets(self._client, self.snapshot, keys)
 
-    async def _nodes(self, names: set[str]) -> None:
-        """Read the nodes of the given pods.
+    async def _read_nodes(self, names: set[str]) -> None:
+        """Read the nodes with these names. The name "" comes from an unscheduled pod.
 
         For an unscheduled pod, read all nodes if there are few, and the pods that may fill them.
         """
         if "" in names:
-            with self._reading(Node):
-                async with aclosing(self._client.pages(Node, limit=GETS_MAX + 1)) as pages:
-                    async for page in pages:
-                        for each in page.items:
-                            self.snapshot.put(each)
-                        if len(self.snapshot.list(Node)) > GETS_MAX:
-                            break
-                    else:
-                        self.snapshot.mark_read(Node)
-                        if any(map(lacks_resources, self.snapshot.pods_on(""))):
-                            await self._list_everywhere(Pod)
-                        return
+            with self._record_failure(Node):
+                if await self._list_nodes_if_few():
+                    if any(map(lacks_resources, self.snapshot.pods_on(""))):
+                        await self._list_everywhere(Pod)
+                    return
         await self._get(Node, names - {""})
+
+    async def _list_nodes_if_few(self) -> bool:
+        """List the nodes, but stop after more than GETS_MAX. Return whether all were read."""
+        async with aclosing(self._client.pages(Node, limit=GETS_MAX + 1)) as pages:
+            async for page in pages:
+                for node in page.items:
+                    self.snapshot.put(node)
+                if len(self.snapshot.list(Node)) > GETS_MAX:
+                    return False
+        self.snapshot.mark_read(Node)
+        return True
 
     async def _get(self, kind: type[Any], names: Collection[str]) -> None:
         """Read some cluster-scoped objects, if they exist."""
@@ -207,11 +221,14 @@ class Reader:
             with suppress(errors.NotFound):
                 self.snapshot.put(await self._client.get(kind, name))
 
-        with self._reading(kind):
-            await (self._list(kind) if len(names) > GETS_MAX else run_concurrently(map(get, names)))
+        with self._record_failure(kind):
+            if len(names) > GETS_MAX:
+                await self._list(kind)
+            else:
+                await run_concurrently(map(get, names))
 
     @contextmanager
-    def _reading(self, kind: type[Any]) -> Iterator[None]:
+    def _record_failure(self, kind: type[Any]) -> Iterator[None]:
         try:
             yield
         except _FATAL:
@@ -219,6 +236,6 @@ class Reader:
         except errors.ApiError as error:
             self._failures[kind] = error
 
-    def _finish(self) -> None:
+    def _mark_unreadable_kinds(self) -> None:
         for kind in self._failures.keys() - self._read_in.keys():
             self.snapshot.mark_unreadable(kind)

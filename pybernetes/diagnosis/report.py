@@ -1,4 +1,8 @@
-"""Runs a complete diagnosis, for `pybernetes why` and a failed `pyb.wait`."""
+"""Runs a complete diagnosis, for `pybernetes why` and a failed `pyb.wait`.
+
+It reads a snapshot of the objects and the components' own reports, runs the rules of `core` on it,
+and adds container logs to their findings. A gap is something that could not be read.
+"""
 
 import textwrap
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -38,13 +42,26 @@ class Report(NamedTuple):
     """The resources whose objects were examined."""
 
 
-async def of_cluster(connection: Connection, addresses: Addresses, namespace: str = "") -> Report:
-    """Diagnose one namespace, or all that the caller may read. Raises ApiError."""
+async def of_cluster(
+    connection: Connection,
+    addresses: Addresses,
+    namespace: str = "",
+    *,
+    can_resize_nodes: bool = True,
+) -> Report:
+    """Diagnose one namespace, or all that the caller may read. Raises ApiError.
+
+    Without `can_resize_nodes`, no finding advises `pybernetes up` to enlarge or add nodes.
+    """
     reader = Reader(connection.client)
     access = connection.access
-    await (reader.namespace(namespace) if namespace else reader.cluster(access.namespace))
+    if namespace:
+        await reader.read_namespace(namespace)
+    else:
+        await reader.read_cluster(access.namespace)
     reader.require_any()
     snapshot = reader.snapshot
+    snapshot.can_resize_nodes = can_resize_nodes
     if namespace and snapshot.get(Namespace, "", namespace) is None:
         with suppress(errors.Forbidden):
             await connection.client.get(Namespace, namespace)  # raises NotFound
@@ -67,27 +84,35 @@ async def of_object(
 
 
 async def of_objects(
-    connection: Connection, addresses: Addresses, objects: Mapping[Ref, Json]
+    connection: Connection,
+    addresses: Addresses,
+    objects: Mapping[Ref, Json],
+    *,
+    can_resize_nodes: bool = True,
 ) -> Report:
     """Diagnose objects of one namespace, or cluster-scoped ones. Raises ApiError."""
     reader = Reader(connection.client)
     snapshot = reader.snapshot
+    snapshot.can_resize_nodes = can_resize_nodes
     for ref, tree in objects.items():  # the caller may be allowed to get them, but not to list them
         if kind := BY_RESOURCE.get(ref.resource):
             snapshot.put(msgspec.convert(tree, kind))
-    for ref in {each.namespace or each: each for each in objects}.values():
-        await reader.around(ref)
+    # The objects of one namespace have the same surroundings, which are read only once.
+    one_per_namespace = {ref.namespace or ref: ref for ref in objects}
+    for ref in one_per_namespace.values():
+        await reader.read_around(ref)
     gaps = reader.gaps()
-    if scope := max(x.name if x.resource == "namespaces" else x.namespace for x in objects):
-        gaps += await evidence.read_reports(snapshot, connection.access, addresses, scope)
+    namespace = max(ref.name if ref.resource == "namespaces" else ref.namespace for ref in objects)
+    if namespace:
+        gaps += await evidence.read_reports(snapshot, connection.access, addresses, namespace)
     snapshot.webhook_failures = await read_failures(connection.client)
     lookups = Lookups(connection.client, snapshot)
     now = cluster_clock().now()
     findings = await lookups.diagnose(lambda: diagnose.explain_all(snapshot, objects, now))
-    checked = diagnose.examined(snapshot, objects, now)
-    if any(each.resource == "namespaces" for each in objects):
+    checked = diagnose.examined_resources(snapshot, objects, now)
+    if any(ref.resource == "namespaces" for ref in objects):
         checked |= reader.resources()
-    elif all(each.what != "events" for each in gaps):
+    elif all(gap.what != "events" for gap in gaps):
         checked.add("events")
     return await _with_evidence(connection, findings, gaps + sorted(lookups.gaps), checked)
 
@@ -101,8 +126,9 @@ async def _with_evidence(
 
 
 def no_findings(report: Report, subject: str) -> str:
-    """Return the paragraph that says what was checked in vain."""
-    checked = ", ".join(dict.fromkeys(each.partition(".")[0] for each in report.checked))
+    """Return the paragraph for a report without findings, which lists what was checked."""
+    plurals = (resource.split(".")[0] for resource in report.checked)
+    checked = ", ".join(dict.fromkeys(plurals))
     scope = textwrap.fill(findings.printable(f"Checked: {checked}."), LINE_CHARS)
     return "\n".join([findings.printable(f"No findings for {subject}."), scope, NOT_COVERED])
 
@@ -113,6 +139,6 @@ def blocks(report: Report) -> Iterator[str]:
     by_reason: dict[str, list[str]] = {}
     for resource, reason in report.gaps:
         by_reason.setdefault(reason, []).append(resource)
-    lines = [f"Not checked: {', '.join(each)} ({reason})" for reason, each in by_reason.items()]
+    lines = [f"Not checked: {', '.join(names)} ({reason})" for reason, names in by_reason.items()]
     if lines:
         yield "\n".join(map(findings.printable, lines))

@@ -1,4 +1,4 @@
-"""Reads the Secrets that Ingresses refer to, and checks them as the Ingress controller does."""
+"""Reads the Secrets of Ingresses for a diagnosis, and checks them as the controller does."""
 
 import base64
 from typing import Final
@@ -12,13 +12,16 @@ from .core.snapshot import SecretContent, Snapshot
 from .evidence import Gap
 
 SECRETS_MAX: Final = 200
-"""Each Secret costs a request."""
+"""How many Secrets one diagnosis reads; each costs a request."""
 
 
 async def read_secrets(
     client: ObjectsClient, snapshot: Snapshot, keys: list[tuple[str, str]]
 ) -> list[Gap]:
-    """Replace a snapshot's Secrets with those of these namespaces and names."""
+    """Replace a snapshot's Secrets with those that `keys` give by namespace and name.
+
+    Return the reasons why some could not be read.
+    """
     secrets: dict[tuple[str, str], SecretContent] = {}
     gaps = set()
     if len(keys) > SECRETS_MAX:
@@ -34,11 +37,13 @@ async def read_secrets(
             gaps.add(Gap.of("secrets", error))
             if not isinstance(error, errors.Forbidden):
                 break
-    snapshot.secrets, snapshot.unread_secrets = secrets, set(keys) - secrets.keys()
+    snapshot.secrets = secrets
+    snapshot.unread_secrets = set(keys) - secrets.keys()
     return sorted(gaps)
 
 
 def _certificate(secret: Secret) -> TlsSecret | str:
+    """Return a Secret's certificate, or a message that says why it cannot be used for TLS."""
     from pybernetes.services.proxy.routes.certificates import parse_secret
 
     if secret.type != well_known.TLS_SECRET:

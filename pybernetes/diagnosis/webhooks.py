@@ -1,4 +1,8 @@
-"""Reads the API server's events about failing webhooks, and the objects that may outdate them."""
+"""Reads what a diagnosis needs to know about failing webhooks.
+
+Our API server keeps an event for each webhook whose last call failed. The webhook may have been
+repaired since, so its configuration and its pods are read too. `core/webhooks.py` then decides.
+"""
 
 from contextlib import suppress
 from typing import Final
@@ -13,7 +17,7 @@ from .core import webhooks
 from .core.snapshot import WebhookFailure
 
 WEBHOOKS_MAX: Final = 20
-"""Each webhook costs up to three requests."""
+"""How many failing webhooks one diagnosis reads; each costs up to three requests."""
 
 
 async def read_failures(client: ObjectsClient) -> list[WebhookFailure]:
@@ -22,23 +26,25 @@ async def read_failures(client: ObjectsClient) -> list[WebhookFailure]:
         events = (await client.list(Event, NAMESPACE, field_selector=f"reason={REASON}")).items
     except errors.Forbidden:
         return []
-    failures = [await _read(client, each) for each in events[:WEBHOOKS_MAX]]
-    return [each for each in failures if each]
+    failures = [await _read_failure(client, event) for event in events[:WEBHOOKS_MAX]]
+    return [failure for failure in failures if failure]
 
 
-async def _read(client: ObjectsClient, event: Event) -> WebhookFailure | None:
+async def _read_failure(client: ObjectsClient, event: Event) -> WebhookFailure | None:
+    """Add the webhook's configuration and pods to an event; None if the configuration is gone."""
     owner = webhooks.owner_of(event)
     plural, _, group = owner.resource.partition(".")
+    resource = Resource(group, "v1", owner.kind, plural, namespaced=False)
     try:
-        tree = await client.get_raw(Resource(group, "v1", owner.kind, plural, False), owner.name)
+        configuration = await client.get_raw(resource, owner.name)
     except errors.Forbidden:
-        return WebhookFailure(event, {})
+        return WebhookFailure(event, configuration={})
     except (errors.NotFound, errors.BadRequest):  # the latter for an impossible name
         return None
-    if ref := webhooks.service_of(event, tree):
+    if ref := webhooks.service_of(event, configuration):
         with suppress(errors.NotFound, errors.Forbidden, errors.BadRequest):
             labels = (await client.get(Service, ref.name, ref.namespace)).spec.selector
             if selector := ",".join(map("=".join, labels.items())):
                 pods = await client.list(Pod, ref.namespace, label_selector=selector)
-                return WebhookFailure(event, tree, pods.items)
-    return WebhookFailure(event, tree)
+                return WebhookFailure(event, configuration, pods.items)
+    return WebhookFailure(event, configuration)

@@ -35,11 +35,15 @@ DEPLOYMENT = apps.Deployment(
     },
 )
 
-ca, key, cert = (Path(os.environ[f"PYBERNETES_GRPC_{each}"]) for each in ("CA", "KEY", "CERT"))
-credentials = grpc.ssl_channel_credentials(ca.read_bytes(), key.read_bytes(), cert.read_bytes())
+credentials = grpc.ssl_channel_credentials(
+    root_certificates=Path(os.environ["PYBERNETES_GRPC_CA"]).read_bytes(),
+    private_key=Path(os.environ["PYBERNETES_GRPC_KEY"]).read_bytes(),
+    certificate_chain=Path(os.environ["PYBERNETES_GRPC_CERT"]).read_bytes(),
+)
 
 with grpc.secure_channel(os.environ["PYBERNETES_GRPC_ADDRESS"], credentials) as channel:
-    deployments, pods = DeploymentsStub(channel), PodsStub(channel)
+    deployments = DeploymentsStub(channel)
+    pods = PodsStub(channel)
     applied = deployments.Apply(DEPLOYMENT, metadata=[("field-manager", "example")])
 
     events = deployments.Watch(rpc.WatchRequest(namespace="default", name=NAME))

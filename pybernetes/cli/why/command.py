@@ -32,9 +32,11 @@ def add_command(commands: Commands) -> None:
     add("--json", action="store_true", help="print JSON")
     add("--kubeconfig", type=Path, metavar="FILE", help="read as this user, not as admin")
     add("--context", default="", metavar="NAME", help="context in --kubeconfig, or in kubectl's")
-    topic = why_parser.add_mutually_exclusive_group().add_argument
-    topic("--node", default="", help="show only the scheduler's result for a pod and this node")
-    topic(
+    topics = why_parser.add_mutually_exclusive_group()
+    topics.add_argument(
+        "--node", default="", help="show only the scheduler's result for a pod and this node"
+    )
+    topics.add_argument(
         "--to", metavar="TARGET", help="explain a pod's connections to svc/NAME, pod/NAME or an IP"
     )
     add(
@@ -56,7 +58,8 @@ def _parse(why_parser: Parser, *args: Any) -> tuple[argparse.Namespace, list[str
 
 
 def _why(arguments: argparse.Namespace) -> int:
-    kind, name = _object(arguments.object, arguments.object_name)
+    """Check that the flags fit together, then print the diagnosis."""
+    kind, name = _parse_object(arguments.object, arguments.object_name)
     if arguments.to is None and (arguments.to_namespace or arguments.port):
         raise ClusterError("--to-namespace and --port need --to")
     if arguments.node or arguments.to is not None:
@@ -71,12 +74,18 @@ def _why(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _object(first: str | None, second: str | None) -> tuple[str, str]:
+def _parse_object(first: str | None, second: str | None) -> tuple[str, str]:
     """Return the kind and the name, each empty if it is not given. Raises ClusterError."""
     if first is None:
         return "", ""
     reference = first if second is None else f"{first}/{second}"
-    kind, _, name = reference.partition("/") if "/" in reference else ("", "", reference)
+    if "/" in reference:
+        kind, _, name = reference.partition("/")
+    else:
+        kind = ""
+        name = reference
     if reference.startswith("/") or not name or "/" in name:
         raise ClusterError(f"{reference!r}: expected KIND/NAME, KIND NAME or NAME")
-    return "pods" if kind.lower() in POD_KINDS else kind, name
+    if kind.lower() in POD_KINDS:
+        kind = "pods"
+    return kind, name

@@ -1,6 +1,9 @@
-"""`pybernetes why --to`: names the NetworkPolicies that allow or deny a connection.
+"""`pybernetes why POD --to TARGET`: names the NetworkPolicies that allow or deny a connection.
 
-It reads the API with the caller's RBAC permissions, and evaluates with the proxy's own core.
+A connection has two `End`s: the source pod, and a destination. This module reads both from the API,
+with the user's RBAC permissions, along with the labels and the policies of their namespaces. A
+Service is replaced by its backends, since policies apply to pods. The verdicts and their wording
+come from `explanation`, which uses the same code that enforces policies in the proxy.
 """
 
 import asyncio
@@ -43,11 +46,16 @@ class Query(NamedTuple):
     namespace: str
     pod: str
     to: str
+    """The target: `svc/NAME`, `pod/NAME` or an IPv4 address."""
     to_namespace: str
+    """The target's namespace; empty for that of the pod."""
     port: str
+    """A port such as `80`, `53/UDP` or `http`; empty for all declared ports."""
 
 
-class _Port(NamedTuple):
+class _PortFilter(NamedTuple):
+    """The parsed `--port`. A field that is zero or empty matches anything."""
+
     number: int = 0
     protocol: str = ""
     name: str = ""
@@ -60,10 +68,18 @@ class _Port(NamedTuple):
         )
 
 
+class _NamespaceFacts(NamedTuple):
+    """What decides about the pods of one namespace. A field is None if RBAC hides it."""
+
+    labels: dict[str, str] | None
+    policies: Sequence[Policy] | None
+
+
 async def evaluate(client: ObjectsClient, spec: ClusterSpec | None, query: Query) -> str:
     """Return the verdict for each port and backend. Raises ApiError, ClusterError.
 
-    The cluster's CIDRs come from `spec`, so without it the target cannot be an IP.
+    `spec` describes the cluster if it runs on this machine. It has the cluster's CIDRs, so without
+    it the target cannot be an IP.
     """
     return "\n".join(await _Evaluator(client, spec).evaluate(query))
 
@@ -83,201 +99,262 @@ def explain(spec: ClusterSpec, kubeconfig: Path, query: Query) -> str:
         raise ClusterError(f"--kubeconfig: {error}") from error
 
 
-def _parse_port(text: str) -> _Port:
+def _parse_address(text: str) -> str:
+    try:
+        return str(IPv4Address(text))
+    except ValueError:
+        problem = "must be svc/NAME, pod/NAME or an IPv4 address"
+        raise ClusterError(f'--to: Invalid value: "{text}": {problem}') from None
+
+
+def _parse_port(text: str) -> _PortFilter:
     port, _, protocol = text.partition("/")
     if protocol.upper() not in ("", "TCP", "UDP", "SCTP"):
         raise ClusterError(f'--port: Unsupported protocol "{protocol}": use TCP, UDP or SCTP')
     if not port.isdecimal():
-        return _Port(0, protocol.upper(), port)
+        return _PortFilter(name=port, protocol=protocol.upper())
     if len(port) > len(str(PORT_MAX)) or not 0 < int(port) <= PORT_MAX:
         raise ClusterError(f'--port: Invalid value: "{port}": must be between 1 and {PORT_MAX}')
-    return _Port(int(port), protocol.upper() or TCP)
+    return _PortFilter(number=int(port), protocol=protocol.upper() or TCP)
 
 
 class _Evaluator:
-    """Evaluates one query, reading each namespace once."""
+    """Evaluates one query, reading each namespace once. `_explain_*` return lines of output."""
 
     def __init__(self, client: ObjectsClient, spec: ClusterSpec | None) -> None:
         self._client = client
         self._spec = spec
         self._pod_cidr = IPv4Network(rootless.pod_cidr(spec) if spec else ANY_NETWORK)
         self._service_cidr = IPv4Network(spec.service_cidr if spec else ANY_NETWORK)
-        self._policies: dict[str, Sequence[Policy] | None] = {}
-        self._labels: dict[str, dict[str, str] | None] = {}
-        self._pods: dict[str, Sequence[Pod]] = {}
+        self._namespaces: dict[str, _NamespaceFacts] = {}
+        self._pods_by_namespace: dict[str, Sequence[Pod]] = {}
         self._node_names: set[str] = set()
+        """The nodes of all pods that are an end of a connection."""
 
     async def evaluate(self, query: Query) -> list[str]:
-        port = _parse_port(query.port)
+        """Return the verdicts, followed by any warnings."""
+        wanted = _parse_port(query.port)
         namespace = query.to_namespace or query.namespace
-        client = await self._named_pod(query.namespace, query.pod)
-        kind, slash, name = query.to.partition("/")
-        if slash and name and kind in SERVICE_KINDS:
-            result = await self._service(
-                client, await self._client.get(Service, name, namespace), port
-            )
-        elif slash and name and kind in POD_KINDS:
-            result = await self._direct(client, await self._named_pod(namespace, name), port)
+        source = await self._end_by_pod_name(query.namespace, query.pod)
+        kind, _, name = query.to.partition("/")
+        if name and kind in SERVICE_KINDS:
+            service = await self._client.get(Service, name, namespace)
+            lines = await self._explain_service(source, service, wanted)
+            lines += await self._dns_warnings(source, query)
+        elif name and kind in POD_KINDS:
+            destination = await self._end_by_pod_name(namespace, name)
+            lines = _explain_direct(source, destination, wanted)
         else:
-            result = await self._address(client, query.to, port)
-        if kind in SERVICE_KINDS:
-            result += await self._blocked_dns(client, query)
-        return [*result, *await self._unenforced()]
+            lines = await self._explain_address(source, _parse_address(query.to), wanted)
+        return lines + await self._enforcement_warnings()
 
-    async def _blocked_dns(self, client: End, query: Query) -> list[str]:
-        """Return a warning if the client cannot resolve a Service's name."""
-        if not any(model.EGRESS in each.rules for each in client.policies or ()):
-            return []
-        if not dns.uses_cluster_dns(await self._client.get(Pod, query.pod, query.namespace)):
-            return []
-        address = self._spec.dns_address if self._spec else ""
-        await self._end("cluster DNS", model.cluster_dns(address))
-        labels = self._labels[dns.NAMESPACE]
-        policies = dns.blocking(client.policies or (), client.endpoint, address, labels)
-        if not (names := abbreviate(each.name for each in policies)):
-            return []
-        problem = (
-            f"{client.name} cannot resolve the Service's name: NetworkPolicy {names} blocks DNS"
-        )
-        return [f"Warning: {problem}", f"  {dns.ADVICE}."]
-
-    async def _address(self, client: End, text: str, port: _Port) -> list[str]:
-        try:
-            address = str(IPv4Address(text))
-        except ValueError:
-            problem = "must be svc/NAME, pod/NAME or an IPv4 address"
-            raise ClusterError(f'--to: Invalid value: "{text}": {problem}') from None
+    async def _explain_address(self, source: End, address: str, wanted: _PortFilter) -> list[str]:
+        """Explain connections to an IP: that of cluster DNS, a Service, a node, a pod or a host."""
         if self._spec is None:
             raise ClusterError(
                 "--to: an IP needs a control-plane machine; use svc/NAME or pod/NAME"
             )
-        if address == self._spec.dns_address:
-            return await self._direct(client, await self._end_at(address, client.namespace), port)
-        try:
-            services = (await self._client.list(Service)).items
-        except Forbidden:
-            services = (await self._client.list(Service, client.namespace)).items
-            is_known = any(address in each.spec.cluster_ips for each in services)
-            if not is_known and IPv4Address(address) in self._service_cidr:
-                raise
-        for service in services:
-            balanced = (each.ip for each in service.status.load_balancer.ingress)
-            if address in (*service.spec.cluster_ips, *service.spec.external_ips, *balanced):
-                return await self._service(client, service, port)
-            for each in service.spec.ports:
-                is_same = port[:2] == (each.node_port, each.protocol or TCP)
-                if is_same and address in await self._node_addresses():
-                    return await self._service(client, service, _Port(each.port, port.protocol))
-        return await self._direct(client, await self._end_at(address, client.namespace), port)
+        if address != self._spec.dns_address:
+            for service in await self._list_services(address, source.namespace):
+                if address in _addresses_of(service):
+                    return await self._explain_service(source, service, wanted)
+                port = _port_with_node_port(service, wanted)
+                if port is not None and address in await self._node_addresses():
+                    service_port = _PortFilter(number=port.port, protocol=wanted.protocol)
+                    return await self._explain_service(source, service, service_port)
+        destination = await self._end_by_address(address, source.namespace)
+        return _explain_direct(source, destination, wanted)
 
-    async def _service(self, client: End, service: Service, port: _Port) -> list[str]:
-        meta = service.metadata
-        name = f"service {meta.namespace}/{meta.name}"
+    async def _list_services(self, address: str, own_namespace: str) -> Sequence[Service]:
+        """Return all Services or, if that is forbidden, those of `own_namespace`.
+
+        Raises Forbidden if `address` may be the cluster IP of a Service that remains hidden.
+        """
+        try:
+            return (await self._client.list(Service)).items
+        except Forbidden:
+            services = (await self._client.list(Service, own_namespace)).items
+            is_visible = any(address in service.spec.cluster_ips for service in services)
+            if not is_visible and IPv4Address(address) in self._service_cidr:
+                raise
+            return services
+
+    async def _explain_service(
+        self, source: End, service: Service, wanted: _PortFilter
+    ) -> list[str]:
+        """Explain connections to the backends of each wanted port of a Service."""
+        title = f"service {service.metadata.namespace}/{service.metadata.name}"
         ports = [
-            port_spec
-            for port_spec in service.spec.ports
-            if port.selects(port_spec.name, port_spec.protocol or TCP, port_spec.port)
+            port
+            for port in service.spec.ports
+            if wanted.selects(port.name, port.protocol or TCP, port.port)
         ]
         if not ports:
-            raise ClusterError(f"{name} has no such port")
+            raise ClusterError(f"{title} has no such port")
         lines: list[str] = []
-        for each in ports:
-            findings = await self._backends(client, service, each)
-            lines += explanation.format_service(
-                client, name, each.protocol or TCP, each.port, findings
-            )
+        for port in ports:
+            verdicts = await self._examine_backends(source, service, port)
+            protocol = port.protocol or TCP
+            lines += explanation.format_service(source, title, protocol, port.port, verdicts)
         return lines
 
-    async def _backends(self, client: End, service: Service, port: ServicePort) -> list[Finding]:
+    async def _examine_backends(
+        self, source: End, service: Service, port: ServicePort
+    ) -> list[Finding]:
+        """Return the verdict for each backend of a Service's port."""
         meta = service.metadata
         protocol = port.protocol or TCP
         if model.gateway_fronts(service):
-            ends = [await self._end("the gateway", model.GATEWAY)]
-            ends.append(End(service.spec.cluster_ip, "", Endpoint(service.spec.cluster_ip)))
-            return [explanation.examine(client, each, protocol, port.port) for each in ends]
+            # The proxy's built-in HTTP gateway serves this Service, so it has no pods. A policy
+            # can name the gateway by its labels, or by the Service's IP.
+            ends = [
+                await self._end_of_member("the gateway", model.GATEWAY),
+                _end_without_pod(service.spec.cluster_ip),
+            ]
+            return [explanation.examine(source, end, protocol, port.port) for end in ends]
         selector = f"{well_known.SERVICE_NAME}={meta.name}"
         slices = await self._client.list(EndpointSlice, meta.namespace, label_selector=selector)
+        # Without nodes there is no topology to prefer, so the backends of all zones count.
         no_nodes = Nodes({}, (), self._service_cidr)
-        return [
-            explanation.examine(
-                client, await self._end_at(address, meta.namespace), protocol, number
-            )
-            for address, number in Endpoints(port, slices.items, no_nodes).cluster(())
-        ]
+        verdicts = []
+        for address, target_port in Endpoints(port, slices.items, no_nodes).cluster(()):
+            backend = await self._end_by_address(address, meta.namespace)
+            verdicts.append(explanation.examine(source, backend, protocol, target_port))
+        return verdicts
 
-    async def _direct(self, client: End, server: End, port: _Port) -> list[str]:
-        declared = [
-            port_spec[1:]
-            for port_spec in (*server.endpoint.ports, *server.ports)
-            if port.selects(*port_spec)
-        ]
-        if not (ports := [(port.protocol, port.number)] if port.number else declared):
-            raise ClusterError(f"{server.name} declares no such port; give a number with --port")
-        findings = (explanation.examine(client, server, *each) for each in dict.fromkeys(ports))
-        return [line for each in findings for line in explanation.format_direct(client, each)]
-
-    async def _named_pod(self, namespace: str, name: str) -> End:
+    async def _end_by_pod_name(self, namespace: str, name: str) -> End:
+        """Return a pod that the user has named. A hostNetwork pod counts as its node."""
         pod = await self._client.get(Pod, name, namespace)
         if pod.spec.host_network and pod.status.pod_ip:
-            name = f"pod {namespace}/{name} (hostNetwork)"
-            return End(name, namespace, Endpoint(pod.status.pod_ip), is_node=True)
+            title = f"pod {namespace}/{name} (hostNetwork)"
+            return End(title, namespace, Endpoint(pod.status.pod_ip), is_node=True)
         if (end := await self._end_of_pod(pod)) is None:
             raise ClusterError(f"pod {namespace}/{name} has no IP: it is {pod.status.phase}")
         return end
 
-    async def _end_at(self, address: str, namespace: str) -> End:
+    async def _end_by_address(self, address: str, namespace: str) -> End:
         """Return the pod or host with this address. `namespace` is searched first."""
         if self._spec is not None and address == self._spec.dns_address:
-            return await self._end("cluster DNS", model.cluster_dns(address))
-        if namespace not in self._pods:
-            self._pods[namespace] = (await self._client.list(Pod, namespace)).items
-        pods = [each for each in self._pods[namespace] if each.status.pod_ip == address]
+            return await self._end_of_member("cluster DNS", model.cluster_dns(address))
+        if namespace not in self._pods_by_namespace:
+            self._pods_by_namespace[namespace] = (await self._client.list(Pod, namespace)).items
+        pods = [pod for pod in self._pods_by_namespace[namespace] if pod.status.pod_ip == address]
         if not pods and IPv4Address(address) in self._pod_cidr:
             pods += (await self._client.list(Pod, field_selector=f"status.podIP={address}")).items
         for pod in pods:
             if (end := await self._end_of_pod(pod)) is not None:
                 return end
-        return End(address, "", Endpoint(address))
+        return _end_without_pod(address)
 
     async def _end_of_pod(self, pod: Pod) -> End | None:
+        """Return a pod with its declared ports; None if it is not on the pod network."""
         if (member := model.member(pod)) is None:
             return None
         self._node_names.add(pod.spec.node_name)
-        end = await self._end(f"pod {member.namespace}/{pod.metadata.name}", member)
-        declared = (port for each in pod.spec.containers for port in each.ports)
+        end = await self._end_of_member(f"pod {member.namespace}/{pod.metadata.name}", member)
         ports = [
-            model.NamedPort(port_spec.name, port_spec.protocol or TCP, port_spec.container_port)
-            for port_spec in declared
+            model.NamedPort(port.name, port.protocol or TCP, port.container_port)
+            for container in pod.spec.containers
+            for port in container.ports
         ]
         return end._replace(ports=ports)
 
-    async def _end(self, name: str, member: Member) -> End:
-        namespace = member.namespace
-        if namespace not in self._labels:
-            self._labels[namespace] = self._policies[namespace] = None
+    async def _end_of_member(self, title: str, member: Member) -> End:
+        """Return the end for something that policies can name: a pod, the gateway or cluster DNS.
+
+        The last two are parts of the proxy. They have no UID, and no policy isolates them.
+        """
+        facts = await self._read_namespace(member.namespace)
+        labels = facts.labels or {well_known.NAMESPACE_NAME: member.namespace}
+        return End(
+            title,
+            member.namespace,
+            member.endpoint(labels),
+            policies=facts.policies if member.uid else (),
+            has_namespace_labels=facts.labels is not None,
+        )
+
+    async def _read_namespace(self, namespace: str) -> _NamespaceFacts:
+        if namespace not in self._namespaces:
+            labels = None
+            policies = None
             with suppress(Forbidden):
-                namespace_object = await self._client.get(Namespace, namespace)
-                self._labels[namespace] = namespace_object.metadata.labels
+                labels = (await self._client.get(Namespace, namespace)).metadata.labels
             with suppress(Forbidden):
-                policy_items = (await self._client.list(NetworkPolicy, namespace)).items
-                specs = {(namespace, each.metadata.name): each.spec for each in policy_items}
-                self._policies[namespace] = [*quota.parse_namespace(specs)]
-        labels = self._labels[namespace]
-        endpoint = member.endpoint(labels or {well_known.NAMESPACE_NAME: namespace})
-        policies = self._policies[namespace] if member.uid else ()
-        return End(name, namespace, endpoint, policies, has_namespace_labels=labels is not None)
+                objects = (await self._client.list(NetworkPolicy, namespace)).items
+                specs = {(namespace, policy.metadata.name): policy.spec for policy in objects}
+                policies = list(quota.parse_namespace(specs))
+            self._namespaces[namespace] = _NamespaceFacts(labels, policies)
+        return self._namespaces[namespace]
 
     async def _node_addresses(self) -> set[str]:
         nodes = (await self._client.list(Node)).items
         return {address for node in nodes for address in model.node_addresses(node)}
 
-    async def _unenforced(self) -> list[str]:
-        causes = set()
+    async def _dns_warnings(self, source: End, query: Query) -> list[str]:
+        """Return a warning if policies keep the source pod from resolving a Service's name."""
+        policies = source.policies or ()
+        if not any(model.EGRESS in policy.rules for policy in policies):
+            return []
+        if not dns.uses_cluster_dns(await self._client.get(Pod, query.pod, query.namespace)):
+            return []
+        dns_address = self._spec.dns_address if self._spec else ""
+        dns_namespace = await self._read_namespace(dns.NAMESPACE)
+        blockers = dns.blocking_policies(
+            policies, source.endpoint, dns_address, dns_namespace.labels
+        )
+        if not blockers:
+            return []
+        names = abbreviate(policy.name for policy in blockers)
+        problem = (
+            f"{source.name} cannot resolve the Service's name: NetworkPolicy {names} blocks DNS"
+        )
+        return [f"Warning: {problem}", f"  {dns.ADVICE}."]
+
+    async def _enforcement_warnings(self) -> list[str]:
+        """Return a warning for each reason why one of the pods' nodes does not enforce policies."""
+        states = set()
         for name in self._node_names:
             with suppress(Forbidden, NotFound):
                 annotations = (await self._client.get(Node, name)).metadata.annotations
-                causes.add(
-                    annotations.get(policy_table.ANNOTATION, "the node does not support them")
-                )
-        causes.discard(policy_table.ENFORCED)
-        return [f"Warning: NetworkPolicies are not enforced: {each}" for each in sorted(causes)]
+                state = annotations.get(policy_table.ANNOTATION, "the node does not support them")
+                states.add(state)
+        reasons = sorted(states - {policy_table.ENFORCED})
+        return [f"Warning: NetworkPolicies are not enforced: {reason}" for reason in reasons]
+
+
+def _explain_direct(source: End, destination: End, wanted: _PortFilter) -> list[str]:
+    """Explain connections that pass no Service. Without a number, the declared ports are tried."""
+    if wanted.number:
+        ports = [(wanted.protocol, wanted.number)]
+    else:
+        ports = [
+            (port.protocol, port.number)
+            for port in (*destination.endpoint.ports, *destination.ports)
+            if wanted.selects(port.name, port.protocol, port.number)
+        ]
+    if not ports:
+        raise ClusterError(f"{destination.name} declares no such port; give a number with --port")
+    lines: list[str] = []
+    for protocol, number in dict.fromkeys(ports):
+        verdict = explanation.examine(source, destination, protocol, number)
+        lines += explanation.format_direct(source, verdict)
+    return lines
+
+
+def _end_without_pod(address: str) -> End:
+    """Return an end that policies can match only by its IP."""
+    return End(name=address, namespace="", endpoint=Endpoint(address))
+
+
+def _addresses_of(service: Service) -> list[str]:
+    load_balancer_ips = (ingress.ip for ingress in service.status.load_balancer.ingress)
+    return [*service.spec.cluster_ips, *service.spec.external_ips, *load_balancer_ips]
+
+
+def _port_with_node_port(service: Service, wanted: _PortFilter) -> ServicePort | None:
+    """Return the port of a Service whose nodePort is the wanted one, or None."""
+    for port in service.spec.ports:
+        if port.node_port == wanted.number and (port.protocol or TCP) == wanted.protocol:
+            return port
+    return None

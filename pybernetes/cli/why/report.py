@@ -1,4 +1,9 @@
-"""Runs `pybernetes why`: chooses the cluster and the credentials, and formats the result."""
+"""Runs `pybernetes why`: chooses the cluster and the credentials, and formats the result.
+
+The diagnosis itself is in `pybernetes.diagnosis`, and needs only the API. If the cluster runs on
+this machine, its `ClusterSpec` is known too (otherwise `spec` is None), and the result also covers
+the host, the components and the other control-plane machines.
+"""
 
 import argparse
 import asyncio
@@ -20,9 +25,15 @@ from pybernetes.cluster.current import is_same_cluster, local_cluster
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
 from pybernetes.component.trust import TlsFiles
 from pybernetes.diagnosis import evidence, lookup, report
-from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref, printable, reworded, to_json
+from pybernetes.diagnosis.core.findings import (
+    ERROR,
+    Finding,
+    Ref,
+    printable,
+    reword_findings,
+    to_json,
+)
 from pybernetes.diagnosis.core.inquiry import abbreviate
-from pybernetes.diagnosis.core.node_fit import RESIZE
 from pybernetes.diagnosis.evidence import Addresses, Gap
 from pybernetes.diagnosis.report import Report
 from pybernetes.machinery import errors
@@ -62,38 +73,51 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
             if arguments.to is not None:
                 from .connection import Query, evaluate
 
-                target = (arguments.to, arguments.to_namespace, arguments.port)
-                return await evaluate(connection.client, spec, Query(namespace, name, *target))
+                query = Query(
+                    namespace,
+                    pod=name,
+                    to=arguments.to,
+                    to_namespace=arguments.to_namespace,
+                    port=arguments.port,
+                )
+                return await evaluate(connection.client, spec, query)
             reporter = _Reporter(connection, spec, namespace, name, arguments)
             if arguments.node:
-                return await reporter.pod_on(arguments.node)
-            return await (reporter.objects(kind) if name else reporter.everything())
+                return await reporter.report_pod_on_node(arguments.node)
+            if name:
+                return await reporter.report_objects(kind)
+            return await reporter.report_cluster()
         except _UNREACHABLE as error:
-            raise ClusterError(printable(await _unreachable(connection, spec, error))) from error
+            raise ClusterError(
+                printable(await _explain_unreachable(connection, spec, error))
+            ) from error
 
 
-async def _unreachable(
+async def _explain_unreachable(
     connection: Connection, spec: ClusterSpec | None, error: errors.ApiError
 ) -> str:
-    """Return the cause of a connection failure; gRPC waits for a connection and reports only a
-    timeout.
+    """Return why the API server did not respond.
+
+    gRPC waits for a connection and reports only a timeout, so this asks again over HTTP.
     """
     try:
         await connection.rest.request("GET", "/livez", timeout_s=evidence.TIMEOUT_S)
     except _UNREACHABLE as cause:
         return f"cannot reach the API server: {cause}"
     except errors.ApiError as cause:
-        error = error if isinstance(cause, errors.Forbidden) else cause
+        if not isinstance(cause, errors.Forbidden):
+            error = cause
+    # The second text is Kubernetes' wording for a failed check of /livez.
     is_store = error.message == errors.NO_QUORUM or "[-]etcd failed" in error.message
     reason = "it cannot reach a quorum of the store" if is_store else error
-    findings, gaps, _ = await _of_machines(spec)
-    causes = [*(each.summary for each in findings), *(each.reason for each in gaps)]
+    findings, gaps, _ = await _diagnose_machines(spec)
+    causes = [finding.summary for finding in findings] + [gap.reason for gap in gaps]
     return " ".join(
         [f"the API server at {connection.access.url} is not available: {reason}.", *causes]
     )
 
 
-async def _of_machines(spec: ClusterSpec | None) -> Report:
+async def _diagnose_machines(spec: ClusterSpec | None) -> Report:
     """Return the control-plane machines that are out of service, if this is one of several."""
     if spec is None or not spec.machine:
         return Report([], [])
@@ -117,6 +141,7 @@ async def _of_machines(spec: ClusterSpec | None) -> Report:
 async def _connect(
     arguments: argparse.Namespace, resources: AsyncExitStack
 ) -> tuple[Connection, ClusterSpec | None]:
+    """Connect with the user's kubeconfig if a flag asks for that; otherwise as the local admin."""
     if arguments.kubeconfig is None and not arguments.context:
         spec = control_plane(arguments)
         admin = Access(
@@ -149,25 +174,37 @@ class _Reporter:
         self._namespace = namespace
         self._name = name
         self._arguments = arguments
+        # `up` can enlarge or add nodes only in a local cluster of a single machine.
+        self._can_resize_nodes = spec is not None and not spec.machine
 
-    async def everything(self) -> str:
-        diagnosis = await report.of_cluster(self._connection, self._addresses, self._namespace)
+    async def report_cluster(self) -> str:
+        diagnosis = await report.of_cluster(
+            self._connection,
+            self._addresses,
+            self._namespace,
+            can_resize_nodes=self._can_resize_nodes,
+        )
         if self._namespace:
-            return await self._output(diagnosis, f"namespace {self._namespace}")
-        return await self._output(await self._with_machines(diagnosis), "the cluster")
+            return await self._format_output(diagnosis, f"namespace {self._namespace}")
+        return await self._format_output(await self._with_machines(diagnosis), "the cluster")
 
-    async def objects(self, kind: str) -> str:
+    async def report_objects(self, kind: str) -> str:
+        """Report on the named object or, if `kind` is empty, on all objects with that name."""
         try:
             objects, gaps = await self._find(kind)
-            diagnosis = await report.of_objects(self._connection, self._addresses, objects)
+            diagnosis = await report.of_objects(
+                self._connection, self._addresses, objects, can_resize_nodes=self._can_resize_nodes
+            )
         except errors.ApiError as error:
             if kind in ("", "pods"):  # the scheduler's explanation works without the API server
                 with suppress(errors.ApiError):
                     diagnosis = Report([], [Gap.of("API server", error)])
-                    return await self._output(diagnosis, "", await self._scheduler())
+                    return await self._format_output(
+                        diagnosis, subject="", reply=await self._ask_scheduler()
+                    )
             raise
         reply = None
-        notes = list[str]()
+        notes: list[str] = []
         for ref, tree in objects.items():
             if ref.resource == "nodes":
                 diagnosis = await self._with_machines(diagnosis, ref)
@@ -175,14 +212,17 @@ class _Reporter:
                 notes += moved_ports(self._spec, msgspec.convert(tree, Service))
             elif ref.resource == "pods":
                 try:
-                    reply = await self._scheduler()
+                    reply = await self._ask_scheduler()
                 except errors.ApiError as error:
                     gaps.append(Gap.of("scheduler", error))
         diagnosis = diagnosis._replace(gaps=diagnosis.gaps + gaps)
-        return await self._output(diagnosis, ", ".join(map(str, objects)), reply, notes)
+        return await self._format_output(diagnosis, ", ".join(map(str, objects)), reply, notes)
 
     async def _find(self, kind: str) -> tuple[dict[Ref, Json], list[Gap]]:
-        """Return at least one object. Raises ApiError, ClusterError."""
+        """Return the objects with the name, at least one, and the kinds that were not searched.
+
+        Raises ApiError, ClusterError.
+        """
         client = self._connection.client
         name = self._name
         namespace = self._namespace
@@ -191,7 +231,9 @@ class _Reporter:
             if objects:
                 return objects, gaps
             text = f'"{name}" not found in namespace {namespace} or at cluster scope'
-            text = printable(text + _elsewhere(await lookup.namespaces_with(client, name)))
+            text = printable(
+                text + _other_namespace_hint(await lookup.namespaces_with(client, name))
+            )
             raise ClusterError("\n".join([text, *report.blocks(Report([], gaps))]))
         resource = (
             Pod.resource if kind == "pods" else await self._connection.resources.resolve(kind)
@@ -201,83 +243,84 @@ class _Reporter:
             return {ref: await lookup.get(client, resource, name, namespace)}, []
         except errors.NotFound as error:
             where = f" in namespace {ref.namespace}" if ref.namespace else ""
-            where += _elsewhere(await lookup.namespaces_with(client, name, [resource]))
+            where += _other_namespace_hint(await lookup.namespaces_with(client, name, [resource]))
             raise ClusterError(printable(f'{ref.resource} "{name}" not found{where}')) from error
 
     async def _with_machines(self, diagnosis: Report, node: Ref | None = None) -> Report:
-        findings, gaps, _ = await _of_machines(self._spec)
-        findings = [each for each in findings if node in (None, each.chain[0])]
+        """Add the control-plane machines that are down: all, or only that of `node`."""
+        findings, gaps, _ = await _diagnose_machines(self._spec)
+        findings = [finding for finding in findings if node in (None, finding.chain[0])]
         return Report(findings + diagnosis.findings, diagnosis.gaps + gaps, diagnosis.checked)
 
-    async def pod_on(self, node: str) -> str:
+    async def report_pod_on_node(self, node: str) -> str:
         try:
-            reply = await self._scheduler()
+            reply = await self._ask_scheduler()
         except errors.ApiError as error:
             raise ClusterError(printable(f"the scheduler: {error}")) from error
-        return "\n".join(
-            map(printable, scheduling.format_node(node, f"{self._namespace}/{self._name}", reply))
-        )
+        lines = scheduling.format_node(node, f"{self._namespace}/{self._name}", reply)
+        return "\n".join(map(printable, lines))
 
-    async def _scheduler(self) -> ExplainReply:
+    async def _ask_scheduler(self) -> ExplainReply:
         call = partial(scheduling.request_explanation, namespace=self._namespace, name=self._name)
         return await evidence.call_component(
             "scheduler", self._connection.access, self._addresses, call
         )
 
-    async def _output(
+    async def _format_output(
         self,
         diagnosis: Report,
         subject: str,
         reply: ExplainReply | None = None,
         notes: Sequence[str] = (),
     ) -> str:
-        if (spec := self._spec) and not data_dirs.is_in_docker(spec.data_dir):
-            client = self._connection.client
-            hinted = [await with_hint(spec, client, each) for each in diagnosis.findings]
-            diagnosis = diagnosis._replace(findings=of_host(spec) + hinted)
-        if spec:
-            select = partial(hints.with_flag, flag=hints.flag_for(spec.data_dir))
-            diagnosis = diagnosis._replace(findings=reworded(diagnosis.findings, select))
-        findings = [replace(x, steps=self._pastable(x.steps)) for x in diagnosis.findings]
-        diagnosis = diagnosis._replace(findings=findings)
+        """Return the output as text or JSON. `subject` is named if there are no findings."""
+        diagnosis = diagnosis._replace(findings=await self._adapt_to_host(diagnosis.findings))
         if self._arguments.json:
             tree: Json = {
-                "findings": [to_json(each) for each in diagnosis.findings],
-                "unchecked": [each._asdict() for each in diagnosis.gaps],
+                "findings": [to_json(finding) for finding in diagnosis.findings],
+                "unchecked": [gap._asdict() for gap in diagnosis.gaps],
                 "checked": diagnosis.checked,
                 "notes": notes,
             }
             if reply is not None:
                 tree["scheduler"] = MessageToDict(reply, always_print_fields_with_no_presence=True)
             return orjson.dumps(tree).decode()
-        first = []
+        paragraphs = []
         if reply is not None:
             lines = scheduling.lines(f"{self._namespace}/{self._name}", reply)
-            first.append("\n".join(map(printable, lines)))
+            paragraphs.append("\n".join(map(printable, lines)))
         if subject and not diagnosis.findings:
-            first.append(report.no_findings(diagnosis, subject))
-        last = ["\n".join(printable(f"Note: {each}") for each in notes)] if notes else []
-        return "\n\n".join([*first, *report.blocks(diagnosis), *last])
+            paragraphs.append(report.no_findings(diagnosis, subject))
+        paragraphs += report.blocks(diagnosis)
+        if notes:
+            paragraphs.append("\n".join(printable(f"Note: {note}") for note in notes))
+        return "\n\n".join(paragraphs)
 
-    def _pastable(self, steps: Sequence[str]) -> tuple[str, ...]:
-        """Return the steps that apply to this cluster, with commands for the user's shell."""
-        spec = self._spec
-        kubectl = _kubectl(self._arguments, self._spec)
-        return tuple(
-            pasting.with_program(pasting.with_kubectl(each, kubectl))
-            for each in steps
-            if RESIZE not in each or (spec and not spec.machine)
-        )
+    async def _adapt_to_host(self, findings: list[Finding]) -> list[Finding]:
+        """Add what only this host shows, and make the commands act on the diagnosed cluster."""
+        if spec := self._spec:
+            if not data_dirs.is_in_docker(spec.data_dir):
+                client = self._connection.client
+                hinted = [await with_hint(spec, client, finding) for finding in findings]
+                findings = of_host(spec) + hinted
+            add_cluster_flag = partial(hints.with_flag, flag=hints.flag_for(spec.data_dir))
+            findings = reword_findings(findings, add_cluster_flag)
+        return [replace(finding, steps=self._pastable_steps(finding.steps)) for finding in findings]
+
+    def _pastable_steps(self, steps: Sequence[str]) -> tuple[str, ...]:
+        """Return the steps with commands that work when pasted into the user's shell."""
+        kubectl = _kubectl_command(self._arguments, self._spec)
+        return tuple(pasting.with_program(pasting.with_kubectl(step, kubectl)) for step in steps)
 
 
-def _kubectl(arguments: argparse.Namespace, spec: ClusterSpec | None) -> list[str]:
+def _kubectl_command(arguments: argparse.Namespace, spec: ClusterSpec | None) -> list[str]:
     """Return the words that run kubectl on the cluster that was diagnosed."""
     values = {"--kubeconfig": arguments.kubeconfig, "--context": arguments.context}
     flags = [f"{flag}={value}" for flag, value in values.items() if value]
     return pasting.kubectl_for(spec) if spec and not flags else ["kubectl", *flags]
 
 
-def _elsewhere(namespaces: list[str]) -> str:
+def _other_namespace_hint(namespaces: list[str]) -> str:
     if not namespaces:
         return ""
     return f"; it exists in namespace {abbreviate(namespaces)}: add `-n {namespaces[0]}`"

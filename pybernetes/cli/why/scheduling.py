@@ -1,4 +1,8 @@
-"""`pybernetes why pod/NAME`: the scheduler's explanation for a pod."""
+"""`pybernetes why pod/NAME`: asks the scheduler to explain a pod's placement, and formats that.
+
+In its reply, a candidate is a feasible node with its scores, best first. A refusal is a group of
+nodes that one filter plugin rejects for the same reasons.
+"""
 
 import asyncio
 from collections.abc import Iterator, Sequence
@@ -13,7 +17,7 @@ from pybernetes.rpc.scheduling import v1_pb2 as pb
 from pybernetes.rpc.scheduling import v1_pb2_grpc as pb_grpc
 
 TIMEOUT_S = 30.0
-"""User plugins are called for each of thousands of nodes."""
+"""The timeout is long because users' plugins may be called for each of thousands of nodes."""
 NODES_SHOWN = 4
 """How many of the best feasible nodes are shown side by side."""
 NAMES_SHOWN = 3
@@ -23,9 +27,8 @@ def explain(spec: ClusterSpec, namespace: str, name: str, node: str = "") -> str
     """Explain a pod's placement, or only the result for `node`. Raises ClusterError."""
 
     async def as_admin() -> pb.ExplainReply:
-        async with dial(
-            f"{LOOPBACK}:{spec.ports['scheduler']}", TlsFiles.of_admin(spec.pki)
-        ) as channel:
+        address = f"{LOOPBACK}:{spec.ports['scheduler']}"
+        async with dial(address, TlsFiles.of_admin(spec.pki)) as channel:
             try:
                 return await request_explanation(channel, namespace, name)
             except grpc.aio.AioRpcError as error:
@@ -49,16 +52,16 @@ async def request_explanation(
 
 def format_node(node: str, pod: str, reply: pb.ExplainReply) -> Iterator[str]:
     """Yield the result for one node. Raises ClusterError if the reply does not mention it."""
-    for each in reply.refusals:
-        if node in each.nodes:
-            yield f"{node} could not run {pod}: {', '.join(each.reasons)} ({each.plugin})"
+    for refusal in reply.refusals:
+        if node in refusal.nodes:
+            yield f"{node} could not run {pod}: {', '.join(refusal.reasons)} ({refusal.plugin})"
             return
     for rank, candidate in enumerate(reply.candidates, 1):
         if candidate.node == node:
             yield f"{node} could run {pod}; it ranks {rank} of {len(reply.candidates)}."
             yield ""
             best = reply.candidates[:1] if rank > 1 else ()
-            yield from _scores(reply, [candidate, *best])
+            yield from _score_table(reply, [candidate, *best])
             return
     is_evaluated = reply.refusals or reply.candidates
     raise ClusterError(f"{node}: there is no such node" if is_evaluated else f"{pod} {reply.state}")
@@ -66,42 +69,44 @@ def format_node(node: str, pod: str, reply: pb.ExplainReply) -> Iterator[str]:
 
 def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
     """Yield the lines of the scheduler's explanation."""
-    refused = sum(len(each.nodes) for each in reply.refusals)
+    refused = sum(len(refusal.nodes) for refusal in reply.refusals)
     count = refused + len(reply.candidates)
     if reply.node:
         yield f"{pod} is on {reply.node}" + (f", {reply.state}" if reply.state else "")
     else:
         yield f"{pod} {reply.state or 'has no node yet'}"
     if count:
-        again = "If it were rescheduled now, " if reply.node else "Now "
-        yield f"{again}{len(reply.candidates)} of {count} nodes could run it."
-    for each in reply.refusals:
-        if reply.node in each.nodes:
-            yield f"{reply.node} could not: {', '.join(each.reasons)} ({each.plugin})"
+        opening = "If it were rescheduled now, " if reply.node else "Now "
+        yield f"{opening}{len(reply.candidates)} of {count} nodes could run it."
+    for refusal in reply.refusals:
+        if reply.node in refusal.nodes:
+            yield f"{reply.node} could not: {', '.join(refusal.reasons)} ({refusal.plugin})"
     if reply.candidates:
         yield ""
         top_candidates = list(reply.candidates[:NODES_SHOWN])
         top_candidates += [
-            each for each in reply.candidates[NODES_SHOWN:] if each.node == reply.node
+            candidate
+            for candidate in reply.candidates[NODES_SHOWN:]
+            if candidate.node == reply.node
         ]
-        yield from _scores(reply, top_candidates)
+        yield from _score_table(reply, top_candidates)
         if more := len(reply.candidates) - len(top_candidates):
             yield f"{more} more feasible, with total scores down to {reply.candidates[-1].total}"
     if reply.refusals:
         yield ""
         yield from table(
-            ("NODES", "REJECTED BY", "REASON", "NODE NAMES"), map(_refusal, reply.refusals)
+            ("NODES", "REJECTED BY", "REASON", "NODE NAMES"), map(_refusal_row, reply.refusals)
         )
     if reply.eviction.node:
         yield ""
         yield f"It would fit on {reply.eviction.node} after preempting:"
-        yield from (f"  {each}" for each in reply.eviction.pods)
+        yield from (f"  {victim}" for victim in reply.eviction.pods)
     elif reply.eviction.refusal:
         yield ""
         yield f"Preemption does not help: {reply.eviction.refusal}"
 
 
-def _refusal(refusal: pb.Refusal) -> tuple[str, ...]:
+def _refusal_row(refusal: pb.Refusal) -> tuple[str, ...]:
     return (
         str(len(refusal.nodes)),
         refusal.plugin,
@@ -115,12 +120,15 @@ def _abbreviate(names: Sequence[str]) -> str:
     return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
-def _scores(reply: pb.ExplainReply, top_candidates: Sequence[pb.Candidate]) -> Iterator[str]:
-    """Yield a table of some nodes, without rows of zeros."""
+def _score_table(reply: pb.ExplainReply, top_candidates: Sequence[pb.Candidate]) -> Iterator[str]:
+    """Yield a table of some nodes' scores, without the plugins that give all of them zero."""
     rows = [
-        (f"{plugin.name} x{plugin.weight}", *(str(each.scores[index]) for each in top_candidates))
+        (
+            f"{plugin.name} x{plugin.weight}",
+            *(str(candidate.scores[index]) for candidate in top_candidates),
+        )
         for index, plugin in enumerate(reply.scorers)
-        if any(each.scores[index] for each in top_candidates)
+        if any(candidate.scores[index] for candidate in top_candidates)
     ]
-    rows.append(("total", *(str(each.total) for each in top_candidates)))
-    yield from table(("SCORES", *(each.node for each in top_candidates)), rows)
+    rows.append(("total", *(str(candidate.total) for candidate in top_candidates)))
+    yield from table(("SCORES", *(candidate.node for candidate in top_candidates)), rows)

@@ -4,7 +4,7 @@ from typing import Any, Final, NamedTuple
 
 from pybernetes.api.networking_v1 import Ingress
 from pybernetes.diagnosis.core import gateway_objects
-from pybernetes.diagnosis.core.gateway_objects import GatewayObject, entries, values
+from pybernetes.diagnosis.core.gateway_objects import GatewayObject, list_in, objects_in
 from pybernetes.diagnosis.core.snapshot import backends_of
 
 from . import states
@@ -32,10 +32,10 @@ def of(obj: Ingress | GatewayObject) -> Route:
         return Route(obj, Summary("ok", _hosts(hosts)), frozenset(services))
     is_refused = any(
         each.get("type") in ("Accepted", "ResolvedRefs") and each.get("status") == "False"
-        for parent in entries(obj.status, "parents")
-        for each in entries(parent, "conditions")
+        for parent in objects_in(obj.status, "parents")
+        for each in objects_in(parent, "conditions")
     )
-    hosts = [str(each) for each in values(obj.spec, "hostnames")]
+    hosts = [str(each) for each in list_in(obj.spec, "hostnames")]
     return Route(
         obj,
         Summary("error" if is_refused else "ok", _hosts(hosts)),

@@ -12,9 +12,9 @@ from pybernetes.diagnosis.core.findings import Ref
 from pybernetes.diagnosis.core.gateway_objects import (
     GATEWAYS,
     GatewayObject,
-    entries,
     gateways_of,
-    values,
+    list_in,
+    objects_in,
 )
 from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.services.proxy.core.routes import addresses
@@ -51,20 +51,20 @@ def _of_ingress(snapshot: Snapshot, ingress: Ingress) -> Iterator[str]:
 
 
 def _of_route(snapshot: Snapshot, route: GatewayObject) -> Iterator[str]:
-    matches = (x for rule in entries(route.spec, "rules") for x in entries(rule, "matches"))
+    matches = (x for rule in objects_in(route.spec, "rules") for x in objects_in(rule, "matches"))
     paths = (each["path"].get("value") for each in matches if isinstance(each.get("path"), dict))
     path = str(next(paths, "/"))
-    sections = [each.get("sectionName") for each in entries(route.spec, "parentRefs")]
+    sections = [each.get("sectionName") for each in objects_in(route.spec, "parentRefs")]
     for namespace, name in gateways_of(route):
         gateway = snapshot.find(Ref(GATEWAYS, "Gateway", namespace, name))
         service = snapshot.get(Service, namespace, addresses.service_name(name))
-        for each in entries(gateway.spec, "listeners") if gateway else ():
+        for each in objects_in(gateway.spec, "listeners") if gateway else ():
             scheme = str(each.get("protocol")).lower()
             port = each.get("port")
             is_attached = None in sections or each.get("name") in sections
             if is_attached and scheme in _PORTS and isinstance(port, int):
                 default = each.get("hostname") or ("localhost" if service else "")
-                for host in values(route.spec, "hostnames") or [default]:
+                for host in list_in(route.spec, "hostnames") or [default]:
                     yield from _url(scheme, str(host), port, path, service)
 
 

@@ -1,4 +1,8 @@
-"""Diagnoses admission failures that keep a controller from creating pods."""
+"""The rule of `pybernetes why` for a controller whose pods are rejected by admission.
+
+The controller copies the API server's error into an event or a condition. The patterns here parse
+those errors, which are worded as in Kubernetes.
+"""
 
 import re
 from datetime import datetime
@@ -14,73 +18,81 @@ from .inquiry import APPLY_GRACE, Cause, Inquiry
 from .steps import Steps
 
 _CLAIM: Final = re.compile(r"^Create Claim |failed to create PVC ")
-_QUOTA: Final = re.compile(r"(exceeded|failed) quota: ([^\s,:]+)")
-_DENIAL: Final = re.compile(r'admission webhook "([^"]+)" denied the request')
-_UNREACHABLE: Final = re.compile(r'failed calling webhook "([^"]+)"')
-_POLICY: Final = re.compile(r"ValidatingAdmissionPolicy '([^']+)'")
-_POD_SECURITY: Final = re.compile(r'violates PodSecurity "([^"]+)"')
-_ACCOUNT: Final = re.compile(r"error looking up service account [^/]+/([^\s:]+)")
-_PRIORITY: Final = re.compile(r"no PriorityClass with name (\S+) was found")
+_QUOTA: Final = re.compile(r"(?P<outcome>exceeded|failed) quota: (?P<name>[^\s,:]+)")
+_DENIAL: Final = re.compile(r'admission webhook "(?P<name>[^"]+)" denied the request')
+_UNREACHABLE: Final = re.compile(r'failed calling webhook "(?P<name>[^"]+)"')
+_POLICY: Final = re.compile(r"ValidatingAdmissionPolicy '(?P<name>[^']+)'")
+_POD_SECURITY: Final = re.compile(r'violates PodSecurity "(?P<level>[^"]+)"')
+_ACCOUNT: Final = re.compile(r"error looking up service account [^/]+/(?P<name>[^\s:]+)")
+_PRIORITY: Final = re.compile(r"no PriorityClass with name (?P<name>\S+) was found")
 _LIMIT_RANGE: Final = re.compile(r"usage per (?:Container|Pod|PersistentVolumeClaim) is")
 _WEBHOOKS: Final = "validatingwebhookconfigurations,mutatingwebhookconfigurations"
 
 
-def refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> Cause:
-    """Return the cause that a workload's FailedCreate message names."""
+def explain_refusal(inquiry: Inquiry, workload: Any, message: str, since: datetime) -> Cause:
+    """Return the cause that a workload's FailedCreate message names. It first failed at `since`."""
     ref = Ref.of(workload)
-    top = inquiry.top(workload)
+    owner = inquiry.top_owner(workload)
     namespace = workload.metadata.namespace
 
     def change(advice: str) -> Steps:
         if _CLAIM.search(message) and ref.kind == "StatefulSet":
             return changes.recreate(workload, "Correct volumeClaimTemplates")
-        return changes.step(inquiry, workload, advice)
+        return changes.edit_pod_spec(inquiry, workload, advice)
 
-    def cause(reason: str, summary: str, step: Steps, *root: Ref) -> Cause:
-        return Cause(reason, summary, (ref, *root), [message], step, due=since + APPLY_GRACE)
+    def cause(reason: str, summary: str, next_steps: Steps, *root: Ref) -> Cause:
+        return Cause(
+            reason=reason,
+            summary=summary,
+            chain=(ref, *root),
+            evidence=[message],
+            next_steps=next_steps,
+            report_after=since + APPLY_GRACE,
+        )
 
     if match := _DENIAL.search(message):
-        summary = f'Admission webhook "{match[1]}" denies the pods of {top.title}.'
-        return cause(
-            "WebhookDenied", summary, change("Change the pod template to satisfy the webhook")
-        )
+        summary = f'Admission webhook "{match["name"]}" denies the pods of {owner.title}.'
+        next_steps = change("Change the pod template to satisfy the webhook")
+        return cause("WebhookDenied", summary, next_steps)
     if match := _UNREACHABLE.search(message):
-        summary = webhooks.summary_for(match[1])
-        step = steps.get(
-            "Repair the webhook's server, which its configuration names", "", _WEBHOOKS
-        )
-        return cause("WebhookUnreachable", summary, step)._replace(is_shared=True)
+        summary = webhooks.summary_for(match["name"])
+        advice = "Repair the webhook's server, which its configuration names"
+        next_steps = steps.kubectl_get(advice, "", _WEBHOOKS)
+        return cause("WebhookUnreachable", summary, next_steps)._replace(merges_by_summary=True)
     if match := _POLICY.search(message):
-        root = Ref.to(ValidatingAdmissionPolicy.resource, "", match[1])
-        summary = f"{root.title} denies the pods of {top.title}."
-        return cause(
-            "PolicyDenied", summary, change("Change the pod template to satisfy the policy"), root
-        )
+        root = Ref.to(ValidatingAdmissionPolicy.resource, "", match["name"])
+        summary = f"{root.title} denies the pods of {owner.title}."
+        next_steps = change("Change the pod template to satisfy the policy")
+        return cause("PolicyDenied", summary, next_steps, root)
     if match := _QUOTA.search(message):
-        root = Ref.to(ResourceQuota.resource, namespace, match[2])
-        if match[1] == "failed":
+        root = Ref.to(ResourceQuota.resource, namespace, match["name"])
+        if match["outcome"] == "failed":
             summary = f"{root.title} requires resource requests or limits that are not set."
-            step = change("Set the missing requests or limits in the pod template")
-            return cause("QuotaRequiresResources", summary, step, root)
-        step = steps.kubectl("Request fewer resources, or raise the quota", "edit", root)
-        return cause("QuotaExceeded", f'ResourceQuota "{root.name}" is exceeded.', step, root)
+            next_steps = change("Set the missing requests or limits in the pod template")
+            return cause("QuotaRequiresResources", summary, next_steps, root)
+        next_steps = steps.kubectl("Request fewer resources, or raise the quota", "edit", root)
+        return cause("QuotaExceeded", f'ResourceQuota "{root.name}" is exceeded.', next_steps, root)
     if match := _POD_SECURITY.search(message):
-        step = change("Correct the pods' securityContext, unless the namespace's level is wrong")
-        summary = f'The pods of {top.title} violate PodSecurity "{match[1]}".'
-        return cause("PodSecurityDenied", summary, step)
+        next_steps = change(
+            "Correct the pods' securityContext, unless the namespace's level is wrong"
+        )
+        summary = f'The pods of {owner.title} violate PodSecurity "{match["level"]}".'
+        return cause("PodSecurityDenied", summary, next_steps)
     if match := _ACCOUNT.search(message):
-        root = Ref.to(ServiceAccount.resource, namespace, match[1])
+        root = Ref.to(ServiceAccount.resource, namespace, match["name"])
         summary = f'ServiceAccount "{root.name}" does not exist.'
         advice = "Correct serviceAccountName, or create the ServiceAccount"
-        step = steps.create(advice, namespace, "serviceaccount", root.name)
-        return cause("ServiceAccountNotFound", summary, step, root)
+        next_steps = steps.kubectl_create(advice, namespace, "serviceaccount", root.name)
+        return cause("ServiceAccountNotFound", summary, next_steps, root)
     if match := _PRIORITY.search(message):
-        root = Ref.to(PriorityClass.resource, "", match[1])
+        root = Ref.to(PriorityClass.resource, "", match["name"])
         summary = f'PriorityClass "{root.name}" does not exist.'
-        step = steps.say("Create the PriorityClass") + change("Correct priorityClassName")
-        return cause("PriorityClassNotFound", summary, step, root)
+        next_steps = steps.advise("Create the PriorityClass") + change("Correct priorityClassName")
+        return cause("PriorityClassNotFound", summary, next_steps, root)
     if _LIMIT_RANGE.search(message):
-        step = change("Set requests and limits within the allowed range")
-        return cause("LimitRangeDenied", f"A LimitRange denies the pods of {top.title}.", step)
-    summary = f"The API server rejects the objects that {top.title} tries to create."
+        next_steps = change("Set requests and limits within the allowed range")
+        return cause(
+            "LimitRangeDenied", f"A LimitRange denies the pods of {owner.title}.", next_steps
+        )
+    summary = f"The API server rejects the objects that {owner.title} tries to create."
     return cause("FailedCreate", summary, change("Correct the template"))

@@ -1,11 +1,11 @@
-"""HPAs that cannot find their target or its metrics."""
+"""The rules of `pybernetes why` for HPAs that cannot find their target or its metrics."""
 
 from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any, Final
 
 from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
-from pybernetes.api.core_v1 import Pod, PodSpec
+from pybernetes.api.core_v1 import PodSpec
 
 from . import steps
 from .findings import WARNING, Ref
@@ -14,39 +14,46 @@ from .inquiry import (
     CONTROLLER_GRACE,
     Cause,
     Inquiry,
-    condition,
-    created,
+    creation_time,
+    find_condition,
     last_transition,
 )
 from .snapshot import BY_KIND, WORKLOADS, template_of
 
 METRICS_GRACE: Final = timedelta(minutes=1)
-"""New pods have no CPU and memory metrics at first."""
+"""How long missing CPU and memory metrics are tolerated, since new pods have none at first."""
 
 
 def target_of(hpa: HorizontalPodAutoscaler) -> Ref | None:
     """Return an HPA's target, if it is a workload of a kind that the rules read."""
     target = hpa.spec.scale_target_ref
     kind = BY_KIND.get((target.api_version, target.kind))
-    is_workload = kind is not None and kind in WORKLOADS
-    return (
-        Ref.to(kind.resource, hpa.metadata.namespace, target.name) if kind and is_workload else None
-    )
+    if kind is None or kind not in WORKLOADS:
+        return None
+    return Ref.to(kind.resource, hpa.metadata.namespace, target.name)
 
 
 def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
     """Yield why an HPA cannot scale. One whose target is scaled to zero is healthy."""
     ref = Ref.of(hpa)
     target = target_of(hpa)
-    due = created(hpa) + APPLY_GRACE
-    workload = target and inquiry.snapshot.find(target)
-    able = condition(hpa, "AbleToScale")
-    active = condition(hpa, "ScalingActive")
+    report_after = creation_time(hpa) + APPLY_GRACE
+    workload = inquiry.snapshot.find(target) if target else None
+    missing = _missing_request(inquiry, hpa, workload) if workload else None
+    able = find_condition(hpa, "AbleToScale")
+    active = find_condition(hpa, "ScalingActive")
     if target and workload is None and inquiry.snapshot.is_absent(target):
         summary = f"{target.title}, the target of an HPA, does not exist."
-        step = steps.kubectl(f"Create the {target.kind}, or correct scaleTargetRef", "edit", ref)
-        yield Cause("ScaleTargetNotFound", summary, (ref, target), (), step, due=due)
-    elif target and workload and (missing := _missing_request(inquiry, hpa, workload)):
+        advice = f"Create the {target.kind}, or correct scaleTargetRef"
+        next_steps = steps.kubectl(advice, "edit", ref)
+        yield Cause(
+            reason="ScaleTargetNotFound",
+            summary=summary,
+            chain=(ref, target),
+            next_steps=next_steps,
+            report_after=report_after,
+        )
+    elif target and missing:
         container, resource = missing
         summary = (
             f'HPA "{ref.name}" cannot compute utilization: container "{container}" has no'
@@ -54,53 +61,92 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
         )
         amount = f"--requests={resource}={'100m' if resource == 'cpu' else '128Mi'}"
         advice = f"Give the container a {resource} request; the amount is an example"
-        step = steps.kubectl(advice, "set resources", target, "-c", container, amount)
-        yield Cause("MissingResourceRequest", summary, (ref, target), (), step, WARNING, due)
-    elif able is not None and able.status == "False":
-        if not (workload and able.message.endswith("not found")):
-            summary = f'HPA "{ref.name}" cannot scale its target.'
-            due = last_transition(able) + CONTROLLER_GRACE
-            step = steps.kubectl("Check the HPA's conditions and events", "describe", ref)
-            yield Cause(able.reason, summary, (ref,), [able.message], step, due=due)
-    elif active is not None and active.status == "False" and active.reason != "ScalingDisabled":
-        is_resource = active.reason.endswith("ResourceMetric")
-        is_early = is_resource and (workload or "missing request" not in active.message)
-        due = last_transition(active) + (METRICS_GRACE if is_early else CONTROLLER_GRACE)
-        summary = f'HPA "{ref.name}" cannot read its metrics.'
-        evidence = [active.message]
-        step = steps.kubectl(
-            "Check the HPA's metrics and the API that serves them", "describe", ref
+        next_steps = steps.kubectl(advice, "set resources", target, "-c", container, amount)
+        yield Cause(
+            reason="MissingResourceRequest",
+            summary=summary,
+            chain=(ref, target),
+            next_steps=next_steps,
+            severity=WARNING,
+            report_after=report_after,
         )
-        unless = target if is_resource else None
-        yield Cause(active.reason, summary, (ref,), evidence, step, WARNING, due, unless=unless)
+    elif able is not None and able.status == "False":
+        is_outdated = workload is not None and able.message.endswith("not found")
+        if not is_outdated:
+            summary = f'HPA "{ref.name}" cannot scale its target.'
+            report_after = last_transition(able) + CONTROLLER_GRACE
+            next_steps = steps.kubectl("Check the HPA's conditions and events", "describe", ref)
+            yield Cause(
+                reason=able.reason,
+                summary=summary,
+                chain=(ref,),
+                evidence=[able.message],
+                next_steps=next_steps,
+                report_after=report_after,
+            )
+    elif active is not None and active.status == "False" and active.reason != "ScalingDisabled":
+        yield _explain_missing_metrics(hpa, active, is_target_known=workload is not None)
+
+
+def _explain_missing_metrics(
+    hpa: HorizontalPodAutoscaler, active: Any, *, is_target_known: bool
+) -> Cause:
+    """Return the cause for an HPA whose ScalingActive condition, `active`, is False."""
+    ref = Ref.of(hpa)
+    is_resource_metric = active.reason.endswith("ResourceMetric")
+    # The caller has checked a known target for missing requests. For any other, only the
+    # condition's message tells, which is worded as in Kubernetes.
+    lacks_request = not is_target_known and "missing request" in active.message
+    grace = METRICS_GRACE if is_resource_metric and not lacks_request else CONTROLLER_GRACE
+    advice = "Check the HPA's metrics and the API that serves them"
+    return Cause(
+        reason=active.reason,
+        summary=f'HPA "{ref.name}" cannot read its metrics.',
+        chain=(ref,),
+        evidence=[active.message],
+        next_steps=steps.kubectl(advice, "describe", ref),
+        severity=WARNING,
+        report_after=last_transition(active) + grace,
+        fallback_for=target_of(hpa) if is_resource_metric else None,
+    )
 
 
 def _missing_request(
     inquiry: Inquiry, hpa: HorizontalPodAutoscaler, workload: Any
 ) -> tuple[str, str] | None:
-    """Return a container and resource without a request.
+    """Return a container and a resource that lack the request that the HPA needs, or None.
 
-    A pod is checked, since admission may add requests.
+    The request must be missing from a running pod too, since admission may add requests.
     """
     template = template_of(workload)
     pods = inquiry.snapshot.selected_by(hpa.metadata.namespace, template.metadata.labels)
-    pod: Pod | None = next((each for each in pods if each.status.phase == "Running"), None)
-    for metric in hpa.spec.metrics if pod else ():
+    running_pod = next((pod for pod in pods if pod.status.phase == "Running"), None)
+    if running_pod is None:
+        return None
+    for metric in hpa.spec.metrics:
         source = metric.resource or metric.container_resource
-        if pod and source is not None and source.target.average_utilization is not None:
-            only = metric.container_resource.container if metric.container_resource else ""
-            lacking = _lacking(template.spec, source.name, only)
-            if names := lacking & _lacking(pod.spec, source.name, only):
-                return min(names), source.name
+        if source is None or source.target.average_utilization is None:
+            continue
+        only_container = metric.container_resource.container if metric.container_resource else ""
+        in_template = _containers_without_request(template.spec, source.name, only_container)
+        in_pod = _containers_without_request(running_pod.spec, source.name, only_container)
+        if names := in_template & in_pod:
+            return min(names), source.name
     return None
 
 
-def _lacking(spec: PodSpec, resource: str, only: str) -> set[str]:
-    if not only and spec.resources and resource in spec.resources.requests:
+def _containers_without_request(spec: PodSpec, resource: str, only_container: str) -> set[str]:
+    """Return the names of the containers and sidecars that do not request a resource.
+
+    If `only_container` is empty, all containers count, and a pod-level request covers them.
+    """
+    if not only_container and spec.resources and resource in spec.resources.requests:
         return set()
-    sidecars = (each for each in spec.init_containers if each.restart_policy == "Always")
+    sidecars = (
+        container for container in spec.init_containers if container.restart_policy == "Always"
+    )
     return {
-        each.name
-        for each in (*spec.containers, *sidecars)
-        if only in ("", each.name) and resource not in each.resources.requests
+        container.name
+        for container in (*spec.containers, *sidecars)
+        if only_container in ("", container.name) and resource not in container.resources.requests
     }

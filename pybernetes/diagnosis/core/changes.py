@@ -1,4 +1,4 @@
-"""Steps that replace or delete pods and other objects.
+"""Builds the advice of `pybernetes why` whose commands replace or delete pods and other objects.
 
 `kubectl edit` alone changes the pods of only some workloads: pods and Jobs are immutable, and
 several controllers keep the pods that they have.
@@ -15,46 +15,59 @@ from pybernetes.api.core_v1 import Pod
 from . import managers
 from .findings import Ref
 from .inquiry import Inquiry
-from .steps import CONTAINERS, ROLLS_PODS, Step, Steps, about
+from .steps import CONTAINERS, ROLLS_PODS, Step, Steps, kubectl_command
 
-_JOB_SELECTOR: Final = (
+_DROP_JOB_SELECTOR: Final = (
     "selector: null, template: {metadata: {labels:"
     " {controller-uid: null, batch.kubernetes.io/controller-uid: null}}}"
 )
-"""Removes the fields that the API server generates, and refuses in a new Job."""
+"""A patch that removes the fields that the API server generates, and refuses in a new Job."""
 
 
-def step(inquiry: Inquiry, obj: Any, advice: str) -> Steps:
-    """Return the advice, with a command that changes a pod or a workload's pod template."""
-    ref, *below = (*managers.template_owners(inquiry.snapshot, Ref.of(obj)), Ref.of(obj))
-    top = inquiry.snapshot.find(ref)
-    if isinstance(top, Pod | Job):
-        return recreate(top, advice)
-    field = ("spec", "jobTemplate") if isinstance(top, CronJob) else CONTAINERS
-    command = about("edit", ref)
-    harm = ""
-    strategy = top.spec.update_strategy.type if isinstance(top, DaemonSet | StatefulSet) else None
-    if isinstance(top, Deployment) or strategy not in (None, "OnDelete"):
-        harm = ROLLS_PODS.format(kind=ref.kind)
-    if isinstance(top, Deployment) and top.spec.paused:
+def edit_pod_spec(inquiry: Inquiry, obj: Any, advice: str) -> Steps:
+    """Return the advice, with a command that changes a pod or a workload's pod template.
+
+    The command edits the top-level workload. If that alone would not replace the broken pod, the
+    command also deletes the object directly below that workload.
+    """
+    lineage = [*managers.template_owners(inquiry.snapshot, Ref.of(obj)), Ref.of(obj)]
+    ref, *descendants = lineage
+    workload = inquiry.snapshot.find(ref)
+    if isinstance(workload, Pod | Job):
+        return recreate(workload, advice)
+    field = ("spec", "jobTemplate") if isinstance(workload, CronJob) else CONTAINERS
+    command = kubectl_command("edit", ref)
+    rolls_out = _rolls_out_changes(workload)
+    harms = [ROLLS_PODS.format(kind=ref.kind)] if rolls_out else []
+    # The rollout of a StatefulSet waits for the broken pod to become ready.
+    keeps_broken_pod = not rolls_out or isinstance(workload, StatefulSet)
+    if isinstance(workload, Deployment) and workload.spec.paused:
         advice += ", and resume the rollout"
-        command += f" && {about('rollout resume', ref)}"
-    elif below and (not harm or isinstance(top, StatefulSet)):  # which waits for a broken pod
-        command += f" && {about('delete', below[0], '--ignore-not-found')}"
-        harm = " and ".join(filter(None, (_deletes(below[0]), harm)))
-    return (Step(advice, command, ref, field, harm),)
+        command += f" && {kubectl_command('rollout resume', ref)}"
+    elif descendants and keeps_broken_pod:
+        child = descendants[0]
+        command += f" && {kubectl_command('delete', child, '--ignore-not-found')}"
+        harms.insert(0, _deletion_harm(child))
+    return (Step(advice, command, target=ref, field=field, harm=" and ".join(harms)),)
+
+
+def _rolls_out_changes(workload: Any) -> bool:
+    """Return whether a workload replaces its pods when its template changes."""
+    if isinstance(workload, DaemonSet | StatefulSet):
+        return workload.spec.update_strategy.type != "OnDelete"
+    return isinstance(workload, Deployment)
 
 
 def recreate(obj: Any, advice: str) -> Steps:
-    """Return the advice, with a command that replaces an object by an edited copy.
+    """Return the advice, with a command that replaces a Pod, Job or StatefulSet by an edited copy.
 
     `sh -x` prints the name of the copy, which remains in case the API server rejects it.
     """
     ref = Ref.of(obj)
-    unset = ""
+    spec_patch = ""
     flags = ""
     field = CONTAINERS
-    harm = f"{_deletes(ref)}, and creates it again"
+    harm = f"{_deletion_harm(ref)}, and creates it again"
     if isinstance(obj, StatefulSet):
         field = ("spec", "volumeClaimTemplates")
         flags = " --cascade=orphan"
@@ -62,42 +75,54 @@ def recreate(obj: Any, advice: str) -> Steps:
     elif isinstance(obj, Pod):
         field = ("spec", "containers")
         harm = f"{harm}, without anything that it owns"
-        unset = "ephemeralContainers: null" if obj.spec.ephemeral_containers else ""
-        if any(each.empty_dir or each.ephemeral for each in obj.spec.volumes):
+        spec_patch = "ephemeralContainers: null" if obj.spec.ephemeral_containers else ""
+        if any(volume.empty_dir or volume.ephemeral for volume in obj.spec.volumes):
             harm += " or has in ephemeral volumes"
     elif not obj.spec.manual_selector:
-        unset = _JOB_SELECTOR
-    patch = f'{about("patch", ref)} --dry-run=client -p "spec: {{{unset}}}"'
+        spec_patch = _DROP_JOB_SELECTOR
+    if spec_patch:
+        print_object = (
+            f'{kubectl_command("patch", ref)} --dry-run=client -p "spec: {{{spec_patch}}}"'
+        )
+    else:
+        print_object = kubectl_command("get", ref)
     script = (
         "f=$(mktemp)",
-        f'{patch if unset else about("get", ref)} -o yaml >"$f"',
+        f'{print_object} -o yaml >"$f"',
         '${KUBE_EDITOR:-${EDITOR:-vi}} "$f"',
         f'kubectl replace --force{flags} -f "$f"',
     )
-    return (Step(advice, shlex.join(("sh", "-exc", "; ".join(script))), ref, field, harm),)
+    command = shlex.join(("sh", "-exc", "; ".join(script)))
+    return (Step(advice, command, target=ref, field=field, harm=harm),)
 
 
-def retry(workload: Any) -> Steps:
+def retry_rollout(workload: Any) -> Steps:
     """Return the step that rolls out a rejected template again."""
     ref = Ref.of(workload)
     verbs = ("resume", "restart") if getattr(workload.spec, "paused", False) else ("restart",)
-    command = " && ".join(about(f"rollout {each}", ref) for each in verbs)
-    return (Step("Try it again now", command, ref, CONTAINERS, ROLLS_PODS.format(kind=ref.kind)),)
+    command = " && ".join(kubectl_command(f"rollout {verb}", ref) for verb in verbs)
+    harm = ROLLS_PODS.format(kind=ref.kind)
+    return (Step("Try it again now", command, target=ref, field=CONTAINERS, harm=harm),)
 
 
 def delete(ref: Ref, advice: str) -> Steps:
     """Return the advice, with a command that deletes an object."""
-    return (Step(advice, about("delete", ref), harm=_deletes(ref)),)
+    return (Step(advice, kubectl_command("delete", ref), harm=_deletion_harm(ref)),)
 
 
 def remove_finalizer(ref: Ref, index: int, name: str) -> Steps:
-    """Return the last resort for a stuck deletion. No controller can add the finalizer again."""
+    """Return the step that removes a finalizer, as the last resort for a stuck deletion.
+
+    The step names no target, because no controller can add a finalizer to a terminating object.
+    """
     path = f"/metadata/finalizers/{index}"
     patch = [{"op": "test", "path": path, "value": name}, {"op": "remove", "path": path}]
-    command = about("patch", ref, "--type=json", "-p", json.dumps(patch, separators=(",", ":")))
+    command = kubectl_command(
+        "patch", ref, "--type=json", "-p", json.dumps(patch, separators=(",", ":"))
+    )
     advice = "Only if that controller is gone for good, remove the finalizer"
     return (Step(advice, command, harm=f"deletes {ref.title} without its cleanup"),)
 
 
-def _deletes(ref: Ref) -> str:
+def _deletion_harm(ref: Ref) -> str:
     return f"deletes {ref.title}" + (" with its pods" if ref.kind == "Job" else "")

@@ -1,4 +1,4 @@
-"""Objects and Namespaces that stay in Terminating."""
+"""The rules of `pybernetes why` for objects and Namespaces that stay in Terminating."""
 
 import re
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 
 from . import changes, nodes, steps
 from .findings import WARNING, Ref
-from .gateway_objects import entries
+from .gateway_objects import objects_in
 from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, abbreviate, clamp_time
 from .snapshot import BY_RESOURCE, Lookup, metadata_of
 
@@ -26,8 +26,9 @@ _DEPENDENCY_FINALIZERS: Final = {
     well_known.PV_FINALIZER: "its PVC is deleted",
     well_known.PVC_FINALIZER: "no pod uses it",
 }
-"""Kubernetes' own finalizers, which wait for other objects and must not be removed by hand."""
+"""Kubernetes' own finalizers, each with what it waits for. They must not be removed by hand."""
 _REMAINING: Final = re.compile(r"(\S+?)\.? has \d+ resource instances")
+"""Finds the resources in Kubernetes' message for the NamespaceContentRemaining condition."""
 
 
 def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
@@ -35,120 +36,205 @@ def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
     ref = Ref.of(obj)
     meta = obj.metadata
     if isinstance(obj, Pod):
-        if node_cause := nodes.not_ready(inquiry, obj.spec.node_name):
-            yield node_cause.through(ref)
+        if node_cause := nodes.check_ready(inquiry, obj.spec.node_name):
+            yield node_cause.affecting(ref)
             return
         is_unfinished = obj.spec.node_name and obj.status.phase not in ("Succeeded", "Failed")
         if is_unfinished and (meta.deletion_grace_period_seconds or not meta.finalizers):
-            summary = f"{inquiry.subject(obj)} is terminating, and its node has not stopped it yet."
-            step = steps.kubectl("Check the pod's preStop hook, volumes and node", "describe", ref)
-            due = clamp_time(meta.deletion_timestamp) + TERMINATION_GRACE
-            yield Cause("Terminating", summary, (ref,), (), step, WARNING, due)
+            summary = (
+                f"{inquiry.pod_title(obj)} is terminating, and its node has not stopped it yet."
+            )
+            next_steps = steps.kubectl(
+                "Check the pod's preStop hook, volumes and node", "describe", ref
+            )
+            report_after = clamp_time(meta.deletion_timestamp) + TERMINATION_GRACE
+            yield Cause(
+                reason="Terminating",
+                summary=summary,
+                chain=(ref,),
+                next_steps=next_steps,
+                severity=WARNING,
+                report_after=report_after,
+            )
             return
     if isinstance(obj, Namespace):
-        yield from _namespace(inquiry, obj)
+        yield from _check_namespace(inquiry, obj)
     if isinstance(obj, PersistentVolumeClaim) and well_known.PVC_FINALIZER in meta.finalizers:
-        yield from _claim_in_use(inquiry, ref, meta)
-    yield from _finalizers(inquiry, ref, meta)
+        yield from _check_pvc_in_use(inquiry, ref, meta)
+    yield from _check_finalizers(inquiry, ref, meta)
 
 
-def of_other(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
-    """Like `check`, for an object of a kind outside `KINDS`."""
+def check_untyped(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
+    """Like `check`, for an object that is only available as JSON, such as a custom resource."""
     if ref.resource == CRDS:
-        yield from _remaining(inquiry, ref, Ref(ref.name, "", "", ""))
-    conditions = entries(obj.get("status"), "conditions")
-    evidence = [str(x.get("message")) for x in conditions if x.get("type") == "Terminating"]
-    for each in _finalizers(inquiry, ref, metadata_of(obj)):
-        yield each._replace(evidence=evidence)
+        # The name of a CRD is that of its resource.
+        yield from _check_remaining_objects(inquiry, ref, Ref.to_all(ref.name))
+    conditions = objects_in(obj.get("status"), "conditions")
+    evidence = [
+        str(condition.get("message"))
+        for condition in conditions
+        if condition.get("type") == "Terminating"
+    ]
+    for cause in _check_finalizers(inquiry, ref, metadata_of(obj)):
+        yield cause._replace(evidence=evidence)
 
 
-def _remaining(inquiry: Inquiry, ref: Ref, resource: Ref) -> Iterator[Cause]:
-    """Yield the first object of a resource that holds up a CRD or a Namespace."""
-    found = inquiry.snapshot.look_up(Lookup(resource, metadata_only=True))
-    remaining = {each: metadata_of(found[each]) for each in sorted(found)}
-    held = {each: meta for each, meta in remaining.items() if meta.deletion_timestamp}
-    causes = (cause for each in held for cause in _finalizers(inquiry, each, held[each]))
-    if cause := next((each for each in causes if each.unless is None), None):
-        evidence = [f"{ref.title} remains until these are gone: {abbreviate(map(str, held))}."]
-        yield cause._replace(evidence=evidence).through(ref)
+def _check_remaining_objects(inquiry: Inquiry, ref: Ref, resource: Ref) -> Iterator[Cause]:
+    """Yield the first stuck finalizer on an object of `resource`.
+
+    `ref` is the CRD or the Namespace whose deletion waits for that object.
+    """
+    objects = inquiry.snapshot.look_up(Lookup(resource, metadata_only=True))
+    metadata = {content: metadata_of(objects[content]) for content in sorted(objects)}
+    terminating = [content for content, meta in metadata.items() if meta.deletion_timestamp]
+    for content in terminating:
+        for cause in _check_finalizers(inquiry, content, metadata[content]):
+            if cause.fallback_for is None:
+                names = abbreviate(map(str, terminating))
+                evidence = [f"{ref.title} remains until these are gone: {names}."]
+                yield cause._replace(evidence=evidence).affecting(ref)
+                return
 
 
-def _finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
+def _check_finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
     """Yield the finalizers that block an object's deletion."""
     since = clamp_time(meta.deletion_timestamp)
     obj = inquiry.snapshot.find(ref)
-    subject = inquiry.subject(obj) if isinstance(obj, Pod) else ref.title
+    subject = inquiry.pod_title(obj) if isinstance(obj, Pod) else ref.title
+    stuck = [name for name in meta.finalizers if name not in _DEPENDENCY_FINALIZERS]
+    awaited = [_DEPENDENCY_FINALIZERS[name] for name in meta.finalizers if name not in stuck]
     # A PV's other finalizers are not removed before its PVC is gone either.
-    is_protected = (
-        ref.kind == "PersistentVolume" and _DEPENDENCY_FINALIZERS.keys() & meta.finalizers
-    )
-    if not is_protected and (
-        stuck := [name for name in meta.finalizers if name not in _DEPENDENCY_FINALIZERS]
-    ):
+    is_protected = ref.kind == "PersistentVolume" and bool(awaited)
+    if stuck and not is_protected:
         names = abbreviate(stuck)
         summary = f"{subject} is being deleted, but finalizer {names} has not been removed."
-        step = steps.kubectl("Check that the finalizer's controller is running", "describe", ref)
-        step += changes.remove_finalizer(ref, meta.finalizers.index(stuck[0]), stuck[0])
-        yield Cause("StuckFinalizer", summary, (ref,), (), step, WARNING, since + CONTROLLER_GRACE)
-    elif awaited := [
-        _DEPENDENCY_FINALIZERS[name] for name in meta.finalizers if name in _DEPENDENCY_FINALIZERS
-    ]:
+        next_steps = steps.kubectl(
+            "Check that the finalizer's controller is running", "describe", ref
+        )
+        next_steps += changes.remove_finalizer(ref, meta.finalizers.index(stuck[0]), stuck[0])
+        yield Cause(
+            reason="StuckFinalizer",
+            summary=summary,
+            chain=(ref,),
+            next_steps=next_steps,
+            severity=WARNING,
+            report_after=since + CONTROLLER_GRACE,
+        )
+    elif awaited:
         summary = f"{subject} is being deleted, and remains until {awaited[0]}."
         if isinstance(obj, PersistentVolumeClaim):  # its pods may have long grace periods
             users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
-            since = max([since, *(clamp_time(each.metadata.deletion_timestamp) for each in users)])
-        step = steps.kubectl("Check what it is waiting for", "describe", ref)
-        due = since + TERMINATION_GRACE
-        yield Cause("Terminating", summary, (ref,), (), step, WARNING, due, unless=ref)
-    elif inquiry.is_explaining:
+            since = max([since, *(clamp_time(pod.metadata.deletion_timestamp) for pod in users)])
+        next_steps = steps.kubectl("Check what it is waiting for", "describe", ref)
+        report_after = since + TERMINATION_GRACE
+        yield Cause(
+            reason="Terminating",
+            summary=summary,
+            chain=(ref,),
+            next_steps=next_steps,
+            severity=WARNING,
+            report_after=report_after,
+            fallback_for=ref,
+        )
+    elif inquiry.wants_details:
         summary = f"{subject} is being deleted."
-        due = inquiry.now + TERMINATION_GRACE
-        yield Cause("Terminating", summary, (ref,), (), (), WARNING, due, unless=ref)
+        report_after = inquiry.now + TERMINATION_GRACE
+        yield Cause(
+            reason="Terminating",
+            summary=summary,
+            chain=(ref,),
+            severity=WARNING,
+            report_after=report_after,
+            fallback_for=ref,
+        )
 
 
-def _claim_in_use(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
-    users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
-    if active_pods := [
+def _check_pvc_in_use(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
+    """Yield a cause if pods that are not terminating still use a deleted PVC."""
+    active_pods = [
         pod.metadata.name
-        for pod in users
+        for pod in inquiry.snapshot.pods_using(ref.namespace, ref.name)
         if pod.metadata.deletion_timestamp is None and pod.spec.node_name
-    ]:
+    ]
+    if active_pods:
         summary = f'PVC "{ref.name}" is being deleted, but remains while pods use it.'
         evidence = [f"It is used by {abbreviate(active_pods)}."]
         advice = (
             "Back up any data that you need first. The PVC is deleted, usually with its data,"
             " as soon as those pods are gone"
         )
-        step = steps.kubectl(advice, "describe", ref)
-        due = clamp_time(meta.deletion_timestamp) + CONTROLLER_GRACE
-        yield Cause("PersistentVolumeClaimInUse", summary, (ref,), evidence, step, WARNING, due)
+        next_steps = steps.kubectl(advice, "describe", ref)
+        report_after = clamp_time(meta.deletion_timestamp) + CONTROLLER_GRACE
+        yield Cause(
+            reason="PersistentVolumeClaimInUse",
+            summary=summary,
+            chain=(ref,),
+            evidence=evidence,
+            next_steps=next_steps,
+            severity=WARNING,
+            report_after=report_after,
+        )
 
 
-def _namespace(inquiry: Inquiry, namespace: Namespace) -> Iterator[Cause]:
+def _check_namespace(inquiry: Inquiry, namespace: Namespace) -> Iterator[Cause]:
+    """Yield what a terminating Namespace is waiting for."""
     ref = Ref.of(namespace)
     since = clamp_time(namespace.metadata.deletion_timestamp)
     conditions = {
-        each.type: each.message for each in namespace.status.conditions if each.status == "True"
+        condition.type: condition.message
+        for condition in namespace.status.conditions
+        if condition.status == "True"
     }
     evidence = [*conditions.values()]
-    due = since + CONTROLLER_GRACE
+    report_after = since + CONTROLLER_GRACE
     summary = f'Namespace "{ref.name}" is terminating'
     if "NamespaceDeletionDiscoveryFailure" in conditions:
-        step = steps.get("Repair the unavailable APIService", "", "apiservices")
-        step += steps.say("If its server is gone for good, delete it", harm="removes its API")
+        next_steps = steps.kubectl_get("Repair the unavailable APIService", "", "apiservices")
+        next_steps += steps.advise(
+            "If its server is gone for good, delete it", harm="removes its API"
+        )
         summary += ", but its content cannot be listed because an API is unavailable."
-        yield Cause("NamespaceStuck", summary, (ref,), evidence, step, WARNING, due)
+        yield Cause(
+            reason="NamespaceStuck",
+            summary=summary,
+            chain=(ref,),
+            evidence=evidence,
+            next_steps=next_steps,
+            severity=WARNING,
+            report_after=report_after,
+        )
         return
     for resource in _REMAINING.findall(conditions.get("NamespaceContentRemaining", "")):
-        if resource not in BY_RESOURCE:  # those are examined anyway
-            yield from _remaining(inquiry, ref, Ref(resource, "", ref.name, ""))
-    if others := [each for each in namespace.spec.finalizers if each != "kubernetes"]:
+        if resource not in BY_RESOURCE:  # the kinds in the snapshot are examined anyway
+            yield from _check_remaining_objects(
+                inquiry, ref, Ref.to_all(resource, namespace=ref.name)
+            )
+    if others := [name for name in namespace.spec.finalizers if name != "kubernetes"]:
         summary += f", but {abbreviate(others)} in its spec.finalizers has not been removed."
-        step = steps.say("Check the controller that owns the finalizer")
-        yield Cause("StuckFinalizer", summary, (ref,), evidence, step, WARNING, due)
+        next_steps = steps.advise("Check the controller that owns the finalizer")
+        yield Cause(
+            reason="StuckFinalizer",
+            summary=summary,
+            chain=(ref,),
+            evidence=evidence,
+            next_steps=next_steps,
+            severity=WARNING,
+            report_after=report_after,
+        )
     elif namespace.spec.finalizers:
         if "NamespaceFinalizersRemaining" not in conditions:
-            due = since + TERMINATION_GRACE
-        step = steps.kubectl("Check the remaining objects and their finalizers", "describe", ref)
+            report_after = since + TERMINATION_GRACE
+        next_steps = steps.kubectl(
+            "Check the remaining objects and their finalizers", "describe", ref
+        )
         summary += ", and waits for its content to be deleted."
-        yield Cause("NamespaceStuck", summary, (ref,), evidence, step, WARNING, due, unless=ref)
+        yield Cause(
+            reason="NamespaceStuck",
+            summary=summary,
+            chain=(ref,),
+            evidence=evidence,
+            next_steps=next_steps,
+            severity=WARNING,
+            report_after=report_after,
+            fallback_for=ref,
+        )

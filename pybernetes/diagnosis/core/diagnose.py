@@ -1,7 +1,12 @@
-"""Diagnoses a cluster, or one object.
+"""Runs the rules of `pybernetes why` over a snapshot, for a whole cluster or for one object.
 
-Each rule examines one object and yields causes. Here the causes that have the same root become one
-finding, and symptoms of a known cause are dropped.
+A diagnosis has four stages:
+
+1. Each object is examined by the rule for its kind, which yields a `Cause` for each problem.
+2. Each cause is located: it gets the path of objects that depend on the examined one, such as
+   Ingress -> Service -> Deployment -> ReplicaSet for a pod.
+3. Fallback causes, such as "the rollout is late", are dropped if another cause explains them.
+4. The causes that have the same root are merged into one `Finding`.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
@@ -47,6 +52,12 @@ from .inquiry import WAITING, Cause, Inquiry, abbreviate
 from .paths import Path
 from .snapshot import Snapshot
 
+
+def _check_network_policy(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
+    yield from network_policies.check_size(inquiry, policy)
+    yield from dns.check_policy(inquiry, policy)
+
+
 _RULES: Final[Mapping[type[Any], Callable[[Inquiry, Any], Iterable[Cause]]]] = {
     Pod: pods.check,
     Deployment: workloads.check_deployment,
@@ -59,7 +70,7 @@ _RULES: Final[Mapping[type[Any], Callable[[Inquiry, Any], Iterable[Cause]]]] = {
     HorizontalPodAutoscaler: autoscalers.check,
     Service: services.check,
     Ingress: ingresses.check,
-    NetworkPolicy: lambda *args: (*network_policies.too_large(*args), *dns.of_policy(*args)),
+    NetworkPolicy: _check_network_policy,
     PersistentVolumeClaim: storage.check,
     Node: nodes.check,
 }
@@ -69,9 +80,9 @@ class _LocatedCause(NamedTuple):
     """A cause with its path and the objects that it affects."""
 
     cause: Cause
-    path: Path
-    """The dependency path to the inspected object, excluding the object itself."""
-    affected: frozenset[Ref]
+    path: Path = ()
+    """The dependency path to the examined object, excluding the object itself."""
+    affected: frozenset[Ref] = frozenset()
 
 
 def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[Finding]:
@@ -79,20 +90,20 @@ def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[F
 
     With a namespace, a node is reported only if that namespace has pods on it.
     """
-    inquiry = Inquiry(snapshot, now, is_explaining=False)
-    causes = [item for obj in _candidates(snapshot, namespace) for item in _examine(inquiry, obj)]
-    causes += (
-        item for item in other.sync_errors(inquiry) if namespace in ("", item.chain[0].namespace)
-    )
+    inquiry = Inquiry(snapshot, now, wants_details=False)
+    causes: list[Cause] = []
+    for obj in _candidates(snapshot, namespace):
+        causes += _examine(inquiry, obj)
+    for cause in other.check_sync_errors(inquiry):
+        if namespace in ("", cause.examined.namespace):
+            causes.append(cause)
     causes += webhooks.check(inquiry, namespace)
-    causes += () if namespace else other.of_cluster(inquiry)
-    located = [
-        _LocatedCause(each, (), frozenset())
-        if each.is_contained
-        else _LocatedCause(each, *paths.above(inquiry, each.chain[0]))
-        for each in causes
-    ]
-    return _fold(inquiry, [each for each in _without_symptoms(located) if each.cause.due <= now])
+    if not namespace:
+        causes += other.check_cluster(inquiry)
+    root_causes = _without_explained_fallbacks([_locate(inquiry, cause) for cause in causes])
+    return _merge_into_findings(
+        inquiry, [located for located in root_causes if located.cause.report_after <= now]
+    )
 
 
 def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
@@ -102,171 +113,210 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
     """
     if (obj := snapshot.find(ref)) is None:
         return []
-    inquiry = Inquiry(snapshot, now, is_explaining=True)
+    inquiry = Inquiry(snapshot, now, wants_details=True)
     if isinstance(obj, Namespace) and obj.metadata.deletion_timestamp is None:
         return everything(snapshot, now, ref.name)
-    below = paths.below(inquiry, obj)
+    path_to = paths.dependencies_of(inquiry, obj)
     if isinstance(obj, Namespace):
-        content = (each for each in snapshot.terminating() if each.metadata.namespace == ref.name)
-        below |= {Ref.of(each): (ref,) for each in content}
-    causes = [item for each in below for item in _examine(inquiry, snapshot.find(each))]
-    causes += (each for each in other.sync_errors(inquiry) if each.chain[0] in below)
+        for content in snapshot.terminating():
+            if content.metadata.namespace == ref.name:
+                path_to[Ref.of(content)] = (ref,)
+    causes: list[Cause] = []
+    for dependency in path_to:
+        causes += _examine(inquiry, snapshot.find(dependency))
+    causes += (cause for cause in other.check_sync_errors(inquiry) if cause.examined in path_to)
     # `everything` omits failed pods once they have been replaced.
     if not causes and isinstance(obj, Pod) and obj.status.phase == "Failed":
-        causes.append(pods.failure(inquiry, obj))
+        causes.append(pods.explain_failure(inquiry, obj))
     elif not causes and isinstance(obj, Job):
-        causes += jobs.failed(inquiry, obj)
+        causes += jobs.check_failed(inquiry, obj)
     if not isinstance(obj, Namespace):
         # Terminating old pods of a rollout are expected, and are not reported for their workload.
         causes = [
-            each
-            for each in causes
-            if each.reason != "Terminating" or each.due <= now or each.chain[0] == ref
+            cause
+            for cause in causes
+            if cause.examined == ref or not _is_timely_termination(cause, now)
         ]
-    causes_with_paths = ((each, below.get(each.chain[0], (ref,))) for each in causes)
-    located = [_LocatedCause(cause, path, frozenset(path)) for cause, path in causes_with_paths]
-    return _fold(inquiry, _without_symptoms(located))
+    located = []
+    for cause in causes:
+        path = path_to.get(cause.examined, (ref,))
+        located.append(_LocatedCause(cause, path, frozenset(path)))
+    return _merge_into_findings(inquiry, _without_explained_fallbacks(located))
 
 
 def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> list[Finding]:
-    """Like `explain`, for an object of a kind outside `KINDS`; its metadata is enough."""
-    inquiry = Inquiry(snapshot, now, is_explaining=True)
+    """Like `explain`, for an object of a kind that snapshots do not hold, as JSON.
+
+    Its metadata is enough.
+    """
+    inquiry = Inquiry(snapshot, now, wants_details=True)
     causes = [*other.check(inquiry, ref, obj)]
-    causes += (
-        x if x.chain[0] == ref else x.through(ref) for x in webhooks.check(inquiry, about=ref)
-    )
-    located = [_LocatedCause(item, (), frozenset()) for item in causes]
-    for each, path in _below_other(inquiry, obj).items():
-        for cause in _examine(inquiry, snapshot.find(each)):
-            if cause.reason != "Terminating" or cause.due <= now:
+    for cause in webhooks.check(inquiry, about=ref):
+        causes.append(cause if cause.examined == ref else cause.affecting(ref))
+    located = [_LocatedCause(cause) for cause in causes]
+    for dependency, path in _dependencies_of_untyped(inquiry, obj).items():
+        for cause in _examine(inquiry, snapshot.find(dependency)):
+            if not _is_timely_termination(cause, now):
                 located.append(_LocatedCause(cause, (ref, *path), frozenset((ref, *path))))
-    return _fold(inquiry, _without_symptoms(located))
+    return _merge_into_findings(inquiry, _without_explained_fallbacks(located))
 
 
 def explain_all(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) -> list[Finding]:
     """Explain objects of any kinds. A cause that several share is shown with its longest chain."""
-    findings = [
-        finding
-        for ref, obj in objects.items()
-        for finding in (
-            explain(snapshot, ref, now)
-            if snapshot.find(ref)
-            else explain_other(snapshot, ref, obj, now)
-        )
-    ]
-    findings.sort(key=lambda each: len(each.chain))
-    return sorted({(x.reason, x.summary, x.chain[-1]): x for x in findings}.values(), key=_rank)
+    findings: list[Finding] = []
+    for ref, obj in objects.items():
+        if snapshot.find(ref):
+            findings += explain(snapshot, ref, now)
+        else:
+            findings += explain_other(snapshot, ref, obj, now)
+    longest_by_cause = {}
+    for finding in sorted(findings, key=lambda finding: len(finding.chain)):
+        longest_by_cause[finding.reason, finding.summary, finding.chain[-1]] = finding
+    return sorted(longest_by_cause.values(), key=_rank)
 
 
-def examined(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) -> set[str]:
+def examined_resources(snapshot: Snapshot, objects: Mapping[Ref, Json], now: datetime) -> set[str]:
     """Return the resources of the objects that `explain_all` examines."""
-    inquiry = Inquiry(snapshot, now, is_explaining=True)
+    inquiry = Inquiry(snapshot, now, wants_details=True)
     refs = {*objects}
     for ref, tree in objects.items():
         obj = snapshot.find(ref)
-        refs.update(paths.below(inquiry, obj) if obj else _below_other(inquiry, tree))
-    return {each.resource for each in refs}
+        refs.update(
+            paths.dependencies_of(inquiry, obj) if obj else _dependencies_of_untyped(inquiry, tree)
+        )
+    return {ref.resource for ref in refs}
 
 
-def _below_other(inquiry: Inquiry, obj: Json) -> dict[Ref, Path]:
+def _locate(inquiry: Inquiry, cause: Cause) -> _LocatedCause:
+    """Add the objects that depend on the examined one, unless the cause spares them."""
+    if cause.spares_dependents:
+        return _LocatedCause(cause)
+    path, affected = paths.dependents_of(inquiry, cause.examined)
+    return _LocatedCause(cause, path, affected)
+
+
+def _is_timely_termination(cause: Cause, now: datetime) -> bool:
+    """Return whether a cause only says that an object is terminating, and is not overdue."""
+    return cause.reason == "Terminating" and now < cause.report_after
+
+
+def _dependencies_of_untyped(inquiry: Inquiry, obj: Json) -> dict[Ref, Path]:
+    """Return the objects that `obj` owns and their dependencies, each with its path."""
     below: dict[Ref, Path] = {}
     for dependent in inquiry.snapshot.dependents_of(obj.get("metadata", {}).get("uid", "")):
-        below |= paths.below(inquiry, dependent)
+        below |= paths.dependencies_of(inquiry, dependent)
     return below
 
 
 def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:
     """Yield each object that may have a fault, once."""
+
+    def is_live_and_in_scope(obj: Any) -> bool:
+        return obj.metadata.deletion_timestamp is None and namespace in ("", obj.metadata.namespace)
+
     suspects = (*snapshot.suspect_pods(), *snapshot.warned_pods())
     for kind in _RULES:
         if namespace and not kind.resource.namespaced:
             continue
-        for obj in suspects if kind is Pod else snapshot.list(kind, namespace):
-            if obj.metadata.deletion_timestamp is None and namespace in (
-                "",
-                obj.metadata.namespace,
-            ):
-                yield obj
-    for obj in snapshot.gateway_objects():
-        if obj.metadata.deletion_timestamp is None and namespace in ("", obj.metadata.namespace):
-            yield obj
+        objects = suspects if kind is Pod else snapshot.list(kind, namespace)
+        yield from filter(is_live_and_in_scope, objects)
+    yield from filter(is_live_and_in_scope, snapshot.gateway_objects())
     for obj in snapshot.terminating():
         meta = obj.metadata
-        if namespace in ("", meta.name if isinstance(obj, Namespace) else meta.namespace):
+        scope = meta.name if isinstance(obj, Namespace) else meta.namespace
+        if namespace in ("", scope):
             yield obj
 
 
 def _examine(inquiry: Inquiry, obj: Any) -> Iterable[Cause]:
+    """Run the rules that apply to one object, and return their causes."""
     if obj.metadata.deletion_timestamp is not None:
         return deletion.check(inquiry, obj)
     namespace = inquiry.snapshot.get(Namespace, "", obj.metadata.namespace)
     if namespace is not None and namespace.metadata.deletion_timestamp is not None:
         return ()  # the object is about to be deleted, as are the objects it refers to
     rule = gateways.check if isinstance(obj, GatewayObject) else _RULES.get(type(obj))
-    causes = [*(rule(inquiry, obj) if rule else ()), *warning_events.check(inquiry, obj)]
-    if inquiry.is_explaining and isinstance(obj, Pod):  # `everything` starts from the policy
-        causes += dns.of_pod(inquiry, obj)
+    causes = list(rule(inquiry, obj)) if rule else []
+    causes += warning_events.check(inquiry, obj)
+    if inquiry.wants_details and isinstance(obj, Pod):  # `everything` starts from the policy
+        causes += dns.check_pod(inquiry, obj)
     return causes
 
 
-def _without_symptoms(located: list[_LocatedCause]) -> list[_LocatedCause]:
-    """Drop each cause that has `unless`, if a better one affects that object.
+def _without_explained_fallbacks(causes: list[_LocatedCause]) -> list[_LocatedCause]:
+    """Drop each fallback cause whose object is affected by a better cause.
 
-    A cause without `unless` is better, then one that is a fault, then one about a lower object.
+    Any ordinary cause is better. Among fallbacks, a fault beats a wait, and then the longer path
+    wins, since it leads closer to the root.
     """
-    if not any(each.cause.unless for each in located):
-        return located
+    fallbacks = [located for located in causes if located.cause.fallback_for]
+    if not fallbacks:
+        return causes
+    fallbacks.sort(key=lambda located: (located.cause.reason == WAITING, -len(located.path)))
+    ordinary = [located for located in causes if not located.cause.fallback_for]
     explained: set[Ref] = set()
     retained = []
-    symptoms = [each for each in located if each.cause.unless]
-    symptoms.sort(key=lambda each: (each.cause.reason == WAITING, -len(each.path)))
-    for each in (*(each for each in located if not each.cause.unless), *symptoms):
-        if each.cause.unless not in explained:
-            retained.append(each)
-            explained.add(each.cause.chain[0])
-            explained |= each.affected
+    for located in ordinary + fallbacks:
+        if located.cause.fallback_for not in explained:
+            retained.append(located)
+            explained.add(located.cause.examined)
+            explained |= located.affected
     return retained
 
 
-def _fold(inquiry: Inquiry, located: Iterable[_LocatedCause]) -> list[Finding]:
+def _merge_into_findings(inquiry: Inquiry, causes: Iterable[_LocatedCause]) -> list[Finding]:
+    """Return one finding for each reason, summary and root object, worst first.
+
+    All objects of one workload count as the same root.
+    """
     groups: dict[Hashable, list[_LocatedCause]] = {}
-    for each in located:
-        cause = each.cause
-        root: Ref | None = None if cause.is_shared else cause.chain[-1]
-        if root is not None and (obj := inquiry.snapshot.find(root)) is not None:
-            root = inquiry.top(obj)
-        groups.setdefault((cause.reason, cause.summary, root), []).append(each)
-    return sorted((_finding(inquiry, each) for each in groups.values()), key=_rank)
+    for located in causes:
+        cause = located.cause
+        root = None
+        if not cause.merges_by_summary:
+            root_object = inquiry.snapshot.find(cause.root)
+            root = cause.root if root_object is None else inquiry.top_owner(root_object)
+        groups.setdefault((cause.reason, cause.summary, root), []).append(located)
+    return sorted((_finding_for(inquiry, group) for group in groups.values()), key=_rank)
 
 
-def _finding(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
-    def preference(each: _LocatedCause) -> tuple[Any, ...]:
-        chain = each.cause.chain
-        is_due = each.cause.due <= inquiry.now
-        length = len(each.path) + len(chain)
-        return not is_due, chain[0].kind != "Node", -length, chain
+def _finding_for(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
+    """Return the finding for a group of equal causes. It shows one of them, and counts the rest."""
 
-    cause, path, _ = min(group, key=preference)
-    chain = (*path, *cause.chain)
-    examined = {each.cause.chain[0] for each in group}
-    affected = examined.union(*{each.affected for each in group})
-    others = sorted(
-        each
-        for each in affected.difference(chain)
-        if (obj := inquiry.snapshot.find(each)) is not None and not inquiry.owners(obj)
+    def preference(located: _LocatedCause) -> tuple[Any, ...]:
+        """Prefer a cause whose grace period is over, then one of a node, then the longest chain."""
+        cause = located.cause
+        is_in_grace_period = inquiry.now < cause.report_after
+        length = len(located.path) + len(cause.chain)
+        return is_in_grace_period, cause.examined.kind != "Node", -length, cause.chain
+
+    def is_top_level(ref: Ref) -> bool:
+        obj = inquiry.snapshot.find(ref)
+        return obj is not None and not inquiry.owners(obj)
+
+    shown = min(group, key=preference)
+    cause = shown.cause
+    chain = (*shown.path, *cause.chain)
+    examined_refs = {located.cause.examined for located in group}
+    affected = examined_refs.union(*{located.affected for located in group})
+    also_affects = sorted(filter(is_top_level, affected.difference(chain)))
+    next_steps, manager_evidence = managers.choose(
+        inquiry.snapshot, cause.examined, cause.next_steps
     )
-    also_affects = [f"It also affects {abbreviate(map(str, others))}."] if others else []
-    steps, managed = managers.choose(inquiry.snapshot, cause.chain[0], cause.next)
+    evidence = [*cause.evidence, *manager_evidence]
+    if also_affects:
+        evidence.append(f"It also affects {abbreviate(map(str, also_affects))}.")
     return Finding(
-        severity=cause.severity if cause.due <= inquiry.now else WARNING,
+        severity=cause.severity if cause.report_after <= inquiry.now else WARNING,
         reason=cause.reason,
         summary=cause.summary,
         chain=chain,
-        evidence=(*cause.evidence, *managed, *also_affects),
-        steps=tuple(map(str, steps)),
-        count=sum(each.kind == cause.chain[0].kind for each in examined),
+        evidence=tuple(evidence),
+        steps=tuple(map(str, next_steps)),
+        count=sum(ref.kind == cause.examined.kind for ref in examined_refs),
         wants_log=cause.log,
-        also_affects=tuple(others),
+        also_affects=tuple(also_affects),
+        host_fix=next_steps[0].host_fix if next_steps else None,
     )
 
 

@@ -1,7 +1,9 @@
-"""Finds NetworkPolicies whose egress rules keep pods from reaching cluster DNS."""
+"""The rules of `pybernetes why` for NetworkPolicies that keep pods from reaching cluster DNS.
+
+Policies are evaluated with the same code that enforces them in the proxy.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import Final
 
 from pybernetes.api.core_v1 import Namespace, Pod, Service
@@ -13,7 +15,7 @@ from pybernetes.services.proxy.core.table import UDP
 
 from . import network_policies, steps
 from .findings import WARNING, Ref
-from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created
+from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, creation_time
 
 NAMESPACE = "kube-system"
 SERVICE = "kube-dns"
@@ -22,6 +24,7 @@ ADVICE: Final = (
     f"Allow egress to port {PORT}, UDP and TCP, of pods labelled k8s-app={SERVICE} in {NAMESPACE}"
 )
 _UNKNOWN_ADDRESS: Final = "0.0.0.2"
+"""Stands in for the address of cluster DNS if its Service could not be read."""
 
 
 def uses_cluster_dns(pod: Pod) -> bool:
@@ -29,69 +32,82 @@ def uses_cluster_dns(pod: Pod) -> bool:
     return not pod.spec.host_network and pod.spec.dns_policy not in ("Default", "None")
 
 
-def blocking(
-    policies: Sequence[Policy], client: Endpoint, address: str, labels: Mapping[str, str] | None
+def blocking_policies(
+    policies: Sequence[Policy],
+    client: Endpoint,
+    address: str,
+    namespace_labels: Mapping[str, str] | None,
 ) -> Sequence[Policy]:
-    """Return the policies that isolate a pod, if none of them allows DNS queries.
+    """Return the policies that isolate a pod's egress; none if the pod may send DNS queries.
 
-    `address` is that of cluster DNS, and `labels` are its namespace's. A rule that depends on one
-    that is not known counts as allowing.
+    `address` and `namespace_labels` are those of cluster DNS, or "" and None if they are unknown.
+    A rule that depends on an unknown value counts as matching, to avoid a false alarm.
     """
 
-    def opened(policy: Policy) -> Policy:
-        rules = (
-            replace(each, is_any_peer=True)
-            if (each.networks and not address)
-            or (labels is None and network_policies.needs_namespace_labels(each))
-            else each
-            for each in policy.rules[EGRESS]
-        )
-        return replace(policy, rules={EGRESS: tuple(rules)})
+    def depends_on_unknown(rule: model.Rule) -> bool:
+        if rule.networks and not address:
+            return True
+        return namespace_labels is None and network_policies.needs_namespace_labels(rule)
 
-    isolating = [x for x in policies if EGRESS in x.rules and verdicts.selects(x, client)]
-    known_labels = labels or {well_known.NAMESPACE_NAME: NAMESPACE}
+    isolating = [
+        policy for policy in policies if EGRESS in policy.rules and verdicts.selects(policy, client)
+    ]
+    relaxed = [network_policies.relax(policy, EGRESS, depends_on_unknown) for policy in isolating]
+    known_labels = namespace_labels or {well_known.NAMESPACE_NAME: NAMESPACE}
     server = model.cluster_dns(address or _UNKNOWN_ADDRESS).endpoint(known_labels)
     query = verdicts.Connection(client, server, UDP, PORT)
-    return () if verdicts.egress(lambda _: map(opened, isolating), query).is_allowed else isolating
+    verdict = verdicts.egress(lambda _: relaxed, query)
+    return () if verdict.is_allowed else isolating
 
 
-def of_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
+def check_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     """Yield the policy that blocks a pod's DNS queries.
 
     A pod that may connect to nothing needs no names, so it is reported only when asked about.
     """
     namespace = pod.metadata.namespace
-    if not (policies := network_policies.of_namespace(inquiry, namespace)):
+    if not (policies := network_policies.enforced_policies(inquiry, namespace)):
         return
-    if not uses_cluster_dns(pod) or (member := model.member(pod)) is None:
+    if not uses_cluster_dns(pod):
+        return
+    if (member := model.member(pod)) is None:
         return
     snapshot = inquiry.snapshot
 
     def evaluate() -> Sequence[Policy]:
         service = snapshot.get(Service, NAMESPACE, SERVICE)
-        system = snapshot.get(Namespace, "", NAMESPACE)
-        client = member.endpoint(network_policies.labels_of(inquiry, namespace))
+        dns_namespace = snapshot.get(Namespace, "", NAMESPACE)
+        client = member.endpoint(network_policies.namespace_labels(inquiry, namespace))
         address = service.spec.cluster_ip if service and "." in service.spec.cluster_ip else ""
-        return blocking(policies, client, address, system.metadata.labels if system else None)
+        labels = dns_namespace.metadata.labels if dns_namespace else None
+        return blocking_policies(policies, client, address, labels)
 
-    isolating = inquiry.once((SERVICE, namespace, *pod.metadata.labels.items()), evaluate)
-    if not isolating or any(each.error for each in isolating):
+    isolating = inquiry.cached((SERVICE, namespace, *pod.metadata.labels.items()), evaluate)
+    if not isolating or any(policy.error for policy in isolating):
         return
-    if not (inquiry.is_explaining or any(each.rules[EGRESS] for each in isolating)):
+    allows_some_egress = any(policy.rules[EGRESS] for policy in isolating)
+    if not (inquiry.wants_details or allows_some_egress):
         return
-    policy = min(isolating, key=lambda each: (not each.rules[EGRESS], each.name))
-    root = Ref.to(NetworkPolicy.resource, namespace, policy.name.partition("/")[2])
-    names = abbreviate(each.name.partition("/")[2] for each in isolating)
+    # A policy that has rules is more likely the one to correct than a default deny.
+    culprit = min(isolating, key=lambda policy: (not policy.rules[EGRESS], policy.name))
+    root = Ref.to(NetworkPolicy.resource, namespace, network_policies.object_name(culprit))
+    names = abbreviate(map(network_policies.object_name, isolating))
     evidence = [f"Egress is isolated by {names}, and no rule allows port {PORT} of cluster DNS."]
     summary = f"{root.title} blocks DNS, so its pods cannot resolve names."
-    step = steps.kubectl(ADVICE, "edit", root)
-    due = created(snapshot.find(root)) + APPLY_GRACE
+    next_steps = steps.kubectl(ADVICE, "edit", root)
+    report_after = creation_time(snapshot.find(root)) + APPLY_GRACE
     yield Cause(
-        "NetworkPolicyBlocksDNS", summary, (Ref.of(pod), root), evidence, step, WARNING, due
+        reason="NetworkPolicyBlocksDNS",
+        summary=summary,
+        chain=(Ref.of(pod), root),
+        evidence=evidence,
+        next_steps=next_steps,
+        severity=WARNING,
+        report_after=report_after,
     )
 
 
-def of_policy(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
+def check_policy(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
     """Yield a cause for each pod whose DNS queries a policy blocks."""
     ref = Ref.of(policy)
     if not (policy.spec.egress or "Egress" in policy.spec.policy_types):
@@ -100,9 +116,10 @@ def of_policy(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
     def by_policy() -> dict[Ref, list[Cause]]:
         causes: dict[Ref, list[Cause]] = {}
         for pod in inquiry.snapshot.list(Pod, ref.namespace):
-            for each in of_pod(inquiry, pod) if pod.metadata.deletion_timestamp is None else ():
-                causes.setdefault(each.chain[-1], []).append(each)
+            if pod.metadata.deletion_timestamp is None:
+                for cause in check_pod(inquiry, pod):
+                    causes.setdefault(cause.root, []).append(cause)
         return causes
 
-    for cause in inquiry.once((EGRESS, ref.namespace), by_policy).get(ref, ()):
-        yield cause._replace(chain=(ref,)) if inquiry.is_explaining else cause
+    for cause in inquiry.cached((EGRESS, ref.namespace), by_policy).get(ref, ()):
+        yield cause._replace(chain=(ref,)) if inquiry.wants_details else cause

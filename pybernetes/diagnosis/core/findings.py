@@ -1,4 +1,7 @@
-"""Findings: a root cause, its evidence and the next step, as values, as JSON and as text."""
+"""A `Finding` is one result of a diagnosis: a root cause, its evidence, and what to do next.
+
+This module defines findings and their parts, and formats them as JSON and as text.
+"""
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -15,7 +18,7 @@ WARNING: Final = "warning"
 
 
 class Object(Protocol):
-    """A typed view of `pybernetes.api`."""
+    """Any Kubernetes object of a class in `pybernetes.api`."""
 
     resource: ClassVar[Resource]
 
@@ -51,13 +54,20 @@ class Ref(NamedTuple):
             resource_name(resource), resource.kind, namespace if resource.namespaced else "", name
         )
 
+    @classmethod
+    def to_all(cls, resource: str, namespace: str = "") -> "Ref":
+        """Return a reference without a name, which stands for all objects of a resource."""
+        return cls(resource, kind="", namespace=namespace, name="")
+
     @property
     def title(self) -> str:
         """The kind and quoted name, for use in messages."""
         return f'{self.kind} "{self.name}"'
 
     def __str__(self) -> str:
-        return f"{self.kind} {self.namespace}{'/' if self.namespace else ''}{self.name}"
+        if self.namespace:
+            return f"{self.kind} {self.namespace}/{self.name}"
+        return f"{self.kind} {self.name}"
 
 
 class LogRequest(NamedTuple):
@@ -69,11 +79,18 @@ class LogRequest(NamedTuple):
     previous: bool
     """Whether it is the log of the container's previous run."""
     sealed: str = ""
-    """A deleted pod's log, which the API server decrypts for a caller who may read it."""
+    """The encrypted log of a deleted pod. The API server decrypts it for an authorized caller."""
     traced_because: Restriction | None = None
-    """Why the run was under a tracer, whose limits may show in the log."""
+    """Why the container ran under the ptrace fallback (see `tracer`); None if it did not."""
     has_host_network: bool = False
     """Whether the pod shares the host's ports, which may show in the log."""
+
+
+class HostFix(NamedTuple):
+    """Advice to lift a restriction that keeps a node from using Linux namespaces."""
+
+    advice: str
+    restriction: Restriction
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,10 +110,13 @@ class Finding:
     count: int = 1
     """How many pods or objects have this same cause."""
     wants_log: LogRequest | None = None
+    """The log that the caller should read and add, since the rules do no I/O."""
     log: tuple[str, ...] = ()
     """The last log lines, which the caller fills in from `wants_log` with `dataclasses.replace`."""
     also_affects: tuple[Ref, ...] = ()
     """Further Ingresses, Services and workloads with this cause, which are not in `chain`."""
+    host_fix: HostFix | None = None
+    """Set if the first step lifts a host restriction, so that a local caller can adapt the fix."""
 
     @property
     def next(self) -> str:
@@ -104,16 +124,16 @@ class Finding:
         return self.steps[0] if self.steps else ""
 
 
-def reworded(findings: Iterable[Finding], change: Callable[[str], str]) -> list[Finding]:
+def reword_findings(findings: Iterable[Finding], change: Callable[[str], str]) -> list[Finding]:
     """Return the findings with a function applied to their messages, but not to their logs."""
     return [
         replace(
-            each,
-            summary=change(each.summary),
-            evidence=tuple(map(change, each.evidence)),
-            steps=tuple(map(change, each.steps)),
+            finding,
+            summary=change(finding.summary),
+            evidence=tuple(map(change, finding.evidence)),
+            steps=tuple(map(change, finding.steps)),
         )
-        for each in findings
+        for finding in findings
     ]
 
 
@@ -123,7 +143,7 @@ def to_json(finding: Finding) -> Json:
         "severity": finding.severity,
         "reason": finding.reason,
         "summary": finding.summary,
-        "chain": [each._asdict() for each in finding.chain],
+        "chain": [ref._asdict() for ref in finding.chain],
         "count": finding.count,
         "evidence": list(finding.evidence),
         "log": list(finding.log),
@@ -135,13 +155,16 @@ def to_json(finding: Finding) -> Json:
 def format(finding: Finding) -> str:
     """Return a finding as lines without control characters, and without a final newline."""
     first, *rest = finding.chain
-    path = " -> ".join([str(first), *(f"{each.kind} {each.name}" for each in rest)])
-    others = f" (and {finding.count - 1} more)" if finding.count > 1 else ""
+    path = " -> ".join([str(first), *(f"{ref.kind} {ref.name}" for ref in rest)])
+    other_count = finding.count - 1
+    others = f" (and {other_count} more)" if other_count > 0 else ""
     lines = [f"{finding.severity.upper()} {finding.reason}: {finding.summary}", f"  {path}{others}"]
-    lines += (f"  - {each}" for each in finding.evidence)
+    lines += (f"  - {line}" for line in finding.evidence)
     if finding.log:
-        lines += ["  Last log lines:", *(f"    | {each}" for each in finding.log)]
-    lines += (f"  {'Or' if index else 'Next'}: {x}" for index, x in enumerate(finding.steps))
+        lines += ["  Last log lines:", *(f"    | {line}" for line in finding.log)]
+    for index, text in enumerate(finding.steps):
+        label = "Next" if index == 0 else "Or"
+        lines.append(f"  {label}: {text}")
     return "\n".join(map(printable, lines))
 
 
@@ -150,6 +173,6 @@ def printable(text: str) -> str:
     if text.isprintable():
         return text
     return "".join(
-        each if each.isprintable() else each.encode("unicode_escape").decode()
-        for each in text.expandtabs()
+        char if char.isprintable() else char.encode("unicode_escape").decode()
+        for char in text.expandtabs()
     )

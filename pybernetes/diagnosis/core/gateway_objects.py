@@ -1,4 +1,7 @@
-"""Gateways and routes. The user installs their CRDs, so their fields can be of any type."""
+"""Safe access to the Gateways and routes of the Gateway API, for diagnosis and the console.
+
+The user installs their CRDs, so any field can be missing or have an unexpected type.
+"""
 
 import types
 from collections.abc import Iterator
@@ -31,7 +34,10 @@ def is_examined(resource: Resource) -> bool:
 
 @cache
 def kind_of(resource: Resource) -> type[Any]:
-    """Return the typed view of a resource, whose version is known only at run time."""
+    """Return a subclass of `GatewayObject` for a resource.
+
+    Its version is known only at run time.
+    """
     return types.new_class(
         resource.kind,
         (GatewayObject,),
@@ -42,29 +48,34 @@ def kind_of(resource: Resource) -> type[Any]:
 
 def services_of(route: GatewayObject) -> Iterator[tuple[str, str]]:
     """Yield the namespace and name of each Service that gets a share of a route's requests."""
-    refs = (ref for rule in entries(route.spec, "rules") for ref in entries(rule, "backendRefs"))
-    for each in refs:
-        if each.get("weight") != 0:
-            yield from _target(each, "", "Service", route)
+    for rule in objects_in(route.spec, "rules"):
+        for backend_ref in objects_in(rule, "backendRefs"):
+            if backend_ref.get("weight") != 0:
+                yield from _resolve_reference(backend_ref, group="", kind="Service", route=route)
 
 
 def gateways_of(route: GatewayObject) -> Iterator[tuple[str, str]]:
     """Yield the namespace and name of each parent Gateway."""
-    for each in entries(route.spec, "parentRefs"):
-        yield from _target(each, GROUP, "Gateway", route)
+    for parent_ref in objects_in(route.spec, "parentRefs"):
+        yield from _resolve_reference(parent_ref, group=GROUP, kind="Gateway", route=route)
 
 
-def _target(ref: Json, group: str, kind: str, route: GatewayObject) -> Iterator[tuple[str, str]]:
+def _resolve_reference(
+    ref: Json, group: str, kind: str, route: GatewayObject
+) -> Iterator[tuple[str, str]]:
+    """Yield the namespace and name in a route's reference, unless it names another group or
+    kind.
+    """
     if (ref.get("group", group), ref.get("kind", kind)) == (group, kind) and ref.get("name"):
         yield str(ref.get("namespace") or route.metadata.namespace), str(ref["name"])
 
 
-def values(tree: Any, field: str) -> list[Any]:
+def list_in(tree: Any, field: str) -> list[Any]:
     """Return a list field; empty if the tree has another shape."""
     value = tree.get(field) if isinstance(tree, dict) else None
     return value if isinstance(value, list) else []
 
 
-def entries(tree: Any, field: str) -> list[Json]:
+def objects_in(tree: Any, field: str) -> list[Json]:
     """Return the objects in a list field."""
-    return [each for each in values(tree, field) if isinstance(each, dict)]
+    return [item for item in list_in(tree, field) if isinstance(item, dict)]

@@ -1,6 +1,8 @@
-"""The problems of the Ingresses that the built-in controller serves.
+"""Finds what the built-in Ingress controller objects to in each Ingress, for `pybernetes why`.
 
-They are computed with the controller's own core, so they hold exactly as long as their cause.
+The controller records its problems as events, but an event outlives its cause. So this module runs
+the controller's own code on the snapshot instead, which finds exactly the problems that still
+exist.
 """
 
 from collections.abc import Iterable, Mapping
@@ -11,7 +13,7 @@ from pybernetes.api.networking_v1 import Ingress, IngressClass
 from pybernetes.contracts.ingress_annotations import CLASS
 from pybernetes.contracts.ingress_ports import CONTROLLER_NAME
 from pybernetes.services.proxy.core.gateway.model import Certificate
-from pybernetes.services.proxy.core.routes import ingress as served
+from pybernetes.services.proxy.core.routes import ingress as ingress_controller
 from pybernetes.services.proxy.core.routes.objects import Object
 from pybernetes.services.proxy.core.routes.references import Invalid, Problem, TlsSecret
 
@@ -19,11 +21,14 @@ from .inquiry import Inquiry
 from .snapshot import SecretContent, Snapshot
 
 _UNREAD: Final = "\0"
-"""The error for an object that was not read; a problem that quotes it is not known to exist."""
+"""A marker that is given to the controller's code as the error for an object that was not read.
+
+A problem whose message contains it may not be real, and is dropped.
+"""
 
 
 class _Cluster:
-    """The controller's view of a snapshot."""
+    """Answers the lookups of the controller's code from a snapshot."""
 
     def __init__(self, snapshot: Snapshot) -> None:
         self.secrets_used: set[tuple[str, str]] = set()
@@ -46,46 +51,46 @@ class _Cluster:
         return content.data
 
     def namespace_labels(self, namespace: str) -> Mapping[str, str]:
-        return {}  # only routes depend on them
+        return {}  # only Gateway API routes depend on namespace labels
 
     def grants(self, namespace: str) -> Iterable[Object]:
-        return ()  # likewise
+        return ()  # only the Gateway API has ReferenceGrants
 
 
 def is_builtin(snapshot: Snapshot, ingress: Ingress) -> bool:
     """Return whether the built-in controller is known to serve an Ingress."""
-    name = served.class_name(ingress)
+    name = ingress_controller.class_name(ingress)
     if snapshot.has_read(IngressClass) or name == CLASS:
-        return served.is_managed(ingress, snapshot.list(IngressClass))
-    return CONTROLLER_NAME in served.status_writers(ingress)
+        return ingress_controller.is_managed(ingress, snapshot.list(IngressClass))
+    return CONTROLLER_NAME in ingress_controller.status_writers(ingress)
 
 
 def secrets_used(snapshot: Snapshot, namespace: str = "") -> list[tuple[str, str]]:
     """Return the namespace and name of each Secret that the controller reads for an Ingress."""
     cluster = _Cluster(snapshot)
-    for each in snapshot.list(Ingress, namespace):
-        if is_builtin(snapshot, each):
-            served.compile_ingress(each, cluster, cluster.secret)
+    for ingress in snapshot.list(Ingress, namespace):
+        if is_builtin(snapshot, ingress):
+            ingress_controller.compile_ingress(ingress, cluster, cluster.secret)
     return sorted(cluster.secrets_used)
 
 
-def of(inquiry: Inquiry, ingress: Ingress) -> list[Problem]:
+def problems_of(inquiry: Inquiry, ingress: Ingress) -> list[Problem]:
     """Return the problems that the controller has recorded as events, and that still hold."""
-    problems = inquiry.once(Ingress, lambda: _of_all(inquiry.snapshot))
+    problems = inquiry.cached(Ingress, lambda: _problems_by_ingress(inquiry.snapshot))
     return problems.get((ingress.metadata.namespace, ingress.metadata.name), [])
 
 
-def _of_all(snapshot: Snapshot) -> dict[tuple[str, str], list[Problem]]:
+def _problems_by_ingress(snapshot: Snapshot) -> dict[tuple[str, str], list[Problem]]:
+    """Return the problems of all Ingresses by namespace and name, including their conflicts."""
     cluster = _Cluster(snapshot)
-    compiled = {
-        (each.metadata.namespace, each.metadata.name): served.compile_ingress(
-            each, cluster, cluster.secret
-        )
-        for each in snapshot.list(Ingress)
-        if is_builtin(snapshot, each)
-    }
-    _, conflicts = served.merge(compiled.values(), Certificate(chain=b"", key=b""))
-    return {
-        key: [x for x in (*each.problems, *conflicts.get(key, ())) if _UNREAD not in x.message]
-        for key, each in compiled.items()
-    }
+    compiled = {}
+    for ingress in snapshot.list(Ingress):
+        if is_builtin(snapshot, ingress):
+            key = (ingress.metadata.namespace, ingress.metadata.name)
+            compiled[key] = ingress_controller.compile_ingress(ingress, cluster, cluster.secret)
+    _, conflicts = ingress_controller.merge(compiled.values(), Certificate(chain=b"", key=b""))
+    real_problems = {}
+    for key, result in compiled.items():
+        problems = (*result.problems, *conflicts.get(key, ()))
+        real_problems[key] = [problem for problem in problems if _UNREAD not in problem.message]
+    return real_problems

@@ -1,4 +1,9 @@
-"""Ingresses that are closed or not served, or whose class, Service, port or Secret is missing."""
+"""The rules of `pybernetes why` for Ingresses.
+
+They report a missing class, Service, port, Secret or address, and the problems that the built-in
+Ingress controller has with an Ingress. That controller "closes" an Ingress, and answers all its
+requests with 403, if an annotation that it does not support may restrict access.
+"""
 
 from collections.abc import Iterator
 from ipaddress import IPv4Address, ip_network
@@ -6,8 +11,9 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend
+from pybernetes.contracts import ingress_annotations
 from pybernetes.contracts.ingress_annotations import CLASS, NGINX
-from pybernetes.services.proxy.core.routes import ingress as served
+from pybernetes.services.proxy.core.routes import ingress as ingress_controller
 
 from . import ingress_problems, network_policies, steps
 from .findings import ERROR, WARNING, Ref
@@ -17,14 +23,12 @@ from .inquiry import (
     Cause,
     Inquiry,
     abbreviate,
-    created,
+    creation_time,
     message_of,
-    waiting,
+    waiting_cause,
 )
 from .snapshot import backends_of
 
-_NO_EFFECT: Final = "no effect"
-"""The words of a problem that leaves the Ingress working."""
 _PROBLEMS: Final = {
     "UnsupportedAnnotation": (
         "is closed, because the built-in controller cannot enforce an annotation",
@@ -44,8 +48,9 @@ _PROBLEMS: Final = {
     ),
     "Conflict": ("conflicts with another Ingress", "Change the host or the path"),
 }
+"""The description and the advice for each reason that the built-in controller gives."""
 _SOURCE_RANGES: Final = {"allowlist": True, "whitelist": True, "denylist": False}
-"""Whether each kind of list admits its members."""
+"""Whether each kind of source-range annotation admits the addresses that it lists."""
 _LOCALHOST: Final = IPv4Address("127.0.0.1")
 _OTHER_PROBLEM: Final = ("cannot be served as it is written", "Correct the Ingress")
 
@@ -54,114 +59,183 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield the faults of an Ingress itself. Its Services are examined separately."""
     snapshot = inquiry.snapshot
     ref = Ref.of(ingress)
-    due = created(ingress) + APPLY_GRACE
+    report_after = creation_time(ingress) + APPLY_GRACE
     classes = snapshot.list(IngressClass)
-    name = served.class_name(ingress)
+    class_name = ingress_controller.class_name(ingress)
     has_classes = snapshot.has_read(IngressClass)
-    if has_classes and name != CLASS and any(served.missing_class(ingress, classes)):
-        root = Ref.to(IngressClass.resource, "", name)
-        choices = abbreviate([CLASS, *(each.metadata.name for each in classes)])
-        summary = f'IngressClass "{name}" does not exist, so no controller serves {ref.title}.'
+    if (
+        has_classes
+        and class_name != CLASS
+        and any(ingress_controller.missing_class(ingress, classes))
+    ):
+        root = Ref.to(IngressClass.resource, "", class_name)
+        choices = abbreviate([CLASS, *(other.metadata.name for other in classes)])
+        summary = (
+            f'IngressClass "{class_name}" does not exist, so no controller serves {ref.title}.'
+        )
         advice = f"Create the class, or set ingressClassName to one of {choices}"
-        step = steps.kubectl(advice, "edit", ref)
-        yield Cause("IngressClassNotFound", summary, (ref, root), (), step, due=due)
-    # Another controller's pods are clients like any other.
+        next_steps = steps.kubectl(advice, "edit", ref)
+        yield Cause(
+            reason="IngressClassNotFound",
+            summary=summary,
+            chain=(ref, root),
+            next_steps=next_steps,
+            report_after=report_after,
+        )
     is_builtin = ingress_problems.is_builtin(snapshot, ingress)
     causes = [
         cause
         for backend in dict.fromkeys(backends_of(ingress))
-        for cause in _backend(inquiry, ref, backend, is_builtin=is_builtin)
+        for cause in _check_backend(inquiry, ref, backend, is_builtin=is_builtin)
     ]
-    is_missing = any(each.reason.endswith("NotFound") for each in causes)
-    problems = _problems(inquiry, ingress) if is_builtin else ()
-    causes += (x for x in problems if not (is_missing and x.reason == "InvalidBackend"))
-    causes += _unread_secrets(inquiry, ingress)
-    causes += _refuses_localhost(inquiry, ingress) if is_builtin else ()
-    yield from (each._replace(due=max(due, each.due)) for each in causes)
+    if is_builtin:
+        # The controller's InvalidBackend would only repeat a missing Service or port.
+        lacks_backend = any(cause.reason.endswith("NotFound") for cause in causes)
+        for cause in _check_controller_problems(inquiry, ingress):
+            if not (lacks_backend and cause.reason == "InvalidBackend"):
+                causes.append(cause)
+    causes += _check_unread_secrets(inquiry, ingress)
+    if is_builtin:
+        causes += _check_source_ranges(inquiry, ingress)
+    yield from (
+        cause._replace(report_after=max(report_after, cause.report_after)) for cause in causes
+    )
     if not ingress.status.load_balancer.ingress:
         summary = f"{ref.title} has no address"
-        step = steps.kubectl("Check the Ingress's events", "describe", ref)
-        if events := inquiry.warnings(ingress, "FailedService", "ControllerUnavailable"):
+        next_steps = steps.kubectl("Check the Ingress's events", "describe", ref)
+        if events := inquiry.warning_events(ingress, "FailedService", "ControllerUnavailable"):
             evidence = [message_of(events[0])]
-            yield Cause(events[0].reason, f"{summary}.", (ref,), evidence, step, due=due)
-        elif inquiry.is_explaining:
-            yield waiting(ref, f"{summary} yet.", (), step)
+            yield Cause(
+                reason=events[0].reason,
+                summary=f"{summary}.",
+                chain=(ref,),
+                evidence=evidence,
+                next_steps=next_steps,
+                report_after=report_after,
+            )
+        elif inquiry.wants_details:
+            yield waiting_cause(ref, f"{summary} yet.", (), next_steps)
 
 
-def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
+def _check_controller_problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield one cause for each kind of problem. Harmless ones are reported only when asked for."""
     ref = Ref.of(ingress)
-    ignored = list[str]()
+    harmless_annotations = {
+        key: value
+        for key, value in ingress.metadata.annotations.items()
+        if not ingress_annotations.restricts_access(key, value)
+    }
+    harmless_messages = set(ingress_annotations.warnings(harmless_annotations))
+    ignored: list[str] = []
     by_reason: dict[str, list[str]] = {}
-    for reason, message in ingress_problems.of(inquiry, ingress):
-        if reason == "DefaultBackendLimited" and not inquiry.is_explaining:
+    for reason, message in ingress_problems.problems_of(inquiry, ingress):
+        if reason == "DefaultBackendLimited" and not inquiry.wants_details:
             continue
-        is_harmless = reason == "UnsupportedAnnotation" and _NO_EFFECT in message
-        (ignored if is_harmless else by_reason.setdefault(reason, [])).append(message)
+        if reason == "UnsupportedAnnotation" and message in harmless_messages:
+            ignored.append(message)
+        else:
+            by_reason.setdefault(reason, []).append(message)
     for reason, messages in by_reason.items():
         problem, advice = _PROBLEMS.get(reason, _OTHER_PROBLEM)
         summary = f"{ref.title} {problem}."
-        step = steps.kubectl(advice, "edit", ref)
+        next_steps = steps.kubectl(advice, "edit", ref)
         shown = messages[:NAMES_SHOWN]
         is_mild = reason in ("Conflict", "DefaultBackendLimited")
-        yield Cause(reason, summary, (ref,), shown, step, WARNING if is_mild else ERROR)
-    if ignored and inquiry.is_explaining:
+        yield Cause(
+            reason=reason,
+            summary=summary,
+            chain=(ref,),
+            evidence=shown,
+            next_steps=next_steps,
+            severity=WARNING if is_mild else ERROR,
+        )
+    if ignored and inquiry.wants_details:
         summary = f"{ref.title} has annotations that are ignored."
-        step = steps.kubectl("Remove them if the application works without them", "edit", ref)
-        yield Cause("IgnoredAnnotation", summary, (ref,), ignored, step, WARNING)
+        next_steps = steps.kubectl("Remove them if the application works without them", "edit", ref)
+        yield Cause(
+            reason="IgnoredAnnotation",
+            summary=summary,
+            chain=(ref,),
+            evidence=ignored,
+            next_steps=next_steps,
+            severity=WARNING,
+        )
 
 
-def _refuses_localhost(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
+def _check_source_ranges(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield a source range that refuses localhost: a fault if all hosts are under `.localhost`."""
     ref = Ref.of(ingress)
-    hosts = [each.host for each in ingress.spec.rules]
-    is_local = hosts and all(each.rpartition(".")[2] == "localhost" for each in hosts)
-    for name, admits in _SOURCE_RANGES.items() if is_local or inquiry.is_explaining else ():
-        ranges = ingress.metadata.annotations.get(key := f"{NGINX}{name}-source-range", "")
+    hosts = [rule.host for rule in ingress.spec.rules]
+    is_local = hosts and all(host.split(".")[-1] == "localhost" for host in hosts)
+    if not (is_local or inquiry.wants_details):
+        return
+    for list_kind, admits in _SOURCE_RANGES.items():
+        key = f"{NGINX}{list_kind}-source-range"
+        ranges = ingress.metadata.annotations.get(key, "")
         try:
-            networks = [ip_network(each, strict=False) for each in ranges.replace(",", " ").split()]
-        except ValueError:  # one of the controller's problems
+            networks = [ip_network(cidr, strict=False) for cidr in ranges.replace(",", " ").split()]
+        except ValueError:  # this is reported as one of the controller's problems
             return
-        if networks and any(_LOCALHOST in each for each in networks) != admits:
+        is_listed = any(_LOCALHOST in network for network in networks)
+        if networks and is_listed != admits:
             summary = f"{ref.title} responds with 403 to requests from {_LOCALHOST}."
-            step = steps.kubectl("Change the ranges, unless that is intended", "edit", ref)
-            yield Cause("SourceRefused", summary, (ref,), [f"{key}: {ranges}"], step, WARNING)
+            next_steps = steps.kubectl("Change the ranges, unless that is intended", "edit", ref)
+            yield Cause(
+                reason="SourceRefused",
+                summary=summary,
+                chain=(ref,),
+                evidence=[f"{key}: {ranges}"],
+                next_steps=next_steps,
+                severity=WARNING,
+            )
 
 
-def _unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
+def _check_unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield the controller's event about a Secret that the caller may not read."""
     snapshot = inquiry.snapshot
     ref = Ref.of(ingress)
-    names = [each.secret_name for each in ingress.spec.tls]
-    names.append(ingress.metadata.annotations.get(NGINX + "auth-secret", "").rpartition("/")[2])
-    unread = [
+    names = [tls.secret_name for tls in ingress.spec.tls]
+    auth_secret = ingress.metadata.annotations.get(NGINX + "auth-secret", "")
+    names.append(auth_secret.split("/")[-1])
+    message_prefixes = [
         f"Secret {ref.namespace}/{name} "
         for name in names
         if (ref.namespace, name) in snapshot.unread_secrets
     ]
     events = [
-        each
-        for each in inquiry.warnings(ingress, "InvalidSecret")
-        if each.message.startswith(tuple(unread))
+        event
+        for event in inquiry.warning_events(ingress, "InvalidSecret")
+        if event.message.startswith(tuple(message_prefixes))
     ]
     if events:
         summary = f"{ref.title} referred to a Secret that was missing or unusable."
         evidence = [message_of(events[0]), "The Secret was not read; it may be correct by now."]
-        step = steps.get("Check the Secret", ref.namespace, "secrets")
-        yield Cause("InvalidSecret", summary, (ref,), evidence, step, WARNING)
+        next_steps = steps.kubectl_get("Check the Secret", ref.namespace, "secrets")
+        yield Cause(
+            reason="InvalidSecret",
+            summary=summary,
+            chain=(ref,),
+            evidence=evidence,
+            next_steps=next_steps,
+            severity=WARNING,
+        )
 
 
-def _backend(
+def _check_backend(
     inquiry: Inquiry, ref: Ref, backend: IngressServiceBackend, *, is_builtin: bool
 ) -> Iterator[Cause]:
+    """Yield why one backend of the Ingress `ref` is unreachable: its Service, port or a policy."""
     root = Ref.to(Service.resource, ref.namespace, backend.name)
     service = inquiry.snapshot.get(Service, ref.namespace, backend.name)
     if service is None:
         if inquiry.snapshot.is_absent(root):
             advice = "Create the Service, or correct the Ingress's backend"
-            step = steps.get(advice, ref.namespace, "services")
+            next_steps = steps.kubectl_get(advice, ref.namespace, "services")
             yield Cause(
-                "ServiceNotFound", f'Service "{root.name}" does not exist.', (ref, root), (), step
+                reason="ServiceNotFound",
+                summary=f'Service "{root.name}" does not exist.',
+                chain=(ref, root),
+                next_steps=next_steps,
             )
         return
     if service.spec.type == "ExternalName":
@@ -169,21 +243,19 @@ def _backend(
     backend_port = backend.port.name or backend.port.number
     for port in service.spec.ports:
         if backend_port in (port.port, port.name) and port.protocol in ("", "TCP"):
-            denials = network_policies.of_backend(inquiry, service, port) if is_builtin else ()
-            yield from (each.through(ref) for each in denials)
+            if is_builtin:  # another controller's pods are clients like any other
+                for cause in network_policies.check_ingress_backend(inquiry, service, port):
+                    yield cause.affecting(ref)
             return
     ports = abbreviate(
-        f"{service_port.port} ({service_port.name})"
-        if service_port.name
-        else str(service_port.port)
-        for service_port in service.spec.ports
+        f"{port.port} ({port.name})" if port.name else str(port.port) for port in service.spec.ports
     )
     summary = f"An Ingress routes to TCP port {backend_port}, which {root.title} does not have."
-    step = steps.kubectl("Correct the backend's port", "edit", ref)
+    next_steps = steps.kubectl("Correct the backend's port", "edit", ref)
     yield Cause(
-        "ServicePortNotFound",
-        summary,
-        (ref, root),
-        [f"The Service's ports: {ports or 'none'}."],
-        step,
+        reason="ServicePortNotFound",
+        summary=summary,
+        chain=(ref, root),
+        evidence=[f"The Service's ports: {ports or 'none'}."],
+        next_steps=next_steps,
     )

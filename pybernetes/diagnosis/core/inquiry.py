@@ -1,4 +1,9 @@
-"""Shared by all rules: the state of one diagnosis, the grace periods, and `Cause`."""
+"""What all rules of `pybernetes why` share.
+
+A rule is a function that takes the `Inquiry`, which is the state of one diagnosis, and one object.
+It yields a `Cause` for each problem of that object. Many problems are normal for a moment, so a
+cause can have a grace period.
+"""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
@@ -13,23 +18,24 @@ from .steps import Steps
 T = TypeVar("T")
 
 APPLY_GRACE: Final = timedelta(seconds=5)
-"""The grace period for references between objects that are applied together but do not all exist
-yet.
-"""
+"""The grace period for a missing object, which the same `kubectl apply` may be about to create."""
 CONTROLLER_GRACE: Final = timedelta(seconds=10)
 """The grace period for a provisioner, finalizer controller or similar to act."""
 EVENT_LIFETIME: Final = timedelta(minutes=20)
-"""How long an event is considered current; a failing retry renews it sooner despite backoff and
-rate limits.
+"""How long an event counts as current.
+
+A failing retry renews its event sooner than that, despite backoff and rate limits.
 """
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """The placeholder for an unset timestamp."""
 _TIME_MAX: Final = datetime(9000, 1, 1, tzinfo=UTC)
 _SECONDS_MAX: Final = 1 << 31
 NAMES_SHOWN: Final = 3
+"""How many names or messages a finding lists before it cuts the list short."""
 WAITING: Final = "Waiting"
 """The reason for a state that is not a fault. Only `explain` reports it."""
 _COMBINED: Final = "(combined from similar events): "
+"""Kubernetes' prefix for the message of an aggregated event."""
 
 
 class Cause(NamedTuple):
@@ -42,43 +48,65 @@ class Cause(NamedTuple):
     summary: str
     """A description of the cause, identical for all pods of one workload."""
     chain: tuple[Ref, ...]
-    """The causal chain from the inspected object to the root cause."""
+    """The objects from the one that the rule examined to the one that is the root cause."""
     evidence: Sequence[str] = ()
-    next: Steps = ()
+    next_steps: Steps = ()
     severity: Severity = ERROR
-    due: datetime = EPOCH
+    report_after: datetime = EPOCH
     """The end of the grace period; until then only `explain` reports the cause, as a warning."""
     log: LogRequest | None = None
-    unless: Ref | None = None
-    """The cause is only a symptom if another cause affects this object."""
-    is_shared: bool = False
-    """Whether the root is shared by all objects; it is then named in the summary and not in the
-    chain.
-    """
-    is_contained: bool = False
+    """The container log to show as evidence."""
+    fallback_for: Ref | None = None
+    """If set, this cause is vague, and is dropped when a better cause affects that object."""
+    merges_by_summary: bool = False
+    """Whether the summary alone identifies the root, so that causes with any chains merge."""
+    spares_dependents: bool = False
     """Whether the Services and Ingresses in front of the object are unaffected."""
 
-    def through(self, ref: Ref) -> "Cause":
+    @property
+    def examined(self) -> Ref:
+        """The object that the rule examined."""
+        return self.chain[0]
+
+    @property
+    def root(self) -> Ref:
+        """The object that is the root cause."""
+        return self.chain[-1]
+
+    def affecting(self, ref: Ref) -> "Cause":
         """Return the cause as it affects an object that depends on the examined one."""
         return self._replace(chain=(ref, *self.chain))
 
 
-def waiting(ref: Ref, summary: str, evidence: Iterable[str] = (), next: Steps = ()) -> Cause:
+def waiting_cause(
+    ref: Ref, summary: str, evidence: Iterable[str] = (), next_steps: Steps = ()
+) -> Cause:
     """Return a Waiting cause, which is reported only if the object has no other cause."""
-    return Cause(WAITING, summary, (ref,), tuple(evidence), next, WARNING, unless=ref)
+    return Cause(
+        reason=WAITING,
+        summary=summary,
+        chain=(ref,),
+        evidence=tuple(evidence),
+        next_steps=next_steps,
+        severity=WARNING,
+        fallback_for=ref,
+    )
 
 
 class Inquiry:
     """The state of one diagnosis; valid until the snapshot changes."""
 
-    def __init__(self, snapshot: Snapshot, now: datetime, *, is_explaining: bool) -> None:
+    def __init__(self, snapshot: Snapshot, now: datetime, *, wants_details: bool) -> None:
         self.snapshot = snapshot
         self.now = now
-        self.is_explaining = is_explaining
-        """Whether the rules also report Waiting causes."""
+        self.wants_details = wants_details
+        """Whether the user asked about particular objects, and not about the whole cluster.
+
+        The rules then also report harmless states, such as what an object is waiting for.
+        """
         self._cache: dict[Hashable, Any] = {}
 
-    def once(self, key: Hashable, compute: Callable[[], T]) -> T:
+    def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
         """Return the result of `compute`, cached by `key`."""
         if key not in self._cache:
             self._cache[key] = compute()
@@ -89,31 +117,37 @@ class Inquiry:
         """Return an object's chain of controller owners, top-level first."""
         if not (references := obj.metadata.owner_references):
             return ()
-        return self.once((obj.metadata.namespace, references), lambda: self._owners(obj))
+        return self.cached((obj.metadata.namespace, references), lambda: self._find_owners(obj))
 
-    def top(self, obj: Object) -> Ref:
+    def top_owner(self, obj: Object) -> Ref:
         """Return the top-level owner, or else the object itself."""
         owners = self.owners(obj)
         return owners[0] if owners else Ref.of(obj)
 
-    def subject(self, pod: Object) -> str:
+    def pod_title(self, pod: Object) -> str:
         """Return a pod's name for messages; it is the same for all pods of a workload."""
-        return f"A pod of {self.top(pod).title}" if self.owners(pod) else Ref.of(pod).title
+        return f"A pod of {self.top_owner(pod).title}" if self.owners(pod) else Ref.of(pod).title
 
-    def warnings(self, obj: Object, *reasons: str) -> list[Event]:
-        """Return the Warning events with this object's UID or none, the newest first."""
+    def warning_events(self, obj: Object, *reasons: str) -> list[Event]:
+        """Return an object's Warning events that have one of these reasons, the newest first.
+
+        Events about an earlier object of the same name are left out.
+        """
         events = [
-            each
-            for each in self.snapshot.events_of(Ref.of(obj))
-            if each.type == "Warning"
-            and each.reason in reasons
-            and each.involved_object.uid in ("", obj.metadata.uid)
+            event
+            for event in self.snapshot.events_of(Ref.of(obj))
+            if event.type == "Warning"
+            and event.reason in reasons
+            and event.involved_object.uid in ("", obj.metadata.uid)
         ]
-        return sorted(events, key=lambda each: (last_seen(each), each.message), reverse=True)
+        return sorted(events, key=lambda event: (last_seen(event), event.message), reverse=True)
 
-    def _owners(self, obj: Object) -> tuple[Ref, ...]:
+    def _find_owners(self, obj: Object) -> tuple[Ref, ...]:
         owner_refs: list[Ref] = []
-        while (obj := self.snapshot.controller_of(obj)) and (ref := Ref.of(obj)) not in owner_refs:
+        while obj := self.snapshot.controller_of(obj):
+            ref = Ref.of(obj)
+            if ref in owner_refs:  # owner references can form a cycle
+                break
             owner_refs.append(ref)
         return tuple(reversed(owner_refs))
 
@@ -128,16 +162,16 @@ def seconds(number: int) -> timedelta:
     return timedelta(seconds=min(number, _SECONDS_MAX))
 
 
-def created(obj: Object) -> datetime:
+def creation_time(obj: Object) -> datetime:
     """Return when an object was created."""
     return clamp_time(obj.metadata.creation_timestamp)
 
 
-def condition(obj: Any, type_: str) -> Any:
+def find_condition(obj: Any, type_: str) -> Any:
     """Return one of an object's status conditions, or None."""
-    for each in obj.status.conditions:
-        if each.type == type_:
-            return each
+    for status_condition in obj.status.conditions:
+        if status_condition.type == type_:
+            return status_condition
     return None
 
 
@@ -148,7 +182,7 @@ def last_transition(status_condition: Any) -> datetime:
 
 def first_seen(event: Event) -> datetime:
     """Return when an event first occurred."""
-    return clamp_time(event.first_timestamp or event.event_time or created(event))
+    return clamp_time(event.first_timestamp or event.event_time or creation_time(event))
 
 
 def last_seen(event: Event) -> datetime:
@@ -157,8 +191,13 @@ def last_seen(event: Event) -> datetime:
     return clamp_time(series or event.last_timestamp or first_seen(event))
 
 
+def event_count(event: Event) -> int:
+    """Return how often an event has occurred."""
+    return event.series.count if event.series else event.count
+
+
 def message_of(event: Event) -> str:
-    """Return an event's message."""
+    """Return an event's message, without the prefix of an aggregated event."""
     return event.message.removeprefix(_COMBINED).strip()
 
 

@@ -1,4 +1,7 @@
-"""Jobs that have failed, are retrying, or cannot create pods; and their CronJobs."""
+"""The rules of `pybernetes why` for Jobs and CronJobs.
+
+They report a Job that has failed, is retrying, cannot create pods, or is kept running by a sidecar.
+"""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -14,11 +17,11 @@ from .inquiry import (
     Inquiry,
     abbreviate,
     clamp_time,
-    condition,
-    created,
+    creation_time,
+    find_condition,
     last_transition,
     pluralize,
-    waiting,
+    waiting_cause,
 )
 
 RETRY_GRACE: Final = timedelta(seconds=30)
@@ -33,102 +36,126 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
         return
     ref = Ref.of(job)
     status = job.status
-    if _failure(job):
+    if _failure_condition(job):
         if not _is_superseded(inquiry, job):
-            yield from failed(inquiry, job)
+            yield from check_failed(inquiry, job)
         return
     if job.spec.suspend:
-        if inquiry.is_explaining:
+        if inquiry.wants_details:
             patch = '{"spec":{"suspend":false}}'
-            step = steps.kubectl("Resume the Job", "patch", ref, "-p", patch, field=steps.SUSPEND)
-            yield waiting(ref, f"{ref.title} is suspended.", (), step)
+            next_steps = steps.kubectl(
+                "Resume the Job", "patch", ref, "-p", patch, field=steps.SUSPEND
+            )
+            yield waiting_cause(ref, f"{ref.title} is suspended.", (), next_steps)
         return
     if status.active < _desired_pods(job):
-        yield from workloads.refused(inquiry, job)
+        yield from workloads.check_failed_create(inquiry, job)
     counts = f"Pods: {status.active} active, {status.succeeded} succeeded, {status.failed} failed."
-    if (
-        status.failed
-        and (pod := _last_failed_pod(inquiry, job))
-        and _is_retrying(inquiry, job, pod)
-    ):
-        cause = pods.failure(inquiry, pod)
+    failed_pod = _last_failed_pod(inquiry, job) if status.failed else None
+    if failed_pod and _is_retrying(inquiry, job, failed_pod):
+        cause = pods.explain_failure(inquiry, failed_pod)
         evidence = [*cause.evidence, f"The Job is retrying. {counts}"]
         yield cause._replace(evidence=evidence, severity=WARNING)
-    for each in inquiry.snapshot.owned_by(job):
-        if isinstance(each, Pod) and each.metadata.deletion_timestamp is None:
-            yield from _sidecars(inquiry, each)
-    if inquiry.is_explaining:
-        step = steps.kubectl("Follow the Job's log", "logs", ref, "-f")
-        yield waiting(ref, f"{ref.title} has not finished yet.", [counts], step)
+    for dependent in inquiry.snapshot.owned_by(job):
+        if isinstance(dependent, Pod) and dependent.metadata.deletion_timestamp is None:
+            yield from _check_sidecars(inquiry, dependent)
+    if inquiry.wants_details:
+        next_steps = steps.kubectl("Follow the Job's log", "logs", ref, "-f")
+        yield waiting_cause(ref, f"{ref.title} has not finished yet.", [counts], next_steps)
 
 
 def check_cron_job(inquiry: Inquiry, cron_job: CronJob) -> Iterator[Cause]:
     """Yield why a CronJob cannot create its Jobs."""
     if not cron_job.spec.suspend:
-        yield from workloads.refused(inquiry, cron_job, cron_job.status.last_schedule_time)
+        yield from workloads.check_failed_create(
+            inquiry, cron_job, cron_job.status.last_schedule_time
+        )
 
 
-def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
+def check_failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
     """Yield why a Job has failed, if it has."""
-    if (failure := _failure(job)) is None:
+    if (failure := _failure_condition(job)) is None:
         return
     ref = Ref.of(job)
     condition_text = f"{failure.reason}: {failure.message}"
     pod = _last_failed_pod(inquiry, job)
     if pod is None or failure.reason == "DeadlineExceeded":
         evidence = [condition_text, f"It has {pluralize(job.status.failed, 'failed pod')}."]
-        step = changes.step(
+        next_steps = changes.edit_pod_spec(
             inquiry, job, "Fix the cause, or raise the limit that the Job has reached"
         )
         yield Cause(
-            "JobFailed", f"{ref.title} has failed ({failure.reason}).", (ref,), evidence, step
+            reason="JobFailed",
+            summary=f"{ref.title} has failed ({failure.reason}).",
+            chain=(ref,),
+            evidence=evidence,
+            next_steps=next_steps,
         )
         return
-    cause = pods.failure(inquiry, pod)
-    detail = cause.summary.replace(inquiry.subject(pod), "a pod")
+    cause = pods.explain_failure(inquiry, pod)
+    detail = cause.summary.replace(inquiry.pod_title(pod), "a pod")
     summary = f"{ref.title} has failed: {detail[0].lower()}{detail[1:]}"
     yield Cause(
-        "JobFailed",
-        summary,
-        cause.chain,
-        [condition_text, *cause.evidence],
-        cause.next,
+        reason="JobFailed",
+        summary=summary,
+        chain=cause.chain,
+        evidence=[condition_text, *cause.evidence],
+        next_steps=cause.next_steps,
         log=cause.log,
     )
 
 
-def _sidecars(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
-    """Yield the containers that keep a pod running after its work is done.
+def _check_sidecars(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
+    """Yield a cause if containers that look like sidecars keep a Job's pod running.
 
-    The work is that of the first container, or of all that have no ports.
+    The pod's work counts as done if its first container has completed, or if all containers that
+    still run have ports, as servers do.
     """
-    states = {each.name: each.state for each in pod.status.container_statuses}
-    ends = {name: each.terminated for name, each in states.items() if each.terminated}
-    running = [each for each in pod.spec.containers if each.name not in ends]
-    if not (ends and running) or any(each.exit_code for each in ends.values()):
+    states = {status.name: status.state for status in pod.status.container_statuses}
+    terminations = {name: state.terminated for name, state in states.items() if state.terminated}
+    running = [container for container in pod.spec.containers if container.name not in terminations]
+    if not (terminations and running) or any(
+        termination.exit_code for termination in terminations.values()
+    ):
         return
-    if pod.spec.containers[0].name not in ends and not all(each.ports for each in running):
+    if pod.spec.containers[0].name not in terminations and not all(
+        container.ports for container in running
+    ):
         return
-    names = abbreviate(each.name for each in running)
-    owner = inquiry.top(pod)
+    names = abbreviate(container.name for container in running)
+    owner = inquiry.top_owner(pod)
     summary = f"{owner.title} cannot finish while container {names} keeps running."
-    evidence = [f"Container {abbreviate(ends)} has completed."]
+    evidence = [f"Container {abbreviate(terminations)} has completed."]
     advice = "If it is a sidecar, move it to initContainers, with restartPolicy: Always"
-    due = max(clamp_time(each.finished_at) for each in ends.values()) + SIDECAR_GRACE
-    step = changes.step(inquiry, pod, advice)
-    yield Cause("SidecarKeepsJobRunning", summary, (Ref.of(pod),), evidence, step, WARNING, due)
+    report_after = (
+        max(clamp_time(termination.finished_at) for termination in terminations.values())
+        + SIDECAR_GRACE
+    )
+    next_steps = changes.edit_pod_spec(inquiry, pod, advice)
+    yield Cause(
+        reason="SidecarKeepsJobRunning",
+        summary=summary,
+        chain=(Ref.of(pod),),
+        evidence=evidence,
+        next_steps=next_steps,
+        severity=WARNING,
+        report_after=report_after,
+    )
 
 
 def _true_condition(job: Job, type_: str) -> Any:
-    job_condition = condition(job, type_)
+    """Return a Job's condition of this type if it is True; otherwise None."""
+    job_condition = find_condition(job, type_)
     return job_condition if job_condition is not None and job_condition.status == "True" else None
 
 
-def _failure(job: Job) -> Any:
+def _failure_condition(job: Job) -> Any:
+    """Return the condition that says that a Job has failed or is about to; otherwise None."""
     return _true_condition(job, "Failed") or _true_condition(job, "FailureTarget")
 
 
 def _desired_pods(job: Job) -> int:
+    """Return how many pods a Job should have running now."""
     spec = job.spec
     parallelism = 1 if spec.parallelism is None else spec.parallelism
     if spec.completions is None:
@@ -137,34 +164,40 @@ def _desired_pods(job: Job) -> int:
 
 
 def _is_superseded(inquiry: Inquiry, job: Job) -> bool:
+    """Return whether a failed Job belongs to a CronJob that has finished a later Job."""
     owner = inquiry.snapshot.controller_of(job)
     if not isinstance(owner, CronJob):
         return False
-    succeeded = owner.status.last_successful_time
-    others = (each for each in inquiry.snapshot.owned_by(owner) if isinstance(each, Job))
-    return bool(succeeded and succeeded > last_transition(_failure(job))) or any(
-        created(each) > created(job) and (_true_condition(each, "Complete") or _failure(each))
-        for each in others
+    last_success = owner.status.last_successful_time
+    if last_success and last_success > last_transition(_failure_condition(job)):
+        return True
+    later_jobs = (
+        sibling
+        for sibling in inquiry.snapshot.owned_by(owner)
+        if isinstance(sibling, Job) and creation_time(sibling) > creation_time(job)
+    )
+    return any(
+        _true_condition(later, "Complete") or _failure_condition(later) for later in later_jobs
     )
 
 
 def _last_failed_pod(inquiry: Inquiry, job: Job) -> Pod | None:
     """Return the newest of the pods that failed on their own, and were not deleted."""
     failed_pods = (
-        each
-        for each in inquiry.snapshot.owned_by(job)
-        if isinstance(each, Pod)
-        and each.status.phase == "Failed"
-        and each.metadata.deletion_timestamp is None
+        pod
+        for pod in inquiry.snapshot.owned_by(job)
+        if isinstance(pod, Pod)
+        and pod.status.phase == "Failed"
+        and pod.metadata.deletion_timestamp is None
     )
-    return max(failed_pods, key=lambda each: (created(each), each.metadata.name), default=None)
+    return max(failed_pods, key=lambda pod: (creation_time(pod), pod.metadata.name), default=None)
 
 
 def _is_retrying(inquiry: Inquiry, job: Job, last_failed: Pod) -> bool:
     """Return whether no later pod has succeeded, or has run for RETRY_GRACE."""
     return not any(
-        isinstance(each, Pod)
-        and created(each) > created(last_failed)
-        and (each.status.phase == "Succeeded" or inquiry.now >= created(each) + RETRY_GRACE)
-        for each in inquiry.snapshot.owned_by(job)
+        isinstance(pod, Pod)
+        and creation_time(pod) > creation_time(last_failed)
+        and (pod.status.phase == "Succeeded" or inquiry.now >= creation_time(pod) + RETRY_GRACE)
+        for pod in inquiry.snapshot.owned_by(job)
     )

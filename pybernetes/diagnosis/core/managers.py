@@ -1,4 +1,9 @@
-"""Finds the controller that manages an object, and chooses the steps that it would not undo."""
+"""Keeps `pybernetes why` from advising a change that a controller would undo.
+
+A manager is whatever keeps an object, or one of its fields, at a desired value: an owner, an
+operator, an autoscaler, or a job queue such as Kueue. If a step (one piece of advice) would change
+something that has a manager, `choose` replaces it by a step that points the user to that manager.
+"""
 
 import re
 from collections.abc import Iterator
@@ -14,7 +19,7 @@ from pybernetes.machinery.resource import Json
 
 from . import steps
 from .findings import Ref
-from .gateway_objects import entries
+from .gateway_objects import objects_in
 from .snapshot import BY_KIND, BY_RESOURCE, Lookup, Snapshot, metadata_of
 from .steps import Field, Step, Steps
 
@@ -26,15 +31,19 @@ _TEMPLATE_OWNERS: Final = {
     "jobs.batch": ("CronJob",),
 }
 """The built-in kinds that create each resource from a template."""
-_QUEUES: Final = (steps.SUSPEND, steps.GATES)
+_QUEUE_FIELDS: Final = (steps.SUSPEND, steps.GATES)
 """The fields with which a queue holds a workload. No built-in owner sets them again."""
-_HOLDS: Final = (*_QUEUES, steps.PAUSED, steps.REPLICAS)
+_HOLD_FIELDS: Final = (*_QUEUE_FIELDS, steps.PAUSED, steps.REPLICAS)
+"""The fields with which a manager keeps a workload from running on purpose."""
 _KUEUE_LABEL: Final = "kueue.x-k8s.io/queue-name"
-_CONTROLLER: Final = re.compile(
+_CONTROLLER_NAME: Final = re.compile(
     r"(?!kube-controller-manager$)(manager|.*(controller|operator|argocd|keda|kopf|kueue).*)",
     re.IGNORECASE,
 )
-"""The field managers that reconcile. Only the name tells them from tools such as kubectl."""
+"""Matches the names in `managedFields` that belong to controllers and operators.
+
+Only the name tells them from tools such as kubectl, which write once.
+"""
 
 
 class Manager(NamedTuple):
@@ -52,13 +61,19 @@ def choose(snapshot: Snapshot, examined: Ref, proposed: Steps) -> tuple[Steps, l
     A step that a manager would undo is replaced by one that leads to the manager.
     """
     chosen = []
-    managers = [_first(snapshot, _top(snapshot, examined), ())]
-    for step in proposed:
-        manager = step.target and _first(snapshot, step.target, step.field)
-        chosen.append(_through(manager, step) if manager else step)
+    top_level = _top_level_workload(snapshot, examined)
+    managers = [_find_manager(snapshot, top_level, field=())]
+    for proposal in proposed:
+        manager = (
+            _find_manager(snapshot, proposal.target, proposal.field) if proposal.target else None
+        )
+        chosen.append(_redirect_to_manager(manager, proposal) if manager else proposal)
         managers.append(manager)
-    evidence = (line for each in managers if each for line in _evidence(snapshot, each))
-    return tuple(sorted(chosen, key=lambda each: bool(each.harm))), [*dict.fromkeys(evidence)]
+    chosen.sort(key=lambda step: bool(step.harm))
+    evidence = (
+        line for manager in managers if manager for line in _describe_manager(snapshot, manager)
+    )
+    return tuple(chosen), list(dict.fromkeys(evidence))
 
 
 def template_owners(snapshot: Snapshot, ref: Ref) -> list[Ref]:
@@ -70,101 +85,123 @@ def template_owners(snapshot: Snapshot, ref: Ref) -> list[Ref]:
     return [*template_owners(snapshot, Ref.of(owner)), Ref.of(owner)]
 
 
-def _top(snapshot: Snapshot, ref: Ref) -> Ref:
-    return next(iter(template_owners(snapshot, ref)), ref)
+def _top_level_workload(snapshot: Snapshot, ref: Ref) -> Ref:
+    owners = template_owners(snapshot, ref)
+    return owners[0] if owners else ref
 
 
-def _first(snapshot: Snapshot, ref: Ref, field: Field) -> Manager | None:
+def _find_manager(snapshot: Snapshot, ref: Ref, field: Field) -> Manager | None:
     return next(_managers(snapshot, ref, field), None)
 
 
 def _managers(snapshot: Snapshot, ref: Ref, field: Field) -> Iterator[Manager]:
-    """Yield the managers of a field, the most telling first; without one, of the whole object."""
+    """Yield the managers of an object's field, the most specific first.
+
+    An empty `field` stands for the whole object.
+    """
     obj = snapshot.find(ref)
-    meta = obj.metadata if obj else metadata_of(_tree(snapshot, ref))
+    meta = obj.metadata if obj else metadata_of(_object_as_json(snapshot, ref))
     if meta.deletion_timestamp is not None:
         return
-    if field in _QUEUES:
-        yield from _queues(snapshot, ref, meta)
+    if field in _QUEUE_FIELDS:
+        yield from _queue_managers(snapshot, ref, meta)
     if field == steps.REPLICAS:
-        yield from _autoscalers(snapshot, ref)
+        yield from _scaling_managers(snapshot, ref)
     managed_by = obj.spec.managed_by if isinstance(obj, Job) else None
     if managed_by and not managed_by.startswith("kubernetes.io/"):
         yield Manager(f'Controller "{managed_by}"', ref)
-    if field in _QUEUES and (owners := template_owners(snapshot, ref)):
+    owners = template_owners(snapshot, ref)
+    if field in _QUEUE_FIELDS and owners:
         yield from _managers(snapshot, owners[-1], field)
     else:
-        yield from (_owner(ref, each) for each in meta.owner_references if each.controller)
-    for each in meta.managed_fields if field else ():
-        if _CONTROLLER.fullmatch(each.manager) and _owns(each.fields_v1, field):
-            yield Manager(f'Controller "{each.manager}"', ref)
+        yield from (
+            _manager_from_owner(ref, owner) for owner in meta.owner_references if owner.controller
+        )
+    if field:
+        for entry in meta.managed_fields:
+            if _CONTROLLER_NAME.fullmatch(entry.manager) and _owns_field(entry.fields_v1, field):
+                yield Manager(f'Controller "{entry.manager}"', ref)
 
 
-def _queues(snapshot: Snapshot, ref: Ref, meta: ObjectMeta) -> Iterator[Manager]:
-    """Yield the custom resources that stand for a workload in a queue, such as a Workload."""
-    for each, tree in snapshot.look_up(Lookup(ref, dependents_of=meta.uid)).items():
-        if any(x.get("status") == "False" for x in entries(tree.get("status"), "conditions")):
-            yield Manager(each.title, ref, each)
+def _queue_managers(snapshot: Snapshot, ref: Ref, meta: ObjectMeta) -> Iterator[Manager]:
+    """Yield the queues that may hold a workload back.
+
+    A queue shows as Kueue's label, or as a custom resource that the workload owns and that has a
+    False condition, such as Kueue's Workload.
+    """
+    for dependent, tree in snapshot.look_up(Lookup(ref, dependents_of=meta.uid)).items():
+        conditions = objects_in(tree.get("status"), "conditions")
+        if any(condition.get("status") == "False" for condition in conditions):
+            yield Manager(dependent.title, managed=ref, ref=dependent)
     if queue := meta.labels.get(_KUEUE_LABEL):
         local_queue = Ref("localqueues.kueue.x-k8s.io", "LocalQueue", ref.namespace, queue)
         yield Manager(f"Kueue's {local_queue.title}", ref, local_queue)
 
 
-def _autoscalers(snapshot: Snapshot, ref: Ref) -> Iterator[Manager]:
-    """Yield what would scale a workload back to zero. An ordinary HPA is only disabled there."""
+def _scaling_managers(snapshot: Snapshot, ref: Ref) -> Iterator[Manager]:
+    """Yield the autoscalers that would scale a workload back to zero.
+
+    These are the owners of its HPAs, and HPAs with minReplicas 0. Any other HPA is merely disabled
+    while its target has no replicas.
+    """
     for hpa in snapshot.list(HorizontalPodAutoscaler, ref.namespace):
         target = hpa.spec.scale_target_ref
         if (target.kind, target.name) == (ref.kind, ref.name):
-            owners = (each for each in hpa.metadata.owner_references if each.controller)
-            yield from (_owner(ref, each) for each in owners)
+            owners = (owner for owner in hpa.metadata.owner_references if owner.controller)
+            yield from (_manager_from_owner(ref, owner) for owner in owners)
             if hpa.spec.min_replicas == 0:
                 yield Manager(Ref.of(hpa).title, ref, Ref.of(hpa))
 
 
-def _owner(managed: Ref, owner: OwnerReference) -> Manager:
+def _manager_from_owner(managed: Ref, owner: OwnerReference) -> Manager:
+    """Return the manager that an owner reference names."""
     if kind := BY_KIND.get((owner.api_version, owner.kind)):
         ref = Ref.to(kind.resource, managed.namespace, owner.name)
     else:  # kubectl also accepts the singular
-        resource = f"{owner.kind.lower()}.{owner.api_version.rpartition('/')[0]}".rstrip(".")
+        group, _, _ = owner.api_version.rpartition("/")
+        resource = f"{owner.kind.lower()}.{group}".rstrip(".")
         ref = Ref(resource, owner.kind, managed.namespace, owner.name)
     is_invalid = names.dns1123_subdomain(ref.resource)  # kubectl could parse it as an option
     return Manager(ref.title, managed, None if is_invalid else ref)
 
 
-def _owns(fields: Any, field: Field) -> bool:
+def _owns_field(fields: Any, field: Field) -> bool:
+    """Return whether the `fieldsV1` of a `managedFields` entry contain a field."""
     for name in field:
         fields = fields.get(f"f:{name}") if isinstance(fields, dict) else None
     return fields is not None
 
 
-def _tree(snapshot: Snapshot, ref: Ref) -> Json:
-    """Return an object of any kind; empty if it has not been read."""
+def _object_as_json(snapshot: Snapshot, ref: Ref) -> Json:
+    """Return an object of any kind as JSON; empty if it has not been read."""
     if obj := snapshot.find(ref):
         tree: Json = msgspec.json.decode(msgspec.json.encode(obj))
         return tree
-    found = {} if ref.resource in BY_RESOURCE else snapshot.look_up(Lookup(ref))
-    return next(iter(found.values()), {})
+    objects = {} if ref.resource in BY_RESOURCE else snapshot.look_up(Lookup(ref))
+    return next(iter(objects.values()), {})
 
 
-def _through(manager: Manager, step: Step) -> Step:
-    advice = (
-        f"{manager.title} holds {manager.managed.title}, and would undo a change. Find out why"
-        if step.field in _HOLDS
-        else f"{step.advice}. Do so in the configuration of {manager.title},"
-        f" not in {manager.managed.title}"
-    )
+def _redirect_to_manager(manager: Manager, step: Step) -> Step:
+    """Return a step that points the user to the manager that would undo `step`."""
+    managed = manager.managed.title
+    if step.field in _HOLD_FIELDS:
+        advice = f"{manager.title} holds {managed}, and would undo a change. Find out why"
+    else:
+        advice = f"{step.advice}. Do so in the configuration of {manager.title}, not in {managed}"
     return steps.kubectl(advice, "describe", manager.ref or manager.managed)[0]
 
 
-def _evidence(snapshot: Snapshot, manager: Manager) -> Iterator[str]:
+def _describe_manager(snapshot: Snapshot, manager: Manager) -> Iterator[str]:
+    """Yield sentences that name a manager and its conditions, with the True ones last."""
     yield f"{manager.title} manages {manager.managed.title}."
-    tree = _tree(snapshot, manager.ref) if manager.ref else {}
-    conditions = entries(tree.get("status"), "conditions")
-    conditions.sort(key=lambda each: each.get("status") == "True")
-    if shown := ", ".join(map(_condition, conditions[:CONDITIONS_SHOWN])):
+    tree = _object_as_json(snapshot, manager.ref) if manager.ref else {}
+    conditions = objects_in(tree.get("status"), "conditions")
+    conditions.sort(key=lambda condition: condition.get("status") == "True")
+    if shown := ", ".join(map(_format_condition, conditions[:CONDITIONS_SHOWN])):
         yield f"{manager.title} has the conditions {shown}."
 
 
-def _condition(condition: Json) -> str:
-    details = ": ".join(str(condition[x]) for x in ("reason", "message") if condition.get(x))
-    return f"{condition.get('type')}={condition.get('status')}" + f" ({details})" * bool(details)
+def _format_condition(condition: Json) -> str:
+    details = ": ".join(str(condition[key]) for key in ("reason", "message") if condition.get(key))
+    text = f"{condition.get('type')}={condition.get('status')}"
+    return f"{text} ({details})" if details else text

@@ -1,7 +1,11 @@
-"""Finds NetworkPolicies that block all clients of a Service, or the Ingress controller.
+"""The rules of `pybernetes why` for NetworkPolicies that cut off a Service.
 
-Policies are evaluated with the proxy's own core. A policy that allows only some clients is
-deliberate, not a fault.
+A policy that allows only some clients is deliberate. A fault is a policy that blocks all clients,
+or one that blocks the gateway (our built-in Ingress controller) from the backend of an Ingress.
+
+Policies are evaluated with the same code that enforces them in the proxy, always for a connection
+from the gateway. To find out whether any client could connect, their rules are first relaxed to
+match every peer, so that only their ports decide.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -17,148 +21,189 @@ from pybernetes.services.proxy.core.table import TCP
 
 from . import steps
 from .findings import WARNING, Ref
-from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created
+from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, creation_time
 
 
-def of_namespace(inquiry: Inquiry, namespace: str) -> Sequence[Policy]:
+def enforced_policies(inquiry: Inquiry, namespace: str) -> Sequence[Policy]:
     """Return a namespace's policies as they are enforced; none if they have not been read."""
     objects = inquiry.snapshot.list(NetworkPolicy, namespace)
     if not (objects and inquiry.snapshot.has_read(NetworkPolicy, namespace)):
         return ()
-    specs = (((namespace, each.metadata.name), each.spec) for each in objects)
-    return inquiry.once((NetworkPolicy, namespace), lambda: [*quota.parse_namespace(dict(specs))])
+
+    def parse() -> list[Policy]:
+        specs = {(namespace, policy.metadata.name): policy.spec for policy in objects}
+        return list(quota.parse_namespace(specs))
+
+    return inquiry.cached((NetworkPolicy, namespace), parse)
+
+
+def object_name(policy: Policy) -> str:
+    """Return the name of a parsed policy without its namespace."""
+    _, _, name = policy.name.partition("/")
+    return name
 
 
 def needs_namespace_labels(rule: Rule) -> bool:
     """Return whether a rule selects namespaces by more than their name."""
-    keys = (each.key for selector in rule.selectors for each in selector.requirements)
+    keys = (requirement.key for selector in rule.selectors for requirement in selector.requirements)
     known_keys = (model.NAMESPACE, model.NAMESPACE + well_known.NAMESPACE_NAME)
     return any(key.startswith(model.NAMESPACE) and key not in known_keys for key in keys)
 
 
-def too_large(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
-    """Yield why a policy's rules were dropped."""
+def check_size(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
+    """Yield a cause if the proxy has dropped a policy's rules, because there are too many."""
     ref = Ref.of(policy)
 
     def errors() -> dict[str, str]:
-        return {each.name: each.error for each in of_namespace(inquiry, ref.namespace)}
+        return {parsed.name: parsed.error for parsed in enforced_policies(inquiry, ref.namespace)}
 
-    if error := inquiry.once((Policy, ref.namespace), errors).get(f"{ref.namespace}/{ref.name}"):
-        step = steps.kubectl("Use fewer peers and ports", "edit", ref)
-        yield Cause("PolicyTooLarge", f"{ref.title} is too large.", (ref,), [error], step)
+    error_by_name = inquiry.cached((Policy, ref.namespace), errors)
+    if error := error_by_name.get(f"{ref.namespace}/{ref.name}"):
+        next_steps = steps.kubectl("Use fewer peers and ports", "edit", ref)
+        yield Cause(
+            reason="PolicyTooLarge",
+            summary=f"{ref.title} is too large.",
+            chain=(ref,),
+            evidence=[error],
+            next_steps=next_steps,
+        )
 
 
-def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
+def check_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the policy that blocks all clients on all ports of a Service."""
-    if denial := _denial(inquiry, service, service.spec.ports, lambda _: True):
-        cause, policy = denial
-        if causes := [*too_large(inquiry, inquiry.snapshot.find(policy))]:
-            yield causes[0].through(Ref.of(service))
+    if cause := _find_denial(inquiry, service, service.spec.ports, may_admit=lambda _: True):
+        policy = cause.root
+        if causes := [*check_size(inquiry, inquiry.snapshot.find(policy))]:
+            yield causes[0].affecting(Ref.of(service))
             return
         summary = f"{policy.title} blocks all traffic to {Ref.of(service).title}."
-        step = steps.kubectl(
+        next_steps = steps.kubectl(
             "Add an ingress rule for the clients and the target port", "edit", policy
         )
-        yield cause._replace(summary=summary, next=step)
+        yield cause._replace(summary=summary, next_steps=next_steps)
 
 
-def of_backend(inquiry: Inquiry, service: Service, port: ServicePort) -> Iterator[Cause]:
+def check_ingress_backend(inquiry: Inquiry, service: Service, port: ServicePort) -> Iterator[Cause]:
     """Yield the policy that admits neither the built-in gateway nor clients from outside."""
     has_gateway_namespace = inquiry.snapshot.get(Namespace, "", GATEWAY.namespace) is not None
 
     def may_admit(rule: Rule) -> bool:
         return bool(rule.networks) or (needs_namespace_labels(rule) and not has_gateway_namespace)
 
-    denial = _denial(inquiry, service, [port], may_admit)
-    if denial and not any(of_service(inquiry, service)):
-        cause, policy = denial
+    cause = _find_denial(inquiry, service, [port], may_admit)
+    if cause and not any(check_service(inquiry, service)):
+        policy = cause.root
         summary = f"{policy.title} blocks the Ingress controller from {Ref.of(service).title}."
         peer = f"pods labelled k8s-app={GATEWAY.labels['k8s-app']} in {GATEWAY.namespace}"
-        step = steps.kubectl(f"Allow ingress from {peer}", "edit", policy)
-        yield cause._replace(summary=summary, next=step)
+        next_steps = steps.kubectl(f"Allow ingress from {peer}", "edit", policy)
+        yield cause._replace(summary=summary, next_steps=next_steps)
 
 
-def _denial(
-    inquiry: Inquiry, service: Service, ports: Sequence[ServicePort], admits: Callable[[Rule], bool]
-) -> tuple[Cause, Ref] | None:
-    """Return the cause if no pod allows the gateway, or has a rule that `admits` accepts, on any
-    port.
+def _find_denial(
+    inquiry: Inquiry,
+    service: Service,
+    ports: Sequence[ServicePort],
+    may_admit: Callable[[Rule], bool],
+) -> Cause | None:
+    """Return a cause if the gateway can reach none of a Service's pods on any of these ports.
+
+    The rules for which `may_admit` is true count as matching every peer. The cause's root is the
+    policy to correct; the caller fills in the summary and the steps.
     """
     snapshot = inquiry.snapshot
     namespace = service.metadata.namespace
-    if not (ports and (policies := of_namespace(inquiry, namespace))):
+    policies = enforced_policies(inquiry, namespace)
+    if not (ports and policies):
         return None
     isolating: dict[str, Policy] = {}
-    last: Pod | None = None
-    for pod in snapshot.backing(service):
+    last_checked: Pod | None = None
+    for pod in snapshot.pods_behind(service):
         if pod.spec.host_network:
             return None
-        if last is not None and pod.metadata.labels == last.metadata.labels:
+        if last_checked is not None and pod.metadata.labels == last_checked.metadata.labels:
             continue
         if (member := model.member(pod)) is None:
             continue
-        last = pod
-        server = member.endpoint(labels_of(inquiry, namespace))
+        last_checked = pod
+        server = member.endpoint(namespace_labels(inquiry, namespace))
         selecting = [
-            item for item in policies if INGRESS in item.rules and verdicts.selects(item, server)
+            policy
+            for policy in policies
+            if INGRESS in policy.rules and verdicts.selects(policy, server)
         ]
-        opened = [_opened(each, admits) for each in selecting]
-        if any(_is_allowed(inquiry, opened, server, port) for port in ports):
+        relaxed = [relax(policy, INGRESS, may_admit) for policy in selecting]
+        if any(_can_gateway_connect(inquiry, relaxed, server, port) for port in ports):
             return None
-        isolating |= {each.name.partition("/")[2]: each for each in selecting}
-    return _cause(inquiry, service, ports, isolating, last) if last else None
+        isolating |= {object_name(policy): policy for policy in selecting}
+    if last_checked is None:
+        return None
+    return _denial_cause(inquiry, service, ports, isolating, last_checked)
 
 
-def _opened(policy: Policy, admits: Callable[[Rule], bool]) -> Policy:
+def relax(policy: Policy, direction: str, should_relax: Callable[[Rule], bool]) -> Policy:
+    """Return one direction of a policy, with the chosen rules changed to match every peer."""
     rules = (
-        replace(item, is_any_peer=True) if admits(item) else item for item in policy.rules[INGRESS]
+        replace(rule, is_any_peer=True) if should_relax(rule) else rule
+        for rule in policy.rules[direction]
     )
-    return replace(policy, rules={INGRESS: tuple(rules)})
+    return replace(policy, rules={direction: tuple(rules)})
 
 
-def _is_allowed(
+def _can_gateway_connect(
     inquiry: Inquiry, policies: list[Policy], server: model.Endpoint, port: ServicePort
 ) -> bool:
     target = port.target_port or port.port
     protocol = port.protocol or TCP
-    port_numbers = (each.number for each in server.ports if each[:2] == (target, protocol))
-    if not (number := target if isinstance(target, int) else next(port_numbers, 0)):
+    port_numbers = (
+        named.number for named in server.ports if (named.name, named.protocol) == (target, protocol)
+    )
+    number = target if isinstance(target, int) else next(port_numbers, 0)
+    if not number:
         return True  # the real fault is the port name
-    gateway = GATEWAY.endpoint(labels_of(inquiry, GATEWAY.namespace))
+    gateway = GATEWAY.endpoint(namespace_labels(inquiry, GATEWAY.namespace))
     connection = verdicts.Connection(gateway, server, protocol, number)
     return verdicts.ingress(lambda _: policies, connection).is_allowed
 
 
-def labels_of(inquiry: Inquiry, namespace: str) -> dict[str, str]:
+def namespace_labels(inquiry: Inquiry, namespace: str) -> dict[str, str]:
     """Return a namespace's labels; only its name if it has not been read."""
     namespace_object = inquiry.snapshot.get(Namespace, "", namespace)
-    return (
-        namespace_object.metadata.labels
-        if namespace_object
-        else {well_known.NAMESPACE_NAME: namespace}
-    )
+    if namespace_object is None:
+        return {well_known.NAMESPACE_NAME: namespace}
+    return namespace_object.metadata.labels
 
 
-def _cause(
+def _denial_cause(
     inquiry: Inquiry,
     service: Service,
     ports: Sequence[ServicePort],
     isolating: dict[str, Policy],
     pod: Pod,
-) -> tuple[Cause, Ref]:
+) -> Cause:
+    """Return the cause for a blocked Service; a mere warning if `pod`'s node enforces nothing."""
     # A policy that has rules is more likely the one to correct than a default deny.
-    name = min(isolating, key=lambda each: (not isolating[each].rules[INGRESS], each))
+    name = min(isolating, key=lambda key: (not isolating[key].rules[INGRESS], key))
     root = Ref.to(NetworkPolicy.resource, service.metadata.namespace, name)
-    targets = abbreviate(str(each.target_port or each.port) for each in ports)
+    targets = abbreviate(str(port.target_port or port.port) for port in ports)
     evidence = [
         f"The pods are isolated by {abbreviate(isolating)}; their target port is {targets}."
     ]
-    evidence += (f"{each.name}: {each.error}" for each in isolating.values() if each.error)
-    due = max(created(service), created(inquiry.snapshot.find(root))) + APPLY_GRACE
-    cause = Cause("NetworkPolicyDenies", "", (Ref.of(service), root), evidence, due=due)
+    evidence += (f"{policy.name}: {policy.error}" for policy in isolating.values() if policy.error)
+    report_after = (
+        max(creation_time(service), creation_time(inquiry.snapshot.find(root))) + APPLY_GRACE
+    )
+    cause = Cause(
+        reason="NetworkPolicyDenies",
+        summary="",
+        chain=(Ref.of(service), root),
+        evidence=evidence,
+        report_after=report_after,
+    )
     node = inquiry.snapshot.get(Node, "", pod.spec.node_name)
-    state = node and node.metadata.annotations.get(policy_table.ANNOTATION, "it lacks support")
-    if node and state != policy_table.ENFORCED:
+    if node is None:
+        return cause
+    state = node.metadata.annotations.get(policy_table.ANNOTATION, "it lacks support")
+    if state != policy_table.ENFORCED:
         evidence.append(f"Node {node.metadata.name} does not enforce NetworkPolicies: {state}")
         cause = cause._replace(severity=WARNING)
-    return cause, root
+    return cause

@@ -1,4 +1,8 @@
-"""Compares an unschedulable pod with the nodes, so that the advice can help."""
+"""Compares an unschedulable pod with the nodes, so that `pybernetes why` can give exact advice.
+
+The scheduler says only "Insufficient cpu". This module finds out how much is missing, which pods
+hold it, and which `pybernetes up` command would make room. Amounts of CPU are in millicores.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -20,9 +24,8 @@ from .steps import Steps
 
 NODES_COMPARED: Final = 20
 """How many of the nodes that could run a pod are searched for the one with the most room."""
-RESIZE: Final = "pybernetes up --node"
-"""The start of the commands that enlarge or add nodes."""
 _INSUFFICIENT: Final = re.compile(r"Insufficient ([^\s,]+)")
+"""Finds the resources in the scheduler's message, which is worded as in Kubernetes."""
 _MILLI: Final = 1000
 _SIZE_STEPS: Final = {CPU: _MILLI, MEMORY: 1 << 30}
 """The resources that `up` can resize, and the multiple to which a new size is rounded up."""
@@ -30,64 +33,96 @@ _SIZE_STEPS: Final = {CPU: _MILLI, MEMORY: 1 << 30}
 
 def lacks_resources(pod: Pod) -> bool:
     """Return whether the scheduler has found a node too full for a pod."""
-    return any(_INSUFFICIENT.search(each.message) for each in pod.status.conditions)
+    return any(_INSUFFICIENT.search(condition.message) for condition in pod.status.conditions)
 
 
-def sizes(inquiry: Inquiry, pod: Pod, reasons: str) -> tuple[list[str], Steps]:
-    """Return evidence about each insufficient resource, and the steps if there is one."""
+def explain_insufficient_resources(
+    inquiry: Inquiry, pod: Pod, reasons: str
+) -> tuple[list[str], Steps]:
+    """Return evidence and steps for the insufficient resources in the scheduler's `reasons`.
+
+    Both are empty if there is no such resource, or if the nodes have not been read.
+    """
+    if not inquiry.snapshot.has_read(Node):
+        return [], ()
     evidence = []
     advice = ""
-    flags = []
-    for name in _INSUFFICIENT.findall(reasons) if inquiry.snapshot.has_read(Node) else ():
-        if not (request := pod_resources.requested(pod.spec).get(name)):
+    resize_flags = []
+    for resource in _INSUFFICIENT.findall(reasons):
+        request = pod_resources.requested(pod.spec).get(resource)
+        if not request:
             continue
-        largest = inquiry.once(("largest", name), partial(_largest, inquiry, name))
-        wanted = _format(name, request)
-        size = _format(name, largest)
-        evidence.append(f"The pod requests {name}: {wanted}; the largest node has {size}.")
+        largest = inquiry.cached(
+            ("largest", resource), partial(_largest_allocatable, inquiry, resource)
+        )
+        wanted = _format_amount(resource, request)
+        size = _format_amount(resource, largest)
+        evidence.append(f"The pod requests {resource}: {wanted}; the largest node has {size}.")
         if request > largest:
-            advice = f"No node is large enough, even when empty. Lower the pod's {name} request"
-            if name == CPU and wanted.isdecimal():
+            advice = f"No node is large enough, even when empty. Lower the pod's {resource} request"
+            if resource == CPU and wanted.isdecimal():
                 advice += f" ({wanted} means whole CPUs; {wanted}m means thousandths)"
-        key = ("roomiest", name, inquiry.top(pod))
-        if (node := inquiry.once(key, partial(_roomiest, inquiry, pod, name))) is None:
+        cache_key = ("roomiest", resource, inquiry.top_owner(pod))
+        node = inquiry.cached(cache_key, partial(_node_with_most_room, inquiry, pod, resource))
+        if node is None:
             continue
-        evidence += _holders(inquiry, node, name) if request <= largest else ()
-        is_largest = pod_resources.amounts(node.status.allocatable).get(name) == largest
-        # The flags set the size of all real nodes, and must not shrink one.
-        if name in _SIZE_STEPS and is_largest and node_labels.SIMULATED not in node.metadata.labels:
-            if request > 2 * largest:  # more likely a mistake than a size to grant
-                advice += f", or raise --node-{name}"
-            elif (lacking := request - _free(inquiry, node, name)) > 0:
-                needed = pod_resources.amounts(node.status.capacity).get(name, 0) + lacking
-                flags.append(f"--node-{name} {_format(name, needed + -needed % _SIZE_STEPS[name])}")
+        if request <= largest:
+            evidence += _describe_holders(inquiry, node, resource)
+        if not _can_enlarge(node, resource, largest):
+            continue
+        shortfall = request - _free_amount(inquiry, node, resource)
+        if request > 2 * largest:  # more likely a mistake than a size to grant
+            advice += f", or raise --node-{resource}"
+        elif shortfall > 0:
+            resize_flags.append(_resize_flag(node, resource, shortfall))
     if not evidence:
         return [], ()
-    step = changes.step(inquiry, pod, advice or "Unless you add nodes, lower the pod's requests")
-    if flags:
+    next_steps = changes.edit_pod_spec(
+        inquiry, pod, advice or "Unless you add nodes, lower the pod's requests"
+    )
+    if resize_flags and inquiry.snapshot.can_resize_nodes:
         hint = (
             "On a single machine, enlarge the nodes; their pods keep running on the same hardware"
         )
-        step = steps.on_host(hint, " ".join(["pybernetes up", *flags])) + step
-    return evidence, step
+        next_steps = steps.on_host(hint, " ".join(["pybernetes up", *resize_flags])) + next_steps
+    return evidence, next_steps
+
+
+def _can_enlarge(node: Node, resource: str, largest: int) -> bool:
+    """Return whether a flag of `up` can give a node more of a resource.
+
+    The flags set the size of all real nodes and must not shrink one, so it must be the largest.
+    """
+    is_largest = pod_resources.amounts(node.status.allocatable).get(resource) == largest
+    is_real = node_labels.SIMULATED not in node.metadata.labels
+    return resource in _SIZE_STEPS and is_largest and is_real
+
+
+def _resize_flag(node: Node, resource: str, shortfall: int) -> str:
+    """Return the flag of `up` that adds at least `shortfall` to a node's capacity."""
+    needed = pod_resources.amounts(node.status.capacity).get(resource, 0) + shortfall
+    unit = _SIZE_STEPS[resource]
+    rounded_up = (needed + unit - 1) // unit * unit
+    return f"--node-{resource} {_format_amount(resource, rounded_up)}"
 
 
 def node_to_label(inquiry: Inquiry, pod: Pod, labels: Mapping[str, str]) -> Ref | None:
-    """Return a node whose taints and other labels would let it run the pod."""
-    return next(map(Ref.of, _accepting(inquiry, pod, labels)), None)
+    """Return a node that would accept the pod if it had these labels too; None if there is none."""
+    return next(map(Ref.of, _accepting_nodes(inquiry, pod, labels)), None)
 
 
 def anti_affinity_steps(inquiry: Inquiry, pod: Pod) -> Steps:
     """Return the steps for a pod that required anti-affinity keeps from the nodes."""
     advice = "Unless you add nodes, run fewer replicas or make the podAntiAffinity preferred"
-    step = changes.step(inquiry, pod, advice)
-    if not inquiry.snapshot.has_read(Node) or not _fits_any_new_node(pod):
-        return step
-    labels = (each.metadata.labels for each in inquiry.snapshot.list(Node))
-    real_count = sum(node_labels.SIMULATED not in each for each in labels)
+    next_steps = changes.edit_pod_spec(inquiry, pod, advice)
+    snapshot = inquiry.snapshot
+    if not (snapshot.can_resize_nodes and snapshot.has_read(Node) and _fits_any_new_node(pod)):
+        return next_steps
+    nodes = snapshot.list(Node)
+    real_count = sum(node_labels.SIMULATED not in node.metadata.labels for node in nodes)
     needed = real_count + _replicas_without_node(inquiry, pod)
     hint = "Anti-affinity allows one of these pods on each node. On a single machine, add nodes"
-    return steps.on_host(hint, f"pybernetes up --nodes {needed}") + step
+    return steps.on_host(hint, f"pybernetes up --nodes {needed}") + next_steps
 
 
 def _fits_any_new_node(pod: Pod) -> bool:
@@ -101,77 +136,85 @@ def _fits_any_new_node(pod: Pod) -> bool:
     if pod.spec.node_selector.keys() - {well_known.OS, well_known.ARCH}:
         return False
     terms = affinity.pod_anti_affinity.required_during_scheduling_ignored_during_execution
-    return {each.topology_key for each in terms} == {well_known.HOSTNAME}
+    return {term.topology_key for term in terms} == {well_known.HOSTNAME}
 
 
 def _replicas_without_node(inquiry: Inquiry, pod: Pod) -> int:
-    """Count also the replicas that a StatefulSet has not created yet."""
+    """Return how many replicas of a pod's workload need a node, even if not yet created."""
     controller = inquiry.snapshot.controller_of(pod)
     if not isinstance(controller, ReplicaSet | StatefulSet):
         return 1
 
     def compute() -> int:
-        pods = (each for each in inquiry.snapshot.owned_by(controller) if isinstance(each, Pod))
-        scheduled_count = sum(bool(each.spec.node_name) for each in pods)
+        pods = (owned for owned in inquiry.snapshot.owned_by(controller) if isinstance(owned, Pod))
+        scheduled_count = sum(bool(replica.spec.node_name) for replica in pods)
         return max(1, (controller.spec.replicas or 1) - scheduled_count)
 
-    return inquiry.once(("without node", Ref.of(controller)), compute)
+    return inquiry.cached(("without node", Ref.of(controller)), compute)
 
 
-def _accepting(inquiry: Inquiry, pod: Pod, labels: Mapping[str, str]) -> Iterator[Node]:
-    for node in inquiry.once("nodes", lambda: sorted(inquiry.snapshot.list(Node), key=Ref.of)):
-        barring = (each for each in node.spec.taints if each.effect != "PreferNoSchedule")
+def _accepting_nodes(inquiry: Inquiry, pod: Pod, extra_labels: Mapping[str, str]) -> Iterator[Node]:
+    """Yield the nodes whose taints and labels, with `extra_labels` added, allow a pod."""
+    for node in inquiry.cached("nodes", lambda: sorted(inquiry.snapshot.list(Node), key=Ref.of)):
+        barring = (taint for taint in node.spec.taints if taint.effect != "PreferNoSchedule")
         if (
             not node.spec.unschedulable
-            and all(taints.tolerates(pod.spec.tolerations, each) for each in barring)
-            and pod.spec.node_selector.items() <= {**node.metadata.labels, **labels}.items()
+            and all(taints.tolerates(pod.spec.tolerations, taint) for taint in barring)
+            and pod.spec.node_selector.items() <= {**node.metadata.labels, **extra_labels}.items()
         ):
             yield node
 
 
-def _roomiest(inquiry: Inquiry, pod: Pod, name: str) -> Node | None:
-    nodes = islice(_accepting(inquiry, pod, {}), NODES_COMPARED)
-    return max(nodes, key=lambda each: _free(inquiry, each, name), default=None)
+def _node_with_most_room(inquiry: Inquiry, pod: Pod, resource: str) -> Node | None:
+    nodes = islice(_accepting_nodes(inquiry, pod, {}), NODES_COMPARED)
+    return max(nodes, key=lambda node: _free_amount(inquiry, node, resource), default=None)
 
 
-def _requests(inquiry: Inquiry, node: Node, name: str) -> list[tuple[int, Ref]]:
-    """Return what each of a node's pods holds of a resource, the largest first."""
+def _requests_by_pod(inquiry: Inquiry, node: Node, resource: str) -> dict[Ref, int]:
+    """Return how much of a resource each of a node's pods holds, the largest amount first."""
 
-    def compute() -> list[tuple[int, Ref]]:
-        requests = (
-            (pod_resources.requested(each.spec).get(name, 0), Ref.of(each))
-            for each in inquiry.snapshot.pods_on(node.metadata.name)
-            if each.status.phase not in ("Succeeded", "Failed")
-        )
-        return sorted((each for each in requests if each[0]), key=lambda x: (-x[0], x[1]))
+    def compute() -> dict[Ref, int]:
+        amounts = {
+            Ref.of(pod): pod_resources.requested(pod.spec).get(resource, 0)
+            for pod in inquiry.snapshot.pods_on(node.metadata.name)
+            if pod.status.phase not in ("Succeeded", "Failed")
+        }
+        largest_first = sorted(amounts, key=lambda ref: (-amounts[ref], ref))
+        return {ref: amounts[ref] for ref in largest_first if amounts[ref]}
 
-    return inquiry.once(("requests", node.metadata.name, name), compute)
-
-
-def _free(inquiry: Inquiry, node: Node, name: str) -> int:
-    allocatable = pod_resources.amounts(node.status.allocatable).get(name, 0)
-    return allocatable - sum(amount for amount, _ in _requests(inquiry, node, name))
+    return inquiry.cached(("requests", node.metadata.name, resource), compute)
 
 
-def _holders(inquiry: Inquiry, node: Node, name: str) -> Iterator[str]:
-    if requests := _requests(inquiry, node, name):
+def _free_amount(inquiry: Inquiry, node: Node, resource: str) -> int:
+    allocatable = pod_resources.amounts(node.status.allocatable).get(resource, 0)
+    return allocatable - sum(_requests_by_pod(inquiry, node, resource).values())
+
+
+def _describe_holders(inquiry: Inquiry, node: Node, resource: str) -> Iterator[str]:
+    """Yield sentences that say which pods hold a node's resource."""
+    if requests := _requests_by_pod(inquiry, node, resource):
         pods = ", ".join(
-            f"{ref.namespace}/{ref.name} ({_format(name, amount)})"
-            for amount, ref in requests[:NAMES_SHOWN]
+            f"{ref.namespace}/{ref.name} ({_format_amount(resource, amount)})"
+            for ref, amount in islice(requests.items(), NAMES_SHOWN)
         )
-        pods += f" and {len(requests) - NAMES_SHOWN} more" if len(requests) > NAMES_SHOWN else ""
-        free = _format(name, max(0, _free(inquiry, node, name)))
-        yield f"{Ref.of(node).title} has {free} left; its {name} is held by {pods}."
+        if len(requests) > NAMES_SHOWN:
+            pods += f" and {len(requests) - NAMES_SHOWN} more"
+        free = _format_amount(resource, max(0, _free_amount(inquiry, node, resource)))
+        yield f"{Ref.of(node).title} has {free} left; its {resource} is held by {pods}."
     if not inquiry.snapshot.has_read(Pod):
-        yield f"Pods of other namespaces, which were not read, may hold its {name}."
+        yield f"Pods of other namespaces, which were not read, may hold its {resource}."
 
 
-def _largest(inquiry: Inquiry, name: str) -> int:
-    amounts = (pod_resources.amounts(x.status.allocatable) for x in inquiry.snapshot.list(Node))
-    return max((each.get(name, 0) for each in amounts), default=0)
+def _largest_allocatable(inquiry: Inquiry, resource: str) -> int:
+    amounts = (
+        pod_resources.amounts(node.status.allocatable) for node in inquiry.snapshot.list(Node)
+    )
+    return max((amount.get(resource, 0) for amount in amounts), default=0)
 
 
-def _format(name: str, amount: int) -> str:
-    if name == CPU:
+def _format_amount(resource: str, amount: int) -> str:
+    if resource == CPU:
         return quantity.format_like(Decimal(amount) / _MILLI, "1")
-    return min((quantity.format_like(Decimal(amount), each) for each in ("1Ki", "1k")), key=len)
+    binary = quantity.format_like(Decimal(amount), "1Ki")
+    decimal = quantity.format_like(Decimal(amount), "1k")
+    return min(binary, decimal, key=len)

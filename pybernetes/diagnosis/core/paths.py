@@ -1,4 +1,9 @@
-"""Paths between objects: down to their dependencies, and up to the objects that a fault affects."""
+"""Follows the dependencies between objects, for `pybernetes why`.
+
+An Ingress depends on its Services, a Service on its pods, and a workload on the objects that it
+owns. A diagnosis walks down to find the objects that may explain a problem, and up to find those
+that a fault affects.
+"""
 
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -14,16 +19,18 @@ from .inquiry import Inquiry
 from .snapshot import WORKLOADS, backends_of, template_of
 
 Path = tuple[Ref, ...]
+"""The objects that lead down to an object, outermost first, without that object itself."""
 
 
-def below(inquiry: Inquiry, obj: Any) -> dict[Ref, Path]:
+def dependencies_of(inquiry: Inquiry, obj: Any) -> dict[Ref, Path]:
     """Return an object and its transitive dependencies, each with its path."""
     paths_by_ref: dict[Ref, Path] = {Ref.of(obj): ()}
     stack = [obj]
     while stack:
         parent = stack.pop()
-        path = (*paths_by_ref[ref := Ref.of(parent)], ref)
-        for child in _dependencies(inquiry, parent):
+        parent_ref = Ref.of(parent)
+        path = (*paths_by_ref[parent_ref], parent_ref)
+        for child in _direct_dependencies(inquiry, parent):
             if Ref.of(child) not in paths_by_ref:
                 # A Service leads to a pod through the pod's owners.
                 owners = inquiry.owners(child) if isinstance(parent, Service) else ()
@@ -32,37 +39,39 @@ def below(inquiry: Inquiry, obj: Any) -> dict[Ref, Path]:
     return paths_by_ref
 
 
-def _dependencies(inquiry: Inquiry, obj: Any) -> Iterable[Any]:
+def _direct_dependencies(inquiry: Inquiry, obj: Any) -> Iterable[Any]:
+    """Return the objects in the snapshot on which `obj` depends directly."""
     snapshot = inquiry.snapshot
     if isinstance(obj, Ingress):
-        names = (each.name for each in backends_of(obj))
+        names = (backend.name for backend in backends_of(obj))
         return filter(None, (snapshot.get(Service, obj.metadata.namespace, name) for name in names))
     if isinstance(obj, GatewayObject):
-        gateways = (Ref(GATEWAYS, "Gateway", *each) for each in gateway_objects.gateways_of(obj))
-        backends = (snapshot.get(Service, *each) for each in gateway_objects.services_of(obj))
+        gateways = (Ref(GATEWAYS, "Gateway", *key) for key in gateway_objects.gateways_of(obj))
+        backends = (snapshot.get(Service, *key) for key in gateway_objects.services_of(obj))
         return filter(None, (*map(snapshot.find, gateways), *backends))
     if isinstance(obj, Service):
-        return [*snapshot.backing(obj)] or services.workloads_of(inquiry, obj)
+        return [*snapshot.pods_behind(obj)] or services.workloads_of(inquiry, obj)
     if isinstance(obj, HorizontalPodAutoscaler):
         target = autoscalers.target_of(obj)
         return filter(None, [target and snapshot.find(target)])
     owned = snapshot.owned_by(obj) if type(obj) in (Pod, *WORKLOADS) else ()
-    return (each for each in owned if isinstance(each, (Pod, *WORKLOADS)))
+    return (child for child in owned if isinstance(child, (Pod, *WORKLOADS)))
 
 
-def above(inquiry: Inquiry, ref: Ref) -> tuple[Path, frozenset[Ref]]:
+def dependents_of(inquiry: Inquiry, ref: Ref) -> tuple[Path, frozenset[Ref]]:
     """Return the longest path that leads to an object, and all objects that depend on it."""
     if (obj := inquiry.snapshot.find(ref)) is None:
         return (), frozenset()
     meta = obj.metadata
     if not isinstance(obj, Pod):
-        return _above(inquiry, obj)
+        return _find_dependents(inquiry, obj)
+    # The pods of one workload have the same dependents, so these are computed only once.
     is_serving = meta.deletion_timestamp is None and obj.status.phase != "Failed"
     cache_key = (meta.namespace, meta.owner_references, is_serving, *meta.labels.items())
-    return inquiry.once(cache_key, lambda: _above(inquiry, obj))
+    return inquiry.cached(cache_key, lambda: _find_dependents(inquiry, obj))
 
 
-def _above(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
+def _find_dependents(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
     snapshot = inquiry.snapshot
     meta = obj.metadata
     owners = inquiry.owners(obj)
@@ -72,21 +81,22 @@ def _above(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
             owners = (Ref.of(namespace), *owners)
         return owners, frozenset(owners)
     frontends = [*_frontends(inquiry, obj)]
-    path = min(frontends, key=lambda each: (-len(each), each), default=())
-    return (*path, *owners), frozenset((*owners, *(ref for each in frontends for ref in each)))
+    longest = min(frontends, key=lambda path: (-len(path), path), default=())
+    return (*longest, *owners), frozenset(owners).union(*frontends)
 
 
 def _frontends(inquiry: Inquiry, obj: Any) -> Iterator[Path]:
     """Yield the paths of Ingresses, routes and Services that lead to an object."""
     snapshot = inquiry.snapshot
     if isinstance(obj, Service):
-        yield from ((Ref.of(each),) for each in snapshot.routes_to(obj))
+        yield from ((Ref.of(route),) for route in snapshot.routes_to(obj))
         return
     if isinstance(obj, GatewayObject):
-        key = (obj.metadata.namespace, obj.metadata.name)
-        for each in snapshot.gateway_objects() if obj.resource.kind == "Gateway" else ():
-            if key in gateway_objects.gateways_of(each):
-                yield (Ref.of(each),)
+        if obj.resource.kind == "Gateway":
+            key = (obj.metadata.namespace, obj.metadata.name)
+            for route in snapshot.gateway_objects():
+                if key in gateway_objects.gateways_of(route):
+                    yield (Ref.of(route),)
         return
     if isinstance(obj, WORKLOADS):
         labels = template_of(obj).metadata.labels
@@ -96,4 +106,4 @@ def _frontends(inquiry: Inquiry, obj: Any) -> Iterator[Path]:
         return
     for service in snapshot.services_of(obj.metadata.namespace, labels):
         yield (Ref.of(service),)
-        yield from ((*each, Ref.of(service)) for each in _frontends(inquiry, service))
+        yield from ((*path, Ref.of(service)) for path in _frontends(inquiry, service))

@@ -1,4 +1,9 @@
-"""Pods: on a failed node, not scheduled, not starting, or failed."""
+"""The rules of `pybernetes why` for pods: on a failed node, not scheduled, not starting, or failed.
+
+`check` follows a pod's life (its PVCs, scheduling, containers and readiness), and reports the first
+stage that has a problem. The scheduler's message, which some rules parse, is worded as in
+Kubernetes.
+"""
 
 import re
 from collections.abc import Iterator
@@ -10,7 +15,7 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.contracts.node_autoscaling import NOT_TRIGGERED
 from pybernetes.machinery.conditions import is_ready
 
-from . import changes, containers, node_fit, nodes, probes, steps, storage
+from . import changes, containers, node_fit, nodes, probes, start_errors, steps, storage
 from .findings import WARNING, LogRequest, Ref
 from .inquiry import (
     APPLY_GRACE,
@@ -19,13 +24,13 @@ from .inquiry import (
     Cause,
     Inquiry,
     abbreviate,
-    condition,
-    created,
+    creation_time,
+    find_condition,
     last_transition,
     message_of,
-    waiting,
+    waiting_cause,
 )
-from .probes import Run
+from .probes import ContainerRun
 from .snapshot import Lookup, controller_reference, is_plainly_healthy
 from .steps import Steps
 
@@ -34,10 +39,11 @@ SCHEDULER_GRACE: Final = timedelta(minutes=1)
 START_GRACE: Final = timedelta(minutes=5)
 """The grace period for a starting pod without errors; image pulls and migrations can be slow."""
 
-_NO_NODES: Final = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: [a-z]|$)")
+_NO_NODES: Final = re.compile(r"0/\d+ nodes are available: (?P<reasons>.*?)\.(?: [a-z]|$)")
 _COUNT: Final = re.compile(r"(?:^|(?<=, ))\d+ ")
-_TAINT_RULES: Final = Lookup(Ref("devicetaintrules.resource.k8s.io", "", "", ""))
-_SCHEDULING_STEPS: Final = (
+"""Matches the number of nodes in front of each of the scheduler's reasons."""
+_TAINT_RULES: Final = Lookup(Ref.to_all("devicetaintrules.resource.k8s.io"))
+_SCHEDULING_ADVICE: Final = (
     ("Insufficient", "Unless you add nodes, lower the pod's resource requests"),
     (
         "node affinity/selector",
@@ -45,6 +51,7 @@ _SCHEDULING_STEPS: Final = (
     ),
     ("taint", "Unless you remove the taint, add a toleration to the pod"),
 )
+"""Phrases of the scheduler's reasons, each with its advice. The first match wins."""
 
 
 def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
@@ -56,39 +63,45 @@ def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         return
     if pod.status.phase == "Failed":
         if controller_reference(pod) is None:
-            yield failure(inquiry, pod)
-    elif node_cause := nodes.not_ready(inquiry, pod.spec.node_name):
-        yield node_cause.through(Ref.of(pod))
+            yield explain_failure(inquiry, pod)
+    elif node_cause := nodes.check_ready(inquiry, pod.spec.node_name):
+        yield node_cause.affecting(Ref.of(pod))
     elif not is_plainly_healthy(pod) or inquiry.snapshot.events_of(Ref.of(pod)):
-        causes = _unfinished(inquiry, pod)
-        if _blocks_rollout(inquiry, pod):
-            note = "The StatefulSet has a newer template, but waits for this pod to be ready."
-            step = changes.delete(Ref.of(pod), "Delete the pod to apply that template")
-            causes = (
-                item
-                if item.reason == WAITING
-                else item._replace(evidence=[*item.evidence, note], next=step)
-                for item in causes
-            )
-        yield from causes
+        blocks_rollout = _blocks_rollout(inquiry, pod)
+        for cause in _check_unfinished(inquiry, pod):
+            if blocks_rollout and cause.reason != WAITING:
+                note = "The StatefulSet has a newer template, but waits for this pod to be ready."
+                next_steps = changes.delete(Ref.of(pod), "Delete the pod to apply that template")
+                yield cause._replace(evidence=[*cause.evidence, note], next_steps=next_steps)
+            else:
+                yield cause
 
 
-def failure(inquiry: Inquiry, pod: Pod) -> Cause:
+def explain_failure(inquiry: Inquiry, pod: Pod) -> Cause:
     """Return why a pod has failed."""
     ref = Ref.of(pod)
     status = pod.status
     if not status.reason:
         # Sidecars are checked last: they are stopped as a result of the pod's failure.
-        for run in sorted(_runs(pod), key=lambda each: each.container.restart_policy == "Always"):
-            if (end := run.status.state.terminated) is not None and end.exit_code:
-                return containers.ended(inquiry, run, end)
+        for run in sorted(
+            _container_runs(pod), key=lambda run: run.container.restart_policy == "Always"
+        ):
+            end = run.status.state.terminated
+            if end is not None and end.exit_code:
+                return containers.explain_exit(inquiry, run, end)
     reason = status.reason or "PodFailed"
     outcome = "was evicted" if reason == "Evicted" else f"has failed ({reason})"
-    summary = f"{inquiry.subject(pod)} {outcome}."
-    step = steps.kubectl(
+    summary = f"{inquiry.pod_title(pod)} {outcome}."
+    next_steps = steps.kubectl(
         "A failed pod never restarts. Check the cause in its events", "describe", ref
     )
-    return Cause(reason, summary, (ref,), [status.message.strip()] if status.message else [], step)
+    return Cause(
+        reason=reason,
+        summary=summary,
+        chain=(ref,),
+        evidence=[status.message.strip()] if status.message else [],
+        next_steps=next_steps,
+    )
 
 
 def _blocks_rollout(inquiry: Inquiry, pod: Pod) -> bool:
@@ -103,60 +116,94 @@ def _blocks_rollout(inquiry: Inquiry, pod: Pod) -> bool:
     return is_outdated and not is_manual
 
 
-def _unfinished(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
-    if pod.status.phase != "Running" and (causes := [*storage.of_pod(inquiry, pod)]):
-        yield from causes
-    elif not pod.spec.node_name:
-        yield _unscheduled(inquiry, pod)
-    elif causes := [item for run in _runs(pod) if (item := containers.check(inquiry, run))]:
-        yield from causes
-    elif not is_ready(pod):
-        yield from _starting(inquiry, pod)
+def _check_unfinished(inquiry: Inquiry, pod: Pod) -> list[Cause]:
+    """Return the problems of the first stage of a pod's life that has any."""
+    if pod.status.phase != "Running":
+        pvc_causes = list(storage.check_pod(inquiry, pod))
+        if pvc_causes:
+            return pvc_causes
+    if not pod.spec.node_name:
+        return [_explain_unscheduled(inquiry, pod)]
+    results = (containers.check(inquiry, run) for run in _container_runs(pod))
+    container_causes = [cause for cause in results if cause]
+    if container_causes or is_ready(pod):
+        return container_causes
+    return list(_check_starting(inquiry, pod))
 
 
-def _runs(pod: Pod) -> Iterator[Run]:
+def _container_runs(pod: Pod) -> Iterator[ContainerRun]:
+    """Yield each container that has a status, init containers first."""
     for is_init, specs, statuses in (
         (True, pod.spec.init_containers, pod.status.init_container_statuses),
         (False, pod.spec.containers, pod.status.container_statuses),
     ):
         for status in statuses:
-            yield from (
-                Run(pod, item, status, is_init) for item in specs if item.name == status.name
-            )
+            for container in specs:
+                if container.name == status.name:
+                    yield ContainerRun(pod, container, status, is_init)
 
 
-def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
+def _explain_unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
+    """Return why a pod has no node."""
     ref = Ref.of(pod)
-    scheduled = condition(pod, "PodScheduled")
-    subject = inquiry.subject(pod)
-    if gates := abbreviate(each.name for each in pod.spec.scheduling_gates):
+    scheduled = find_condition(pod, "PodScheduled")
+    subject = inquiry.pod_title(pod)
+    if gates := abbreviate(gate.name for gate in pod.spec.scheduling_gates):
         advice = "Check the controller that should remove the gate, or remove it yourself"
         patch = ("--type=merge", "-p", '{"spec":{"schedulingGates":null}}')
-        step = steps.kubectl(advice, "patch", ref, *patch, field=steps.GATES)
+        next_steps = steps.kubectl(advice, "patch", ref, *patch, field=steps.GATES)
         summary = f"{subject} is waiting for scheduling gate {gates}."
-        due = created(pod) + CONTROLLER_GRACE
-        return Cause("SchedulingGated", summary, (ref,), (), step, WARNING, due)
+        report_after = creation_time(pod) + CONTROLLER_GRACE
+        return Cause(
+            reason="SchedulingGated",
+            summary=summary,
+            chain=(ref,),
+            next_steps=next_steps,
+            severity=WARNING,
+            report_after=report_after,
+        )
     if scheduled is None or scheduled.status != "False":
         summary = f'{subject} is still waiting for scheduler "{pod.spec.scheduler_name}".'
-        step = steps.say("Check the pod's schedulerName, and that this scheduler is running")
+        next_steps = steps.advise(
+            "Check the pod's schedulerName, and that this scheduler is running"
+        )
         is_default = pod.spec.scheduler_name in ("", "default-scheduler")
-        due = created(pod) + (SCHEDULER_GRACE if is_default else CONTROLLER_GRACE)
-        return Cause("NotScheduled", summary, (ref,), (), step, due=due)
-    if node_cause := nodes.all_not_ready(inquiry):
-        return node_cause.through(ref)
+        report_after = creation_time(pod) + (SCHEDULER_GRACE if is_default else CONTROLLER_GRACE)
+        return Cause(
+            reason="NotScheduled",
+            summary=summary,
+            chain=(ref,),
+            next_steps=next_steps,
+            report_after=report_after,
+        )
+    if node_cause := nodes.check_any_ready(inquiry):
+        return node_cause.affecting(ref)
     message = scheduled.message
-    reasons = inquiry.once(("unschedulable", message), lambda: _reasons(message))
+    reasons = inquiry.cached(("unschedulable", message), lambda: _scheduler_reasons(message))
     # Preempted pods, or the old pods of a rollout, are about to make room.
-    is_making_room = pod.status.nominated_node_name or inquiry.top(pod) in _shrinking(inquiry)
-    due = last_transition(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
+    is_making_room = pod.status.nominated_node_name or inquiry.top_owner(
+        pod
+    ) in _shrinking_workloads(inquiry)
+    report_after = last_transition(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
     summary = f"{subject} cannot be scheduled: {reasons}."
-    sizes, step = node_fit.sizes(inquiry, pod, reasons)
+    details, next_steps = node_fit.explain_insufficient_resources(inquiry, pod, reasons)
     if "cannot allocate all claims" in reasons:
-        sizes += _device_taints(inquiry)
-        step = step or steps.get("Check its claims", ref.namespace, "resourceclaims")
-    step = step or _scheduling_step(inquiry, pod, reasons)
-    refusals = [message_of(each) for each in inquiry.warnings(pod, NOT_TRIGGERED)[:1]]
-    return Cause("Unschedulable", summary, (ref,), [message, *sizes, *refusals], step, due=due)
+        details += _device_taints(inquiry)
+        next_steps = next_steps or steps.kubectl_get(
+            "Check its claims", ref.namespace, "resourceclaims"
+        )
+    next_steps = next_steps or _scheduling_step(inquiry, pod, reasons)
+    autoscaler_refusals = [
+        message_of(event) for event in inquiry.warning_events(pod, NOT_TRIGGERED)[:1]
+    ]
+    return Cause(
+        reason="Unschedulable",
+        summary=summary,
+        chain=(ref,),
+        evidence=[message, *details, *autoscaler_refusals],
+        next_steps=next_steps,
+        report_after=report_after,
+    )
 
 
 def _device_taints(inquiry: Inquiry) -> Iterator[str]:
@@ -173,106 +220,132 @@ def _device_taints(inquiry: Inquiry) -> Iterator[str]:
 
 
 def _scheduling_step(inquiry: Inquiry, pod: Pod, reasons: str) -> Steps:
+    """Return the advice that fits the scheduler's reasons for rejecting all nodes."""
     all_nodes = inquiry.snapshot.list(Node)
-    if "node affinity/selector" in reasons and (labels := _absent_labels(inquiry, pod)):
+    labels = _absent_labels(inquiry, pod) if "node affinity/selector" in reasons else {}
+    if labels:
         advice = "Correct the pod's nodeSelector or affinity"
         if node := node_fit.node_to_label(inquiry, pod, labels):
             hint = "No node has a label that the pod needs. Label a node"
             pairs = map("=".join, labels.items())
             field = ("metadata", "labels", min(labels))
-            label = steps.kubectl(hint, "label", node, *pairs, field=field)
-            return label + changes.step(inquiry, pod, advice)
+            label_node = steps.kubectl(hint, "label", node, *pairs, field=field)
+            return label_node + changes.edit_pod_spec(inquiry, pod, advice)
         hint = "No node has a label that the pod needs; with it, no node would accept it either"
-        return changes.step(inquiry, pod, f"{hint}. {advice}")
+        return changes.edit_pod_spec(inquiry, pod, f"{hint}. {advice}")
     if "pod anti-affinity rules" in reasons:
         return node_fit.anti_affinity_steps(inquiry, pod)
-    if advice := next((step for word, step in _SCHEDULING_STEPS if word in reasons), ""):
-        return changes.step(inquiry, pod, advice)
-    cordoned = inquiry.once(
-        "cordoned", lambda: sorted(Ref.of(x) for x in all_nodes if x.spec.unschedulable)
+    for phrase, advice in _SCHEDULING_ADVICE:
+        if phrase in reasons:
+            return changes.edit_pod_spec(inquiry, pod, advice)
+    cordoned = inquiry.cached(
+        "cordoned", lambda: sorted(Ref.of(node) for node in all_nodes if node.spec.unschedulable)
     )
     if "unschedulable" in reasons and cordoned:
         return steps.kubectl("Uncordon a node", "uncordon", cordoned[0])
-    return steps.get("Check the nodes", "", "nodes", "-o", "wide")
+    return steps.kubectl_get("Check the nodes", "", "nodes", "-o", "wide")
 
 
 def _absent_labels(inquiry: Inquiry, pod: Pod) -> dict[str, str]:
     """Return the labels that a pod requires and whose key no node has."""
     all_nodes = inquiry.snapshot.list(Node) if inquiry.snapshot.has_read(Node) else ()
-    keys = inquiry.once("node labels", lambda: {x for n in all_nodes for x in n.metadata.labels})
+    keys = inquiry.cached(
+        "node labels", lambda: {key for node in all_nodes for key in node.metadata.labels}
+    )
     wanted = dict(pod.spec.node_selector)
     affinity = pod.spec.affinity.node_affinity if pod.spec.affinity else None
     required = affinity.required_during_scheduling_ignored_during_execution if affinity else None
-    for term in required.node_selector_terms[:1] if required else ():
-        for each in term.match_expressions:
-            if each.operator in ("In", "Exists"):
-                wanted.setdefault(each.key, next(iter(each.values), ""))
+    if required and required.node_selector_terms:
+        # The terms are alternatives, so it is enough to satisfy the first.
+        for expression in required.node_selector_terms[0].match_expressions:
+            if expression.operator in ("In", "Exists"):
+                wanted.setdefault(expression.key, next(iter(expression.values), ""))
     return {key: value for key, value in sorted(wanted.items()) if keys and key not in keys}
 
 
-def _reasons(message: str) -> str:
+def _scheduler_reasons(message: str) -> str:
     """Return the scheduler's reasons without its counts, which change from pod to pod."""
     match = _NO_NODES.match(message)
-    return ", ".join(sorted(_COUNT.sub("", match[1]).split(", "))) if match else message.rstrip(".")
+    if match is None:
+        return message.rstrip(".")
+    reasons = _COUNT.sub("", match["reasons"]).split(", ")
+    return ", ".join(sorted(reasons))
 
 
-def _shrinking(inquiry: Inquiry) -> set[Ref]:
+def _shrinking_workloads(inquiry: Inquiry) -> set[Ref]:
     """Return the workloads that have terminating pods."""
-    pods = (each for each in inquiry.snapshot.terminating() if isinstance(each, Pod))
-    return inquiry.once("shrinking", lambda: set(map(inquiry.top, pods)))
+    pods = (obj for obj in inquiry.snapshot.terminating() if isinstance(obj, Pod))
+    return inquiry.cached("shrinking", lambda: set(map(inquiry.top_owner, pods)))
 
 
-def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
+def _check_starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
+    """Yield why a scheduled pod is not ready, although none of its containers has a problem."""
     ref = Ref.of(pod)
-    ready = condition(pod, "Ready")
-    sandbox = condition(pod, "PodReadyToStartContainers")
-    if sandbox is None or sandbox.status != "True":
-        for event in inquiry.warnings(pod, "FailedCreatePodSandBox")[:1]:
-            summary = f"{inquiry.subject(pod)} cannot start: its sandbox cannot be created."
-            due = created(pod) + CONTROLLER_GRACE
-            step = steps.kubectl("Check the node's runtime and network", "describe", ref)
-            other = Cause(event.reason, summary, (ref,), [message_of(event)], step, due=due)
-            yield containers.needs_root(inquiry, pod, event.message) or other
-            return
-    if ready is not None and ready.reason == "ReadinessGatesNotReady":
-        step = steps.say("Check the controller that should set the gate's condition")
-        summary = f"{inquiry.subject(pod)} is not ready because of a readiness gate."
-        due = last_transition(ready) + CONTROLLER_GRACE
-        yield Cause(ready.reason, summary, (ref,), [ready.message], step, WARNING, due)
+    ready = find_condition(pod, "Ready")
+    sandbox = find_condition(pod, "PodReadyToStartContainers")
+    has_sandbox = sandbox is not None and sandbox.status == "True"
+    sandbox_failures = [] if has_sandbox else inquiry.warning_events(pod, "FailedCreatePodSandBox")
+    if sandbox_failures:
+        event = sandbox_failures[0]
+        summary = f"{inquiry.pod_title(pod)} cannot start: its sandbox cannot be created."
+        report_after = creation_time(pod) + CONTROLLER_GRACE
+        next_steps = steps.kubectl("Check the node's runtime and network", "describe", ref)
+        general_cause = Cause(
+            reason=event.reason,
+            summary=summary,
+            chain=(ref,),
+            evidence=[message_of(event)],
+            next_steps=next_steps,
+            report_after=report_after,
+        )
+        yield start_errors.check_needs_root(inquiry, pod, event.message) or general_cause
         return
-    is_late = (
-        inquiry.now
-        >= max(created(pod), last_transition(ready), last_transition(sandbox)) + START_GRACE
-    )
+    if ready is not None and ready.reason == "ReadinessGatesNotReady":
+        next_steps = steps.advise("Check the controller that should set the gate's condition")
+        summary = f"{inquiry.pod_title(pod)} is not ready because of a readiness gate."
+        report_after = last_transition(ready) + CONTROLLER_GRACE
+        yield Cause(
+            reason=ready.reason,
+            summary=summary,
+            chain=(ref,),
+            evidence=[ready.message],
+            next_steps=next_steps,
+            severity=WARNING,
+            report_after=report_after,
+        )
+        return
+    last_progress = max(creation_time(pod), last_transition(ready), last_transition(sandbox))
+    is_late = inquiry.now >= last_progress + START_GRACE
+    # A startup probe sets its own deadline, which may be later.
     has_deadline = any(
-        item.container.startup_probe and item.status.state.running
-        for item in _runs(pod)
-        if not item.status.started
+        run.container.startup_probe and run.status.state.running
+        for run in _container_runs(pod)
+        if not run.status.started
     )
     is_stuck = is_late and pod.status.phase != "Running" and not has_deadline
-    if (is_stuck or inquiry.is_explaining) and (awaited := _awaited(inquiry, pod)):
-        yield awaited._replace(reason="StuckStarting", unless=None) if is_stuck else awaited
+    if not (is_stuck or inquiry.wants_details):
+        return
+    if cause := _explain_wait(inquiry, pod):
+        yield cause._replace(reason="StuckStarting", fallback_for=None) if is_stuck else cause
 
 
-def _awaited(inquiry: Inquiry, pod: Pod) -> Cause | None:
-    """Return the Waiting cause of a pod without errors; None if all containers are ready or
-    finished.
-    """
+def _explain_wait(inquiry: Inquiry, pod: Pod) -> Cause | None:
+    """Return what a pod without errors waits for; None if all containers are ready or finished."""
     ref = Ref.of(pod)
-    runs = [*_runs(pod)]
+    runs = [*_container_runs(pod)]
     describe = steps.kubectl("Check the pod's events", "describe", ref)
     if not runs:
-        node = [f"It is on node {pod.spec.node_name}."]
-        summary = f"{inquiry.subject(pod)} has not been started by its node yet."
-        return waiting(ref, summary, node, describe)
+        evidence = [f"It is on node {pod.spec.node_name}."]
+        summary = f"{inquiry.pod_title(pod)} has not been started by its node yet."
+        return waiting_cause(ref, summary, evidence, describe)
     for run in runs:
         status = run.status
         container = run.container
         if status.ready or status.state.terminated is not None:
             continue
         if status.state.running is None:
-            image = [f"Its image is {container.image}."]
-            return waiting(ref, f"{run.title} is being created.", image, describe)
+            evidence = [f"Its image is {container.image}."]
+            return waiting_cause(ref, f"{run.title} is being created.", evidence, describe)
         kind = "readiness"
         probe = container.readiness_probe
         if status.started is False and container.startup_probe:
@@ -280,7 +353,9 @@ def _awaited(inquiry: Inquiry, pod: Pod) -> Cause | None:
             probe = container.startup_probe
         summary = f"has not passed its {kind} probe yet" if probe else "has not finished yet"
         evidence = [f"Probe: {probes.describe(probe)}"] if probe else []
-        step = steps.kubectl("Follow the container's log", "logs", ref, "-c", container.name, "-f")
+        next_steps = steps.kubectl(
+            "Follow the container's log", "logs", ref, "-c", container.name, "-f"
+        )
         log = LogRequest(ref.namespace, ref.name, container.name, previous=False)
-        return waiting(ref, f"{run.title} {summary}.", evidence, step)._replace(log=log)
+        return waiting_cause(ref, f"{run.title} {summary}.", evidence, next_steps)._replace(log=log)
     return None

@@ -1,7 +1,12 @@
-"""Failing readiness, liveness and startup probes."""
+"""The rules of `pybernetes why` for failing readiness, liveness and startup probes.
+
+A pod's status does not record probe results. The rules infer them from the times and counts of
+`Unhealthy` events, whose messages are worded as the kubelet's. The `kind` of a probe is the first
+word of such a message: "Readiness", "Liveness" or "Startup".
+"""
 
 import shlex
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import (
@@ -20,7 +25,8 @@ from .inquiry import (
     Cause,
     Inquiry,
     clamp_time,
-    condition,
+    event_count,
+    find_condition,
     first_seen,
     last_seen,
     last_transition,
@@ -29,18 +35,19 @@ from .inquiry import (
 )
 
 READINESS_GRACE_S: Final = 10
-"""The grace period after the initial delay; extended if the probe's period allows no second attempt
-within it.
+"""How long a readiness probe may fail after its initial delay before it is reported.
+
+This is extended if the probe's period allows no second attempt within it.
 """
 SLACK_S: Final = 2
 """Tolerance for second-resolution timestamps and status update latency."""
 SIGNALLED_EXIT_CODES: Final = (137, 143)
-"""SIGKILL and SIGTERM."""
-_PERIOD_S, _FAILURES = 10, 3
-"""The default periodSeconds and failureThreshold."""
+"""The exit codes of a process that SIGKILL or SIGTERM has ended."""
+_DEFAULT_PERIOD_S: Final = 10
+_DEFAULT_FAILURE_THRESHOLD: Final = 3
 
 
-class Run(NamedTuple):
+class ContainerRun(NamedTuple):
     """A container of a pod, with its status."""
 
     pod: Pod
@@ -62,44 +69,65 @@ class Run(NamedTuple):
         return self.container.restart_policy or inherited
 
 
-def check(inquiry: Inquiry, run: Run) -> Cause | None:
-    """Return the probe that a running container fails."""
+def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
+    """Return the cause if a running container is failing its liveness or readiness probe."""
     running = run.status.state.running
-    container = run.container
     if running is None or run.status.started is False:
         return None
     started = clamp_time(running.started_at)
-    if probe := container.liveness_probe:
-        # A container that ignores SIGTERM runs on for its whole termination grace period.
-        stopping_s = run.pod.spec.termination_grace_period_seconds or 0
-        since = max(started, inquiry.now - seconds(stopping_s + SLACK_S))
-        event = _failure(inquiry, run, "Liveness")
-        is_current = event and first_seen(event) >= started and last_seen(event) >= since
-        if event and is_current and _is_consecutive(event, probe):
-            return _cause(inquiry, run, "Liveness", probe, event)
-    if run.status.ready or (probe := container.readiness_probe) is None:
-        return None
-    first = started + seconds(probe.initial_delay_seconds)
-    if inquiry.now < first:
-        return None
-    event = _failure(inquiry, run, "Readiness")
-    if startup := container.startup_probe:  # the status does not record when startup ended
-        is_in_run = event is not None and last_seen(event) >= started
-        latest = first + seconds(_last_attempt_s(startup))
-        first = max(first, first_seen(event)) if event and is_in_run else latest
-    attempts_s = (probe.period_seconds or _PERIOD_S) * max(probe.success_threshold, 1) + SLACK_S
-    due = max(first, last_transition(condition(run.pod, "Ready")))
-    due += seconds(max(READINESS_GRACE_S, attempts_s))
-    if event is None and inquiry.now < due:
-        return None
-    return _cause(inquiry, run, "Readiness", probe, event)._replace(due=due)
+    return _check_liveness(inquiry, run, started) or _check_readiness(inquiry, run, started)
 
 
-def killed(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause | None:
+def _check_liveness(inquiry: Inquiry, run: ContainerRun, started: datetime) -> Cause | None:
+    """Return the cause if a container is being stopped for failing its liveness probe."""
+    probe = run.container.liveness_probe
+    if probe is None:
+        return None
+    event = _failure_event(inquiry, run, "Liveness")
+    if event is None:
+        return None
+    # A container that ignores SIGTERM runs on for its whole termination grace period.
+    stopping_s = run.pod.spec.termination_grace_period_seconds or 0
+    since = max(started, inquiry.now - seconds(stopping_s + SLACK_S))
+    is_current = first_seen(event) >= started and last_seen(event) >= since
+    if is_current and _is_consecutive(event, probe):
+        return _probe_cause(inquiry, run, "Liveness", probe, event)
+    return None
+
+
+def _check_readiness(inquiry: Inquiry, run: ContainerRun, started: datetime) -> Cause | None:
+    """Return the cause if a container's readiness probe has failed, or should have passed."""
+    probe = run.container.readiness_probe
+    if run.status.ready or probe is None:
+        return None
+    first_attempt = started + seconds(probe.initial_delay_seconds)
+    if inquiry.now < first_attempt:
+        return None
+    event = _failure_event(inquiry, run, "Readiness")
+    if startup_probe := run.container.startup_probe:
+        # Readiness is probed only after startup, and the status does not record when that ended.
+        if event is not None and last_seen(event) >= started:
+            first_attempt = max(first_attempt, first_seen(event))
+        else:
+            first_attempt += seconds(_last_attempt_s(startup_probe))
+    period_s = probe.period_seconds or _DEFAULT_PERIOD_S
+    attempts_s = period_s * max(probe.success_threshold, 1) + SLACK_S
+    report_after = max(first_attempt, last_transition(find_condition(run.pod, "Ready")))
+    report_after += seconds(max(READINESS_GRACE_S, attempts_s))
+    if event is None and inquiry.now < report_after:
+        return None
+    return _probe_cause(inquiry, run, "Readiness", probe, event)._replace(report_after=report_after)
+
+
+def check_killed(
+    inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated
+) -> Cause | None:
     """Return the cause if a container was killed for failing a probe."""
     container = run.container
     for kind, probe in ("Liveness", container.liveness_probe), ("Startup", container.startup_probe):
-        if probe is None or (event := _failure(inquiry, run, kind)) is None:
+        if probe is None:
+            continue
+        if (event := _failure_event(inquiry, run, kind)) is None:
             continue
         stopping = seconds(run.pod.spec.termination_grace_period_seconds or 0)
         if last_seen(event) + EVENT_LIFETIME + stopping < clamp_time(end.finished_at):
@@ -107,14 +135,16 @@ def killed(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause |
         # Events are rate-limited, so those of a later run may be missing.
         is_in_run = last_seen(event) >= clamp_time(end.started_at)
         is_stopped = end.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
-        is_long_enough = duration(end).total_seconds() >= _last_attempt_s(probe)
-        has_enough_failures = _count(event) >= (probe.failure_threshold or _FAILURES)
+        is_long_enough = run_duration(end).total_seconds() >= _last_attempt_s(probe)
+        has_enough_failures = event_count(event) >= (
+            probe.failure_threshold or _DEFAULT_FAILURE_THRESHOLD
+        )
         if is_long_enough and has_enough_failures and (is_in_run or is_stopped):
-            return _cause(inquiry, run, kind, probe, event)
+            return _probe_cause(inquiry, run, kind, probe, event)
     return None
 
 
-def duration(end: ContainerStateTerminated) -> timedelta:
+def run_duration(end: ContainerStateTerminated) -> timedelta:
     """Return how long a container ran."""
     return end.finished_at - end.started_at if end.finished_at and end.started_at else timedelta()
 
@@ -130,10 +160,11 @@ def describe(probe: Probe) -> str:
     return f"exec {shlex.join(probe.exec.command if probe.exec else ())}"
 
 
-def _failure(inquiry: Inquiry, run: Run, kind: str) -> Event | None:
+def _failure_event(inquiry: Inquiry, run: ContainerRun, kind: str) -> Event | None:
+    """Return the newest event about a failure of a container's probe of this kind, or None."""
     # A probe that errored keeps a container unready, but never kills it.
     prefix = kind if kind == "Readiness" else f"{kind} probe failed"
-    for event in inquiry.warnings(run.pod, "Unhealthy"):
+    for event in inquiry.warning_events(run.pod, "Unhealthy"):
         is_for_container = event.involved_object.field_path.endswith(f"{{{run.container.name}}}")
         if is_for_container and message_of(event).startswith(prefix):
             return event
@@ -141,47 +172,49 @@ def _failure(inquiry: Inquiry, run: Run, kind: str) -> Event | None:
 
 
 def _last_attempt_s(probe: Probe) -> int:
-    """Return when a probe that never passes reaches its failure threshold."""
-    retries = (probe.failure_threshold or _FAILURES) - 1
-    return probe.initial_delay_seconds + retries * (probe.period_seconds or _PERIOD_S)
-
-
-def _count(event: Event) -> int:
-    return event.series.count if event.series else event.count
+    """Return the seconds after which a probe that never passes reaches its failure threshold."""
+    retries = (probe.failure_threshold or _DEFAULT_FAILURE_THRESHOLD) - 1
+    return probe.initial_delay_seconds + retries * (probe.period_seconds or _DEFAULT_PERIOD_S)
 
 
 def _is_consecutive(event: Event, probe: Probe) -> bool:
     """Return whether an event counts enough failures, with no success between them."""
-    attempt_s = (probe.period_seconds or _PERIOD_S) + probe.timeout_seconds
+    attempt_s = (probe.period_seconds or _DEFAULT_PERIOD_S) + probe.timeout_seconds
     span_s = (last_seen(event) - first_seen(event)).total_seconds()
-    has_enough_failures = _count(event) >= (probe.failure_threshold or _FAILURES)
-    return has_enough_failures and span_s <= (_count(event) - 1) * attempt_s + 1
+    failures = event_count(event)
+    has_enough_failures = failures >= (probe.failure_threshold or _DEFAULT_FAILURE_THRESHOLD)
+    return has_enough_failures and span_s <= (failures - 1) * attempt_s + 1
 
 
-def _cause(inquiry: Inquiry, run: Run, kind: str, probe: Probe, event: Event | None) -> Cause:
+def _probe_cause(
+    inquiry: Inquiry, run: ContainerRun, kind: str, probe: Probe, event: Event | None
+) -> Cause:
     ref = Ref.of(run.pod)
     effect = "is not ready" if kind == "Readiness" else "is killed"
     state = run.status.state.running or run.status.last_state.terminated
     started = state.started_at if state else inquiry.now
-    traced = tracer.restriction(inquiry, run.pod, run.container.name, started)
+    traced_because = tracer.why_traced(inquiry, run.pod, run.container.name, started)
     advice = f"Fix the application, or correct its {kind.lower()}Probe"
     if kind == "Startup":
         allowed_s = _last_attempt_s(probe)
         advice += f". If it needs more time to start than {allowed_s} s, raise failureThreshold"
     elif kind == "Liveness" and run.container.startup_probe is None:
         advice += ". If it needs more time to start, add a startupProbe"
+    evidence = [f"Probe: {describe(probe)}"]
+    if event:
+        evidence.append(message_of(event))
     return Cause(
-        f"{kind}ProbeFailed",
-        f"{run.title} {effect} because its {kind.lower()} probe fails.",
-        (ref,),
-        [f"Probe: {describe(probe)}", *([message_of(event)] if event else [])],
-        changes.step(inquiry, run.pod, advice),
+        reason=f"{kind}ProbeFailed",
+        summary=f"{run.title} {effect} because its {kind.lower()} probe fails.",
+        chain=(ref,),
+        evidence=evidence,
+        next_steps=changes.edit_pod_spec(inquiry, run.pod, advice),
         log=LogRequest(
             ref.namespace,
             ref.name,
             run.container.name,
             previous=False,
-            traced_because=traced,
+            traced_because=traced_because,
             has_host_network=run.pod.spec.host_network,
         ),
     )

@@ -1,4 +1,8 @@
-"""Deployments, StatefulSets and DaemonSets whose latest release failed, with automatic rollback."""
+"""The rule of `pybernetes why` for a failed release of a workload that has automatic rollback.
+
+Automatic rollback is a feature of Pybernetes for Deployments, StatefulSets and DaemonSets. Its
+controller restores the previous pod template, and records that in a condition and an annotation.
+"""
 
 from collections.abc import Iterator
 from typing import Any
@@ -7,12 +11,12 @@ from pybernetes.contracts import auto_rollback
 
 from . import changes, steps
 from .findings import ERROR, WARNING, LogRequest, Ref, Severity
-from .inquiry import Cause, condition
+from .inquiry import Cause, find_condition
 
 
 def is_rolled_back(workload: Any) -> bool:
-    found = condition(workload, auto_rollback.ROLLED_BACK)
-    return found is not None and found.status == "True"
+    rolled_back = find_condition(workload, auto_rollback.ROLLED_BACK)
+    return rolled_back is not None and rolled_back.status == "True"
 
 
 def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
@@ -22,25 +26,49 @@ def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
     if not is_rolled_back(workload):
         if state.notice is not None and not is_available:
             summary = f"The latest release of {ref.title} failed, but the previous one cannot run."
-            step = steps.say("Fix the release, or what it depends on")
-            yield Cause(state.notice.reason, summary, (ref,), [state.notice.message], step, WARNING)
+            next_steps = steps.advise("Fix the release, or what it depends on")
+            yield Cause(
+                reason=state.notice.reason,
+                summary=summary,
+                chain=(ref,),
+                evidence=[state.notice.message],
+                next_steps=next_steps,
+                severity=WARNING,
+            )
         return
-    evidence = [condition(workload, auto_rollback.ROLLED_BACK).message]
-    last = state.last
+    evidence = [find_condition(workload, auto_rollback.ROLLED_BACK).message]
+    last_rollback = state.last
     log = None
-    if last is not None and last.log:
-        log = LogRequest(ref.namespace, last.failure.pod, last.failure.container, True, last.log)
+    if last_rollback is not None and last_rollback.log:
+        log = LogRequest(
+            ref.namespace,
+            last_rollback.failure.pod,
+            last_rollback.failure.container,
+            previous=True,
+            sealed=last_rollback.log,
+        )
     reason = auto_rollback.ROLLED_BACK
     severity: Severity = WARNING
     summary = f"The latest release of {ref.title} failed, and was rolled back."
     advice = "Apply a fixed release, or the previous one"
-    step = steps.say(advice)
+    next_steps = steps.advise(advice)
     if auto_rollback.is_rejected(workload.status.conditions):
         reason = auto_rollback.REJECTED
         severity = ERROR
         summary = f"{ref.title} has a template that was rolled back, and waits to be tried again."
-        step = steps.say("Fix the template") + changes.retry(workload)
-    elif last is not None and last.changed:
-        changed = ", ".join(last.changed)
-        step = steps.say(f"{advice}. Until then, new pods start with the changed {changed}")
-    yield Cause(reason, summary, (ref,), evidence, step, severity, log=log, is_contained=True)
+        next_steps = steps.advise("Fix the template") + changes.retry_rollout(workload)
+    elif last_rollback is not None and last_rollback.changed:
+        changed = ", ".join(last_rollback.changed)
+        next_steps = steps.advise(
+            f"{advice}. Until then, new pods start with the changed {changed}"
+        )
+    yield Cause(
+        reason=reason,
+        summary=summary,
+        chain=(ref,),
+        evidence=evidence,
+        next_steps=next_steps,
+        severity=severity,
+        log=log,
+        spares_dependents=True,
+    )

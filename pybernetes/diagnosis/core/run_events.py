@@ -1,4 +1,6 @@
-"""Finds the node agent's Warning events about one run of a container."""
+"""Finds the node agent's Warning events about one run of a container, from its start to its
+exit.
+"""
 
 from datetime import datetime, timedelta
 from typing import Final
@@ -13,19 +15,21 @@ CREATION_MAX: Final = timedelta(seconds=30)
 """How long such an event may precede the start."""
 
 
-def message(
+def find_message(
     inquiry: Inquiry, pod: Pod, container: str, started: datetime | None, reason: str
 ) -> str | None:
-    """Return the message of an event about the run that `started`.
+    """Return the message of the newest event with this reason; None if the run has no such event.
 
-    Events outlive the fix of their cause, so older ones do not count. The exception is the current
-    crash loop, whose later events may be rate-limited.
+    Events outlive the fix of their cause, so those from before `started` do not count. The
+    exception is the current crash loop, whose later events may be rate-limited.
     """
     since = clamp_time(started)
     if reason in AT_CREATION:
         since -= CREATION_MAX
-    since = min([since, *map(first_seen, inquiry.warnings(pod, "BackOff")[:1])])
-    for event in inquiry.warnings(pod, reason):
+    if back_offs := inquiry.warning_events(pod, "BackOff"):
+        since = min(since, first_seen(back_offs[0]))
+    for event in inquiry.warning_events(pod, reason):
+        # The field path has the form `spec.containers{NAME}`.
         if event.involved_object.field_path.endswith(f"{{{container}}}"):
             return message_of(event) if last_seen(event) >= since else None
     return None

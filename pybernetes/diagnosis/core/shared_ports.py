@@ -1,16 +1,20 @@
-"""`hostNetwork` pods that fail because the nodes of one machine share its ports."""
+"""The rule of `pybernetes why` for `hostNetwork` pods that compete for a port across nodes.
+
+Pybernetes can run several nodes on one machine. The scheduler treats their host ports as separate,
+but they are all that machine's, so the second pod that listens on a port fails.
+"""
 
 import re
 from collections.abc import Iterator
 from datetime import timedelta
-from typing import Final
+from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Container, ContainerStateTerminated, Node, Pod
 
 from . import changes, probes, steps
 from .findings import Finding, LogRequest, Ref
 from .inquiry import Cause, Inquiry, clamp_time
-from .probes import Run
+from .probes import ContainerRun
 
 START_MAX: Final = timedelta(seconds=30)
 """A container that ran for longer than this has not failed to listen."""
@@ -30,56 +34,77 @@ Port = tuple[int, str]
 """A port number and its protocol."""
 
 
-def check(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause | None:
+class _PortHolder(NamedTuple):
+    """A pod on another node of the same machine that has a port."""
+
+    port: Port
+    pod: Ref
+    node: str
+
+
+def check(inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated) -> Cause | None:
     """Return the cause if a container failed at once while another node's pod had its port.
 
     Readiness does not count, because the other pod answers this one's probes.
     """
     has_failed = end.reason == "Error" and end.exit_code in _OWN_EXIT_CODES
-    if not (run.pod.spec.host_network and has_failed and probes.duration(end) <= START_MAX):
+    if not (run.pod.spec.host_network and has_failed and probes.run_duration(end) <= START_MAX):
         return None
     holder = min(_holders(inquiry, run, end), default=None)
     if holder is None:
         return None
-    (number, protocol), other, node = holder
+    number, protocol = holder.port
     ref = Ref.of(run.pod)
     summary = (
         f"{run.title} exits with code {end.exit_code}; a hostNetwork pod on another node of its"
         f" machine has the same port, {number}/{protocol}."
     )
-    evidence = [f"{other} has that port on node {node}.", _SHARING]
+    evidence = [f"{holder.pod} has that port on node {holder.node}.", _SHARING]
     if run.status.ready:
         evidence.append("The pod looks ready, but the other pod may be answering its probes.")
     is_running = run.status.state.running is not None
     log = LogRequest(ref.namespace, ref.name, run.container.name, previous=is_running)
     advice = f"{_ADVICE}. If the rollout then waits, delete the other pod"
-    step = changes.step(inquiry, run.pod, advice)
-    return Cause("HostPortShared", summary, (ref,), evidence, step, log=log)
+    next_steps = changes.edit_pod_spec(inquiry, run.pod, advice)
+    return Cause(
+        reason="HostPortShared",
+        summary=summary,
+        chain=(ref,),
+        evidence=evidence,
+        next_steps=next_steps,
+        log=log,
+    )
 
 
 def with_hint(finding: Finding) -> Finding:
-    """Add the cause if the log of a hostNetwork pod shows it, as `check` sees only known ports."""
+    """Add the port conflict to a finding if the log of its hostNetwork pod says "address in use".
+
+    This covers the ports that containers do not declare, which `check` cannot see.
+    """
     is_on_host = finding.wants_log is not None and finding.wants_log.has_host_network
     if is_on_host and any(map(_IN_USE.search, finding.log)):
-        return steps.with_cause(finding, _SHARING, steps.say(_ADVICE))
+        return steps.with_cause(finding, _SHARING, steps.advise(_ADVICE))
     return finding
 
 
 def _holders(
-    inquiry: Inquiry, run: Run, end: ContainerStateTerminated
-) -> Iterator[tuple[Port, Ref, str]]:
-    """Yield the port, pod and node of each container that had one of the run's ports at its end."""
+    inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated
+) -> Iterator[_PortHolder]:
+    """Yield the pods on neighboring nodes that had one of a container's ports when it exited."""
     wanted = _ports(run.container)
     for node in _neighbors(inquiry, run.pod.spec.node_name):
         for pod in inquiry.snapshot.pods_on(node):
-            listen_apart = _is_given_node_ip(run.pod) and _is_given_node_ip(pod)
-            if pod.spec.host_network and not listen_apart:
+            use_own_addresses = _is_given_node_ip(run.pod) and _is_given_node_ip(pod)
+            if pod.spec.host_network and not use_own_addresses:
                 shared = wanted & _ports_held_at(pod, end)
-                yield from ((port, Ref.of(pod), node) for port in shared)
+                yield from (_PortHolder(port, Ref.of(pod), node) for port in shared)
 
 
 def _is_given_node_ip(pod: Pod) -> bool:
-    """Return whether a command line has the node's IP. Then only a log can show a conflict."""
+    """Return whether a pod passes its node's IP on a command line, presumably to listen on it.
+
+    If both pods do, only a log can show a conflict.
+    """
     for container in pod.spec.containers:
         command_line = " ".join((*container.command, *container.args))
         for variable in container.env:
@@ -98,11 +123,16 @@ def _ports_held_at(pod: Pod, end: ContainerStateTerminated) -> set[Port]:
         if status.state.running is not None
         and clamp_time(status.state.running.started_at) <= clamp_time(end.finished_at)
     }
-    return {port for each in pod.spec.containers if each.name in running for port in _ports(each)}
+    return {
+        port
+        for container in pod.spec.containers
+        if container.name in running
+        for port in _ports(container)
+    }
 
 
 def _ports(container: Container) -> set[Port]:
-    return {(each.container_port, each.protocol or "TCP") for each in container.ports}
+    return {(port.container_port, port.protocol or "TCP") for port in container.ports}
 
 
 def _neighbors(inquiry: Inquiry, name: str) -> list[str]:
@@ -110,8 +140,8 @@ def _neighbors(inquiry: Inquiry, name: str) -> list[str]:
     node = inquiry.snapshot.get(Node, "", name)
     if node is None or not node.status.node_info.boot_id:
         return []
-    machines = inquiry.once("machines", lambda: _nodes_by_machine(inquiry))
-    return [each for each in machines[_machine_of(node)] if each != name]
+    machines = inquiry.cached("machines", lambda: _nodes_by_machine(inquiry))
+    return [other for other in machines[_machine_of(node)] if other != name]
 
 
 def _nodes_by_machine(inquiry: Inquiry) -> dict[tuple[str, ...], list[str]]:
@@ -123,5 +153,7 @@ def _nodes_by_machine(inquiry: Inquiry) -> dict[tuple[str, ...], list[str]]:
 
 def _machine_of(node: Node) -> tuple[str, ...]:
     """Identify a machine. Machines that are containers share a boot ID, but not an address."""
-    external = (each.address for each in node.status.addresses if each.type == "ExternalIP")
+    external = (
+        address.address for address in node.status.addresses if address.type == "ExternalIP"
+    )
     return (node.status.node_info.boot_id, *external)

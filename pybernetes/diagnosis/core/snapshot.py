@@ -1,4 +1,12 @@
-"""The objects that a diagnosis reads, with indexes that each event updates in constant time."""
+"""The in-memory copy of a cluster's objects on which the rules of a diagnosis run.
+
+The rules do no I/O, so their caller fills a `Snapshot` first: `pybernetes why` does so once, and
+the console on every watch event, which updates the indexes in constant time. RBAC may hide objects
+from the caller, so a snapshot also records which kinds it holds completely.
+
+A rule that needs an object of another kind records a `Lookup`. The caller may then read that
+object, and run the rules again.
+"""
 
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
@@ -64,8 +72,8 @@ Secrets and ConfigMaps are not among them: a missing one shows in the pod's stat
 """
 FIELD_SELECTORS: Final[Mapping[type[Any], str]] = {Event: "type=Warning"}
 """Field selectors that limit these kinds to the objects that the rules need."""
-BY_RESOURCE: Final = {resource_name(each.resource): each for each in KINDS}
-BY_KIND: Final = {(each.resource.api_version, each.resource.kind): each for each in KINDS}
+BY_RESOURCE: Final = {resource_name(kind.resource): kind for kind in KINDS}
+BY_KIND: Final = {(kind.resource.api_version, kind.resource.kind): kind for kind in KINDS}
 LOOKUPS_MAX: Final = 50
 """How many lookups one snapshot records; each costs at least a request."""
 
@@ -74,14 +82,14 @@ class Lookup(NamedTuple):
     """A request for objects of kinds outside `KINDS`."""
 
     ref: Ref
-    """One object; without a name, all of that resource in that namespace, or in all."""
+    """The object to read. A reference without a name stands for all objects of its resource."""
     metadata_only: bool = False
     dependents_of: str = ""
     """The UID of `ref`, to get the custom resources that it owns instead."""
 
 
 class RouteReport(NamedTuple):
-    """One route of a proxy, as in protos/pybernetes/rpc/routes."""
+    """The proxy's report on one address of a Service port. See protos/pybernetes/rpc/routes."""
 
     port_name: str
     address: str
@@ -93,7 +101,7 @@ class RouteReport(NamedTuple):
 
 
 class SyncError(NamedTuple):
-    """The last error of a controller that has failing keys, as in protos/.../controllers."""
+    """The last failed reconcile of a controller. See protos/pybernetes/rpc/controllers."""
 
     controller: str
     key: str
@@ -111,7 +119,7 @@ class SecretContent(NamedTuple):
 
 
 class WebhookFailure(NamedTuple):
-    """The API server's event about a webhook's last call."""
+    """The API server's event about a failed webhook call, with the objects that it concerns."""
 
     event: Event
     configuration: Json
@@ -127,6 +135,8 @@ class Snapshot:
     """
 
     def __init__(self) -> None:
+        self.can_resize_nodes = True
+        """Whether the rules may advise `pybernetes up` to enlarge or add nodes."""
         self.routes: Mapping[str, Sequence[RouteReport]] = {}
         """Optional proxy route reports, keyed by the Service's `namespace/name`."""
         self.sync_errors: Sequence[SyncError] = ()
@@ -141,8 +151,10 @@ class Snapshot:
         self.lookups: dict[Lookup, Mapping[Ref, Json] | None] = {}
         """What the rules have asked for; None until the caller, if it chooses to, has read it."""
         self._read: set[tuple[type[Any], str]] = set()
+        """The kinds that were read completely, each with the namespace, or with "" for all."""
         self._kinds = dict(BY_RESOURCE)
         self._indexes: dict[object, dict[Hashable, Any]] = {}
+        """For each index key (see `_indexes_of`), its objects by type, namespace and name."""
 
     def mark_read(self, kind: type[Any], namespace: str = "") -> None:
         """Record that all objects of a kind have been added: of one namespace, or of all.
@@ -155,11 +167,11 @@ class Snapshot:
 
     def mark_unreadable(self, kind: type[Any]) -> None:
         """Record that the caller may not list a kind."""
-        self._read = {each for each in self._read if each[0] is not kind}
+        self._read = {(other, namespace) for other, namespace in self._read if other is not kind}
         self.unreadable.add(resource_name(kind.resource))
 
     def has_read(self, kind: type[Any], namespace: str = "") -> bool:
-        """Return whether an object that is not in the snapshot is known not to exist."""
+        """Return whether the snapshot has all objects of a kind, in this namespace or in all."""
         return (kind, "") in self._read or (kind, namespace) in self._read
 
     def put(self, obj: Object) -> None:
@@ -174,7 +186,8 @@ class Snapshot:
     def remove(self, obj: Object) -> None:
         """Remove the object of that kind and name, if there is one."""
         key = _key(obj)
-        if (old := self._indexes.get(key[0], _NONE).get(key)) is None:
+        old = self._indexes.get(type(obj), _EMPTY_INDEX).get(key)
+        if old is None:
             return
         for index in _indexes_of(old):
             members = self._indexes.get(index, {})
@@ -184,12 +197,12 @@ class Snapshot:
 
     def get(self, kind: type[T], namespace: str, name: str) -> T | None:
         """Return one object. The namespace of a cluster-scoped one is empty."""
-        return self._indexes.get(kind, _NONE).get((kind, namespace, name))
+        return self._indexes.get(kind, _EMPTY_INDEX).get((kind, namespace, name))
 
     def find(self, ref: Ref) -> Any:
         """Return the object that `ref` names, or None."""
         kind = self._kinds.get(ref.resource)
-        return kind and self.get(kind, ref.namespace, ref.name)
+        return self.get(kind, ref.namespace, ref.name) if kind else None
 
     def look_up(self, lookup: Lookup) -> Mapping[Ref, Json]:
         """Return the result of a lookup. A new one is recorded, and is empty for now."""
@@ -221,12 +234,14 @@ class Snapshot:
     def controller_of(self, obj: Object) -> Any:
         """Return the owner that controls an object, or None if it is not in the snapshot."""
         owner = controller_reference(obj)
-        if owner is None or (kind := BY_KIND.get((owner.api_version, owner.kind))) is None:
+        if owner is None:
+            return None
+        if (kind := BY_KIND.get((owner.api_version, owner.kind))) is None:
             return None
         controller = self.get(kind, obj.metadata.namespace, owner.name)
-        return (
-            controller if controller is not None and controller.metadata.uid == owner.uid else None
-        )
+        if controller is None or controller.metadata.uid != owner.uid:
+            return None
+        return controller
 
     def pods_on(self, node: str) -> Collection[Pod]:
         """Return the pods that are bound to a node."""
@@ -242,7 +257,7 @@ class Snapshot:
         pods = self._smallest_group("label", namespace, selector)
         return (pod for pod in pods if required <= pod.metadata.labels.items())
 
-    def backing(self, service: Service) -> Iterator[Pod]:
+    def pods_behind(self, service: Service) -> Iterator[Pod]:
         """Yield the pods that are a Service's endpoints, or will be when they are ready."""
         for pod in self.selected_by(service.metadata.namespace, service.spec.selector):
             is_finished = pod.status.phase in ("Succeeded", "Failed")
@@ -254,7 +269,9 @@ class Snapshot:
         required = selector.items()
         candidates = self._smallest_group("template", namespace, selector)
         return (
-            each for each in candidates if required <= template_of(each).metadata.labels.items()
+            workload
+            for workload in candidates
+            if required <= template_of(workload).metadata.labels.items()
         )
 
     def services_of(self, namespace: str, labels: Mapping[str, str]) -> Iterator[Service]:
@@ -278,8 +295,8 @@ class Snapshot:
 
     def warned_pods(self) -> Iterator[Pod]:
         """Yield the pods that look healthy but have a Warning event."""
-        involved = (each.involved_object for each in self._members("pod events"))
-        for namespace, name in dict.fromkeys((each.namespace, each.name) for each in involved):
+        involved = (event.involved_object for event in self._members("pod events"))
+        for namespace, name in dict.fromkeys((ref.namespace, ref.name) for ref in involved):
             if (pod := self.get(Pod, namespace, name)) is not None and is_plainly_healthy(pod):
                 yield pod
 
@@ -294,21 +311,25 @@ class Snapshot:
     def _smallest_group(
         self, index: str, namespace: str, selector: Mapping[str, str]
     ) -> Collection[Any]:
-        groups = (self._members((index, namespace, *each)) for each in selector.items())
+        """Return the objects that have the selector's rarest label.
+
+        All its matches are among them.
+        """
+        groups = (self._members((index, namespace, *label)) for label in selector.items())
         return min(groups, key=len, default=())
 
     def _members(self, index: object) -> Collection[Any]:
-        return self._indexes.get(index, _NONE).values()
+        return self._indexes.get(index, _EMPTY_INDEX).values()
 
 
-_NONE: Final[Mapping[Hashable, Any]] = {}
+_EMPTY_INDEX: Final[Mapping[Hashable, Any]] = {}
 
 
 def controller_reference(obj: Object) -> OwnerReference | None:
     """Return the reference to the owner that controls an object."""
-    for each in obj.metadata.owner_references:
-        if each.controller:
-            return each
+    for owner in obj.metadata.owner_references:
+        if owner.controller:
+            return owner
     return None
 
 
@@ -323,7 +344,7 @@ def is_plainly_healthy(pod: Pod) -> bool:
     if status.phase == "Succeeded":
         return True
     containers = status.container_statuses + status.init_container_statuses
-    return is_ready(pod) and not any(each.restart_count for each in containers)
+    return is_ready(pod) and not any(container.restart_count for container in containers)
 
 
 def claims_of(pod: Pod) -> Iterator[str]:
@@ -342,7 +363,7 @@ def template_of(workload: Any) -> PodTemplateSpec:
 def backends_of(ingress: Ingress) -> Iterator[IngressServiceBackend]:
     """Yield the Service ports that an Ingress routes to."""
     paths = (path for rule in ingress.spec.rules if rule.http for path in rule.http.paths)
-    for backend in (ingress.spec.default_backend, *(each.backend for each in paths)):
+    for backend in (ingress.spec.default_backend, *(path.backend for path in paths)):
         if backend is not None and backend.service is not None:
             yield backend.service
 
@@ -352,19 +373,21 @@ def _key(obj: Object) -> tuple[type[Any], str, str]:
 
 
 def _indexes_of(obj: Object) -> Iterable[Hashable]:
+    """Return the keys of all indexes in which an object is listed."""
     meta = obj.metadata
     namespace = meta.namespace
     index_keys: list[Hashable] = [type(obj), (type(obj), namespace)]
-    index_keys += [("owner", each.uid) for each in meta.owner_references]
+    index_keys += [("owner", owner.uid) for owner in meta.owner_references]
     if meta.deletion_timestamp is not None:
         index_keys.append("terminating")
     if isinstance(obj, Pod):
         index_keys.append(("node", obj.spec.node_name))
         index_keys += [("label", namespace, key, value) for key, value in meta.labels.items()]
-        index_keys += [("claim", namespace, each) for each in claims_of(obj)]
+        index_keys += [("claim", namespace, claim) for claim in claims_of(obj)]
         if not is_plainly_healthy(obj):
             index_keys.append("suspect")
     elif isinstance(obj, Service) and obj.spec.selector:
+        # One label is enough, because a pod that matches has all labels of the selector.
         index_keys.append(("selector", namespace, *min(obj.spec.selector.items())))
     elif isinstance(obj, Event):
         involved = obj.involved_object
@@ -372,10 +395,10 @@ def _indexes_of(obj: Object) -> Iterable[Hashable]:
         if involved.kind == "Pod":
             index_keys.append("pod events")
     elif isinstance(obj, Ingress):
-        index_keys += [("backend", namespace, each.name) for each in backends_of(obj)]
+        index_keys += [("backend", namespace, backend.name) for backend in backends_of(obj)]
     elif isinstance(obj, GatewayObject):
         index_keys.append(GatewayObject)
-        index_keys += [("backend", *each) for each in gateway_objects.services_of(obj)]
+        index_keys += [("backend", *service) for service in gateway_objects.services_of(obj)]
     elif isinstance(obj, WORKLOADS):
         index_keys += [
             ("template", namespace, *label) for label in template_of(obj).metadata.labels.items()

@@ -1,16 +1,17 @@
-"""Advice as data: what a step changes, and what it deletes or interrupts.
+"""A step is one piece of advice of `pybernetes why`, usually with a command to paste.
 
-Rules build commands only with this module and `changes`. `managers.choose` then decides which
-steps a finding shows, and in which order.
+It also records which field the command changes, and what it deletes or interrupts (its harm). Rules
+build commands only with this module and `changes`. `managers.choose` then decides which steps a
+finding shows, and in which order.
 """
 
 import shlex
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from pybernetes.machinery.host_restrictions import RESTART
+from pybernetes.machinery.host_restrictions import RESTART, Restriction
 
-from .findings import Finding, Ref
+from .findings import Finding, HostFix, Ref
 
 Field = tuple[str, ...]
 """The path of a field in an object."""
@@ -23,7 +24,7 @@ SUSPEND: Final = ("spec", "suspend")
 GATES: Final = ("spec", "schedulingGates")
 
 ROLLS_PODS: Final = "replaces the {kind}'s pods"
-_READING: Final = ("describe", "get", "logs")
+_READ_ONLY_VERBS: Final = ("describe", "get", "logs")
 _EFFECTS: Final[dict[str, tuple[Field, str]]] = {
     "rollout resume": (PAUSED, ROLLS_PODS),
     "rollout undo": (CONTAINERS, ROLLS_PODS),
@@ -33,7 +34,15 @@ _EFFECTS: Final[dict[str, tuple[Field, str]]] = {
     "uncordon": (("spec", "unschedulable"), ""),
 }
 """The field that a verb changes, and its harm."""
-_BUILT_IN: Final = ("", "apps", "batch", "autoscaling", "networking.k8s.io", "storage.k8s.io")
+_BUILT_IN_GROUPS: Final = (
+    "",
+    "apps",
+    "batch",
+    "autoscaling",
+    "networking.k8s.io",
+    "storage.k8s.io",
+)
+"""The API groups whose objects a command names by kind alone, as in `deployment/web`."""
 
 
 class Step(NamedTuple):
@@ -46,35 +55,46 @@ class Step(NamedTuple):
     """The object that is changed, if a controller could undo that."""
     field: Field = SPEC
     harm: str = ""
-    """What is deleted or interrupted, as it continues "This ..."."""
+    """What is deleted or interrupted, as the rest of a sentence that starts with "This"."""
+    host_fix: HostFix | None = None
+    """Set if the command lifts a restriction of the node's host."""
 
     def __str__(self) -> str:
-        text = ". ".join(filter(None, (self.advice, self.harm and f"This {self.harm}")))
-        return ": ".join(filter(None, (text, self.command))) if self.command else f"{text}."
+        sentences = [self.advice] if self.advice else []
+        if self.harm:
+            sentences.append(f"This {self.harm}")
+        text = ". ".join(sentences)
+        if not self.command:
+            return f"{text}."
+        return f"{text}: {self.command}" if text else self.command
 
 
 Steps = tuple[Step, ...]
 """Alternatives, the most likely first. Join them with `+`."""
 
 
-def say(advice: str, target: Ref | None = None, harm: str = "") -> Steps:
+def advise(advice: str, target: Ref | None = None, harm: str = "") -> Steps:
     """Return advice without a command."""
-    return (Step(advice, "", target, SPEC, harm),)
+    return (Step(advice, target=target, harm=harm),)
 
 
 def kubectl(advice: str, verb: str, ref: Ref, *arguments: str, field: Field = SPEC) -> Steps:
-    """Return advice with a command about one object. Any verb changes it, unless it only reads."""
+    """Return advice with a kubectl command about one object.
+
+    `field` is the field that the command changes, unless the verb implies one or only reads.
+    """
     field, harm = _EFFECTS.get(verb, (field, ""))
-    target = None if verb in _READING else ref
-    return (Step(advice, about(verb, ref, *arguments), target, field, harm.format(kind=ref.kind)),)
+    target = None if verb in _READ_ONLY_VERBS else ref
+    command = kubectl_command(verb, ref, *arguments)
+    return (Step(advice, command, target=target, field=field, harm=harm.format(kind=ref.kind)),)
 
 
-def get(advice: str, namespace: str, *arguments: str) -> Steps:
+def kubectl_get(advice: str, namespace: str, *arguments: str) -> Steps:
     """Return advice with a command that lists objects."""
     return (Step(advice, _command(namespace, "get", *arguments)),)
 
 
-def create(advice: str, namespace: str, *arguments: str, manifest: str = "") -> Steps:
+def kubectl_create(advice: str, namespace: str, *arguments: str, manifest: str = "") -> Steps:
     """Return advice with a command that creates a missing object."""
     if manifest:
         return (Step(advice, f"echo {shlex.quote(manifest)} | kubectl create -f -"),)
@@ -83,19 +103,33 @@ def create(advice: str, namespace: str, *arguments: str, manifest: str = "") -> 
 
 def on_host(advice: str, command: str) -> Steps:
     """Return advice with a command of `pybernetes` or of the host."""
-    return (Step(advice, command, harm="restarts the cluster and all pods" * (RESTART in command)),)
+    harm = "restarts the cluster and all pods" if RESTART in command else ""
+    return (Step(advice, command, harm=harm),)
+
+
+def lift_restriction(advice: str, restriction: Restriction) -> Steps:
+    """Return advice with the fix for a host that does not let a node use Linux namespaces."""
+    (step,) = on_host(advice, restriction.fix)
+    return (step._replace(host_fix=HostFix(advice, restriction)),)
 
 
 def with_cause(finding: Finding, cause: str, steps: Steps) -> Finding:
-    """Return a finding whose log has shown a cause on the host, with the steps for that."""
-    return replace(finding, evidence=(*finding.evidence, cause), steps=tuple(map(str, steps)))
+    """Return a finding with a cause added to its evidence, and with its steps replaced."""
+    return replace(
+        finding,
+        evidence=(*finding.evidence, cause),
+        steps=tuple(map(str, steps)),
+        host_fix=steps[0].host_fix if steps else None,
+    )
 
 
-def about(verb: str, ref: Ref, *arguments: str) -> str:
+def kubectl_command(verb: str, ref: Ref, *arguments: str) -> str:
     """Return a kubectl command about one object, quoted for a shell."""
-    kind = ref.kind.lower() if ref.resource.partition(".")[2] in _BUILT_IN else ref.resource
+    _, _, group = ref.resource.partition(".")
+    kind = ref.kind.lower() if group in _BUILT_IN_GROUPS else ref.resource
     return _command(ref.namespace, *verb.split(), f"{kind}/{ref.name}", *arguments)
 
 
 def _command(namespace: str, *arguments: str) -> str:
-    return shlex.join(["kubectl", *(("-n", namespace) if namespace else ()), *arguments])
+    namespace_flag = ["-n", namespace] if namespace else []
+    return shlex.join(["kubectl", *namespace_flag, *arguments])

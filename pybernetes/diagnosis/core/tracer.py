@@ -1,10 +1,18 @@
-"""Failures that a limit of the tracer may explain: the node's events and the log tell."""
+"""Recognizes container failures that the tracer may have caused, for `pybernetes why`.
+
+If a host restriction, such as AppArmor, forbids user namespaces, the node runs each container under
+a ptrace-based tracer that emulates them. The emulation has limits: a traced container cannot mount,
+for example. There are two signs that a container has hit such a limit:
+
+- The node agent has recorded a `TracerLimit` event.
+- A `NotIsolated` event shows that the container is traced, and its log has a typical error.
+"""
 
 import re
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import Final
+from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.host_restrictions import Restriction, parse_traced
@@ -12,7 +20,7 @@ from pybernetes.machinery.host_restrictions import Restriction, parse_traced
 from . import run_events, steps
 from .findings import Finding
 from .inquiry import Inquiry
-from .steps import Steps, with_cause
+from .steps import Steps
 
 _WORD: Final = r"(?<![\w/.-])"
 """The start of a word that is not part of a path."""
@@ -25,39 +33,63 @@ _LIMITS: Final = {
         rf"{_WORD}(ip6?tables(-\w+)?|RTNETLINK|sethostname)[:( ]{_DENIED}"
     ),
 }
-"""What a traced container lacks, and how programs report it."""
+"""What a traced container cannot do, each with a pattern for the errors that programs then log."""
 
 
-def find(
-    inquiry: Inquiry, pod: Pod, container: str, started: datetime | None, reason: str
-) -> tuple[str, Restriction] | None:
-    """Return the text and the restriction of an event about the run that `started`."""
-    message = run_events.message(inquiry, pod, container, started, reason)
-    return None if message is None else parse_traced(message)
+class TracerEvent(NamedTuple):
+    """The message of an event about a traced container."""
+
+    text: str
+    """What happened to the container."""
+    restriction: Restriction
+    """Why the node needs the tracer."""
 
 
-def restriction(
+def why_traced(
     inquiry: Inquiry, pod: Pod, container: str, started: datetime | None
 ) -> Restriction | None:
-    """Return why a run was traced; None if it was not."""
-    found = find(inquiry, pod, container, started, "NotIsolated")
-    return found and found[1]
+    """Return why the container run that began at `started` was traced; None if it was not."""
+    event = _find_event(inquiry, pod, container, started, reason="NotIsolated")
+    return event.restriction if event else None
 
 
-def step(restriction: Restriction) -> Steps:
-    """Return the advice for a failure that the tracer may have caused."""
-    return steps.on_host(
-        "If that is the cause, leave the tracer on the node's host", restriction.fix
-    )
+def reported_limit(
+    inquiry: Inquiry, pod: Pod, container: str, started: datetime | None
+) -> TracerEvent | None:
+    """Return the event about a limit that the run that began at `started` has hit, if any."""
+    return _find_event(inquiry, pod, container, started, reason="TracerLimit")
+
+
+def steps_to_avoid_tracer(traced_because: Restriction) -> Steps:
+    """Return the advice to lift the host restriction, after which no tracer is needed."""
+    advice = "If that is the cause, leave the tracer on the node's host"
+    return steps.lift_restriction(advice, traced_because)
 
 
 def with_log(finding: Finding, log: Sequence[str]) -> Finding:
-    """Return a finding with its log, and with a limit of the tracer that shows there."""
+    """Return a finding with its container's log attached.
+
+    If the container was traced and the log shows a limit of the tracer, the finding also names that
+    limit, and advises how to avoid the tracer.
+    """
     finding = replace(finding, log=tuple(log))
+    traced_because = finding.wants_log.traced_because if finding.wants_log else None
+    if traced_because is None:
+        return finding
     text = "\n".join(log)
-    if traced := finding.wants_log and finding.wants_log.traced_because:
-        for limit, pattern in _LIMITS.items():
-            if re.search(pattern, text, re.IGNORECASE):
-                cause = f"It {limit}: it runs under a tracer, because {traced.cause}."
-                return with_cause(finding, cause, step(traced))
+    for limit, pattern in _LIMITS.items():
+        if re.search(pattern, text, re.IGNORECASE):
+            cause = f"It {limit}: it runs under a tracer, because {traced_because.cause}."
+            return steps.with_cause(finding, cause, steps_to_avoid_tracer(traced_because))
     return finding
+
+
+def _find_event(
+    inquiry: Inquiry, pod: Pod, container: str, started: datetime | None, reason: str
+) -> TracerEvent | None:
+    """Return a run's event with this reason; None if it has none that names a restriction."""
+    message = run_events.find_message(inquiry, pod, container, started, reason)
+    if message is None:
+        return None
+    parts = parse_traced(message)
+    return TracerEvent(*parts) if parts else None

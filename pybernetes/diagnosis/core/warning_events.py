@@ -1,7 +1,8 @@
-"""Warning events that still hold, about problems that no rule can see in the objects' state.
+"""The catch-all rule of `pybernetes why`: reports the Warning events that still seem to hold.
 
-An Event outlives the repair of its cause, and expires although the cause remains. Rules therefore
-decide from state wherever they can, and their events are ignored here.
+An Event outlives the repair of its cause, and expires although the cause remains. The other rules
+therefore decide from the objects' state wherever they can, and the events that they cover are
+ignored here.
 """
 
 from collections.abc import Iterable, Iterator
@@ -17,6 +18,7 @@ from .inquiry import (
     NAMES_SHOWN,
     Cause,
     Inquiry,
+    event_count,
     first_seen,
     last_seen,
     last_transition,
@@ -61,22 +63,29 @@ _RECORDED_ONCE: Final = frozenset(
         "ForbiddenAddress",
     }
 )
-"""Our components record these when a problem begins, and at most every five minutes after."""
+"""Reasons that our components record when a problem begins, then at most every five minutes."""
 _WRITTEN_BY_COMPONENTS: Final = ("Ingress", "Node", "Pod")
 """The kinds whose resourceVersion changes although nobody has corrected them."""
 
 
 def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
-    """Yield an object's current Warning events, as symptoms of any other cause."""
+    """Yield an object's current Warning events as a fallback, for when it has no better cause."""
     ref = Ref.of(obj)
-    if ref.kind in _KINDS_WITH_RULES or not (events := inquiry.snapshot.events_of(ref)):
+    if ref.kind in _KINDS_WITH_RULES:
+        return
+    if not (events := inquiry.snapshot.events_of(ref)):
         return
     if ref.kind == "Pod" and obj.status.phase in ("Succeeded", "Failed"):
         return
-    yield from _causes(ref, (each for each in events if _is_current(inquiry, each, obj)))
+    yield from _summarize_events(
+        ref, (event for event in events if _is_current(inquiry, event, obj))
+    )
 
 
 def _is_current(inquiry: Inquiry, event: Event, obj: Any) -> bool:
+    """Return whether an event warns of a problem that still exists and that no other rule
+    covers.
+    """
     involved = event.involved_object
     meta = obj.metadata
     if event.type != "Warning" or involved.uid not in ("", meta.uid):
@@ -84,32 +93,55 @@ def _is_current(inquiry: Inquiry, event: Event, obj: Any) -> bool:
     if event.reason in _REASONS_WITH_RULES or event.reason in _HARMLESS:
         return False
     if event.reason in _RECORDED_ONCE:
-        routes = inquiry.snapshot.routes.get(f"{meta.namespace}/{meta.name}")
-        if event.reason == "FailedListen" and routes and involved.kind != "Ingress":
-            return any(each.error for each in routes) and involved.kind == "Pod"
-        if involved.kind in _WRITTEN_BY_COMPONENTS:
-            return inquiry.now <= last_seen(event) + RECENCY
-        return event.reason != "FailedListen" and involved.resource_version == meta.resource_version
+        return _is_unrepaired(inquiry, event, obj)
     conditions = getattr(getattr(obj, "status", None), "conditions", ())
-    has_changed = any(last_transition(each) >= last_seen(event) for each in conditions)
-    return _recurs(inquiry, event) and not has_changed
+    has_changed = any(last_transition(condition) >= last_seen(event) for condition in conditions)
+    return _is_recurring(inquiry, event) and not has_changed
 
 
-def _recurs(inquiry: Inquiry, event: Event) -> bool:
-    """Return whether the next repetition is not overdue, even with exponential backoff."""
-    count = event.series.count if event.series else event.count
+def _is_unrepaired(inquiry: Inquiry, event: Event, obj: Any) -> bool:
+    """Return whether to report an event that is not repeated on every retry."""
+    involved = event.involved_object
+    meta = obj.metadata
+    is_about_listening = event.reason == "FailedListen"
+    routes = inquiry.snapshot.routes.get(f"{meta.namespace}/{meta.name}")
+    if is_about_listening and routes and involved.kind != "Ingress":
+        # The proxy's report tells the current state. For a Service, `services` reports it.
+        return involved.kind == "Pod" and any(route.error for route in routes)
+    if involved.kind in _WRITTEN_BY_COMPONENTS:
+        return inquiry.now <= last_seen(event) + RECENCY
+    is_unchanged = involved.resource_version == meta.resource_version
+    return is_unchanged and not is_about_listening
+
+
+def _is_recurring(inquiry: Inquiry, event: Event) -> bool:
+    """Return whether an event has kept repeating, and its next repetition is not overdue.
+
+    Even with exponential backoff, the next pause is about as long as all earlier ones together.
+    """
     span = last_seen(event) - first_seen(event)
-    is_lasting = count >= REPEATS_MIN and span >= SPAN_MIN
+    is_lasting = event_count(event) >= REPEATS_MIN and span >= SPAN_MIN
     return is_lasting and inquiry.now <= last_seen(event) + min(span, RECENCY)
 
 
-def _causes(ref: Ref, events: Iterable[Event]) -> Iterator[Cause]:
+def _summarize_events(ref: Ref, events: Iterable[Event]) -> Iterator[Cause]:
     """Yield one cause for all events of an object, named after the newest."""
-    if newest := sorted(events, key=lambda each: (last_seen(each), each.message), reverse=True):
-        evidence = [*dict.fromkeys(map(message_of, newest))][:NAMES_SHOWN]
-        reason = newest[0].reason
-        due = min(map(first_seen, newest)) + CONTROLLER_GRACE
-        source = newest[0].reporting_component or newest[0].source.component or "A component"
-        summary = f"{source} warns about {ref.title}."
-        step = steps.kubectl("Check its events", "describe", ref)
-        yield Cause(reason, summary, (ref,), evidence, step, WARNING, due, unless=ref)
+    newest_first = sorted(events, key=lambda event: (last_seen(event), event.message), reverse=True)
+    if not newest_first:
+        return
+    newest = newest_first[0]
+    distinct_messages = list(dict.fromkeys(map(message_of, newest_first)))
+    source = newest.reporting_component or newest.source.component or "A component"
+    report_after = min(map(first_seen, newest_first)) + CONTROLLER_GRACE
+    summary = f"{source} warns about {ref.title}."
+    next_steps = steps.kubectl("Check its events", "describe", ref)
+    yield Cause(
+        reason=newest.reason,
+        summary=summary,
+        chain=(ref,),
+        evidence=distinct_messages[:NAMES_SHOWN],
+        next_steps=next_steps,
+        severity=WARNING,
+        report_after=report_after,
+        fallback_for=ref,
+    )

@@ -1,4 +1,7 @@
-"""Deployments, ReplicaSets, StatefulSets and DaemonSets: refused pods and stuck rollouts."""
+"""The rules of `pybernetes why` for Deployments, ReplicaSets, StatefulSets and DaemonSets.
+
+They report pods that cannot be created, and stuck rollouts. Existing pods are examined separately.
+"""
 
 from collections.abc import Iterator
 from datetime import datetime, timedelta
@@ -13,13 +16,13 @@ from .inquiry import (
     EVENT_LIFETIME,
     Cause,
     Inquiry,
-    condition,
-    created,
+    creation_time,
+    find_condition,
     first_seen,
     last_seen,
     last_transition,
     message_of,
-    waiting,
+    waiting_cause,
 )
 
 FAILED_POD_LIFETIME: Final = timedelta(minutes=1)
@@ -36,30 +39,39 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
         return
     ref = Ref.of(deployment)
     progress = (
-        None if rollbacks.is_rolled_back(deployment) else condition(deployment, "Progressing")
+        None if rollbacks.is_rolled_back(deployment) else find_condition(deployment, "Progressing")
     )
-    failure = condition(deployment, "ReplicaFailure")
-    counts = _counts(desired, status.updated_replicas, status.available_replicas)
+    failure = find_condition(deployment, "ReplicaFailure")
+    counts = _format_counts(desired, status.updated_replicas, status.available_replicas)
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
-        yield admission.refusal(
+        cause = admission.explain_refusal(
             inquiry, deployment, failure.message, last_transition(failure)
-        )._replace(unless=ref)
+        )
+        yield cause._replace(fallback_for=ref)  # its ReplicaSet may have a newer message
     elif progress is not None and progress.status == "False" and _is_observed(deployment):
         if progress.reason == "ReplicaSetCreateError":
-            yield admission.refusal(
+            yield admission.explain_refusal(
                 inquiry, deployment, progress.message, last_transition(progress)
             )
             return
         summary = f"The rollout of {ref.title} has exceeded its progress deadline."
-        step = steps.kubectl("Find out why the new pods are not ready", "describe", ref)
-        if len(inquiry.snapshot.owned_by(deployment)) > 1 and not deployment.spec.paused:
-            step += steps.kubectl("Roll back", "rollout undo", ref)
-        yield Cause(progress.reason, summary, (ref,), [progress.message, counts], step, unless=ref)
-    elif inquiry.is_explaining and deployment.spec.paused:
-        step = steps.kubectl("Resume the rollout", "rollout resume", ref)
-        yield waiting(ref, f"The rollout of {ref.title} is paused.", [counts], step)
-    elif inquiry.is_explaining:
-        yield _rolling(deployment, counts)
+        next_steps = steps.kubectl("Find out why the new pods are not ready", "describe", ref)
+        has_older_revision = len(inquiry.snapshot.owned_by(deployment)) > 1
+        if has_older_revision and not deployment.spec.paused:
+            next_steps += steps.kubectl("Roll back", "rollout undo", ref)
+        yield Cause(
+            reason=progress.reason,
+            summary=summary,
+            chain=(ref,),
+            evidence=[progress.message, counts],
+            next_steps=next_steps,
+            fallback_for=ref,
+        )
+    elif inquiry.wants_details and deployment.spec.paused:
+        next_steps = steps.kubectl("Resume the rollout", "rollout resume", ref)
+        yield waiting_cause(ref, f"The rollout of {ref.title} is paused.", [counts], next_steps)
+    elif inquiry.wants_details:
+        yield _rollout_in_progress(deployment, counts)
 
 
 def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
@@ -68,16 +80,19 @@ def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
     status = replica_set.status
     if status.available_replicas >= desired:
         return
-    failure = condition(replica_set, "ReplicaFailure")
+    failure = find_condition(replica_set, "ReplicaFailure")
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
         # The condition keeps its first message, even if a later attempt fails for another reason.
-        events = inquiry.warnings(replica_set, "FailedCreate")[:1]
-        newer = [message_of(each) for each in events if last_seen(each) > last_transition(failure)]
-        message = newer[0].removeprefix("Error creating: ") if newer else failure.message
-        yield admission.refusal(inquiry, replica_set, message, last_transition(failure))
-    yield from _rejected_pods(inquiry, replica_set)
-    if inquiry.is_explaining:
-        yield _rolling(replica_set, f"{status.available_replicas} of {desired} pods are available.")
+        message = failure.message
+        events = inquiry.warning_events(replica_set, "FailedCreate")
+        if events and last_seen(events[0]) > last_transition(failure):
+            message = message_of(events[0]).removeprefix("Error creating: ")
+        yield admission.explain_refusal(inquiry, replica_set, message, last_transition(failure))
+    yield from _check_rejected_pods(inquiry, replica_set)
+    if inquiry.wants_details:
+        yield _rollout_in_progress(
+            replica_set, f"{status.available_replicas} of {desired} pods are available."
+        )
 
 
 def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[Cause]:
@@ -91,16 +106,16 @@ def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[
         spec.pod_management_policy == "Parallel" or status.ready_replicas >= status.replicas
     )
     if status.replicas < desired and can_create_next:
-        yield from refused(inquiry, stateful_set)
-    if inquiry.is_explaining:
+        yield from check_failed_create(inquiry, stateful_set)
+    if inquiry.wants_details:
         rolling = spec.update_strategy.rolling_update
-        partition = (
-            desired if spec.update_strategy.type == "OnDelete" else rolling and rolling.partition
-        )
-        is_updated = status.updated_replicas >= desired - (partition or 0)
+        partition = (rolling.partition or 0) if rolling else 0
+        is_on_delete = spec.update_strategy.type == "OnDelete"
+        replicas_to_update = 0 if is_on_delete else desired - partition
+        is_updated = status.updated_replicas >= replicas_to_update
         if not (is_updated and is_complete and _is_observed(stateful_set)):
-            counts = _counts(desired, status.updated_replicas, status.available_replicas)
-            yield _rolling(stateful_set, counts)
+            counts = _format_counts(desired, status.updated_replicas, status.available_replicas)
+            yield _rollout_in_progress(stateful_set, counts)
 
 
 def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]:
@@ -110,44 +125,54 @@ def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]
     updated = status.updated_number_scheduled
     yield from rollbacks.check(daemon_set, is_available=not status.number_unavailable)
     if status.current_number_scheduled < desired:
-        yield from refused(inquiry, daemon_set)
+        yield from check_failed_create(inquiry, daemon_set)
     is_updated = updated >= desired or daemon_set.spec.update_strategy.type == "OnDelete"
     is_done = is_updated and status.number_available >= desired and _is_observed(daemon_set)
-    if inquiry.is_explaining and not is_done:
-        yield _rolling(daemon_set, _counts(desired, updated, status.number_available))
+    if inquiry.wants_details and not is_done:
+        yield _rollout_in_progress(
+            daemon_set, _format_counts(desired, updated, status.number_available)
+        )
 
 
-def refused(inquiry: Inquiry, owner: Object, succeeded: datetime | None = None) -> Iterator[Cause]:
+def check_failed_create(
+    inquiry: Inquiry, owner: Object, last_success: datetime | None = None
+) -> Iterator[Cause]:
     """Yield why a controller that lacks pods or Jobs cannot create them, from its events.
 
-    `succeeded` is when it last created one, which may no longer exist.
+    `last_success` is when it last created one, which may no longer exist.
     """
-    events = inquiry.warnings(owner, "FailedCreate")
-    if not events or (last := last_seen(events[0])) < inquiry.now - EVENT_LIFETIME:
+    events = inquiry.warning_events(owner, "FailedCreate")
+    if not events:
         return
-    newest = max([succeeded or created(owner), *map(created, inquiry.snapshot.owned_by(owner))])
-    if newest <= last:
-        since = max(newest, min(map(first_seen, events)))
+    last_failure = last_seen(events[0])
+    if last_failure < inquiry.now - EVENT_LIFETIME:
+        return
+    creation_times = map(creation_time, inquiry.snapshot.owned_by(owner))
+    last_creation = max([last_success or creation_time(owner), *creation_times])
+    if last_creation <= last_failure:
+        since = max(last_creation, min(map(first_seen, events)))
         message = message_of(events[0]).removeprefix("Error creating: ")
-        yield admission.refusal(inquiry, owner, message, since)
+        yield admission.explain_refusal(inquiry, owner, message, since)
 
 
-def _rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
+def _check_rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
     """Yield the pods that their nodes have just rejected or evicted."""
 
     def by_owner() -> dict[str, list[Pod]]:
-        pods_by_group: dict[str, list[Pod]] = {}
+        pods_by_owner_uid: dict[str, list[Pod]] = {}
         for pod in inquiry.snapshot.suspect_pods():
             if pod.status.phase == "Failed" and pod.metadata.deletion_timestamp is None:
-                ended = max(created(pod), last_transition(condition(pod, "Ready")))
+                ended = max(creation_time(pod), last_transition(find_condition(pod, "Ready")))
                 if inquiry.now < ended + FAILED_POD_LIFETIME:
-                    for each in pod.metadata.owner_references:
-                        pods_by_group.setdefault(each.uid, []).append(pod)
-        return pods_by_group
+                    for reference in pod.metadata.owner_references:
+                        pods_by_owner_uid.setdefault(reference.uid, []).append(pod)
+        return pods_by_owner_uid
 
-    for pod in inquiry.once("failed pods", by_owner).get(owner.metadata.uid, ()):
-        step = steps.kubectl("Fix the cause, or the next pod may fail too", "describe", Ref.of(pod))
-        yield pods.failure(inquiry, pod)._replace(severity=WARNING, next=step)
+    for pod in inquiry.cached("failed pods", by_owner).get(owner.metadata.uid, ()):
+        next_steps = steps.kubectl(
+            "Fix the cause, or the next pod may fail too", "describe", Ref.of(pod)
+        )
+        yield pods.explain_failure(inquiry, pod)._replace(severity=WARNING, next_steps=next_steps)
 
 
 def _desired_replicas(workload: Any) -> int:
@@ -155,18 +180,20 @@ def _desired_replicas(workload: Any) -> int:
 
 
 def _is_observed(workload: Any) -> bool:
+    """Return whether a workload's status describes its latest spec."""
     return bool(workload.status.observed_generation >= workload.metadata.generation)
 
 
-def _counts(desired: int, updated: int, available: int) -> str:
+def _format_counts(desired: int, updated: int, available: int) -> str:
     return f"Pods: {desired} desired, {updated} up to date, {available} available."
 
 
-def _rolling(workload: Any, counts: str) -> Cause:
+def _rollout_in_progress(workload: Any, counts: str) -> Cause:
+    """Return the Waiting cause of a workload whose rollout is in progress."""
     ref = Ref.of(workload)
     if not _is_observed(workload):
         summary = f"The controller has not yet seen the latest change to {ref.title}."
-        step = steps.say("If this persists, check that the controller is running")
-        return waiting(ref, summary, [counts], step)
-    step = steps.kubectl("Watch its progress", "get", ref, "--watch")
-    return waiting(ref, f"{ref.title} is waiting for its pods.", [counts], step)
+        next_steps = steps.advise("If this persists, check that the controller is running")
+        return waiting_cause(ref, summary, [counts], next_steps)
+    next_steps = steps.kubectl("Watch its progress", "get", ref, "--watch")
+    return waiting_cause(ref, f"{ref.title} is waiting for its pods.", [counts], next_steps)

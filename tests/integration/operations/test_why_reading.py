@@ -49,15 +49,17 @@ async def test_an_object_is_read_with_its_namespace_and_related_nodes(cluster):
     pyb.apply(pod("web", NODES[-1]))
     ref = Ref.to(Pod.resource, pyb.namespace, "web")
     async with open_connection(cluster.kubeconfig) as connection:
-        await (reader := Reader(connection.client)).around(ref)
+        await (reader := Reader(connection.client)).read_around(ref)
         assert (names(reader, Pod), names(reader, Node)) == (["web"], [NODES[-1]])
 
         pyb.apply(pod("pending"))
-        await (reader := Reader(connection.client)).around(ref)
+        await (reader := Reader(connection.client)).read_around(ref)
         assert len(names(reader, Node)) == GETS_MAX + 2
         assert not reader.snapshot.has_read(Node)
 
-        await (reader := Reader(connection.client)).around(Ref.to(Node.resource, "", NODES[-2]))
+        await (reader := Reader(connection.client)).read_around(
+            Ref.to(Node.resource, "", NODES[-2])
+        )
         assert names(reader, Pod) == ["elsewhere"]
 
 
@@ -81,7 +83,7 @@ async def test_a_user_with_list_on_namespaces_reads_each_permitted_namespace(clu
     )
     second.apply(list_of(*grant("", "eve", "pods"), pod("two")))
     async with open_connection(cluster.kubeconfig) as connection:
-        await (reader := Reader(connection.client.with_options(user="eve"))).cluster("default")
+        await (reader := Reader(connection.client.with_options(user="eve"))).read_cluster("default")
     assert names(reader, Pod) == ["one", "two"]
     allowed = f"only read in namespace {first.namespace}, {second.namespace}"
     assert {Gap("pods", allowed), Gap("services", "forbidden")} < set(reader.gaps())

@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.contracts import auto_rollback
 from pybernetes.contracts.node_autoscaling import SCALE_DOWN_STATUS
-from pybernetes.diagnosis.core.containers import missing_configuration
+from pybernetes.diagnosis.core.start_errors import missing_configuration
 from tests.support.scenes import Scene, condition, exited, running
 
 FAILURE = {"reason": "CrashLoopBackOff", "message": "it exits", "pod": "web-1", "container": "main"}
@@ -107,7 +107,7 @@ def test_a_missing_config_map_is_to_be_created_with_the_keys_that_the_pod_needs(
     volumes = [{"configMap": {"name": x, "items": [{"key": f"of-{x}"}]}} for x in ("app", "other")]
     pod = Scene().pod("web", spec={"volumes": volumes})
     cause = missing_configuration(pod, 'configmap "app" not found')
-    assert str(*cause.next).endswith("create configmap app --from-literal=of-app=VALUE")
+    assert str(*cause.next_steps).endswith("create configmap app --from-literal=of-app=VALUE")
 
 
 def test_a_service_that_shares_only_one_label_does_not_select_a_pod():

@@ -1,0 +1,28 @@
+"""The parts of our own status messages that `pybernetes why` recognizes.
+
+The Kubernetes API has no fields for these facts, so a message is all that reaches a diagnosis. The
+component that writes a message and the rule that reads it both take its wording from here.
+"""
+
+import re
+from typing import Final
+
+NO_IMAGE_COMMAND: Final = "no image provides a command"
+"""Part of the start error of a container without a command, on a node that ignores images."""
+NO_IMAGE_VOLUMES: Final = "this node does not use images"
+"""Part of the start error of a container with an image volume, on a node that ignores images."""
+TRANSIENT_MIGRATION_ERROR: Final = "transient error"
+"""Part of the Running condition of a StorageVersionMigration that is retrying a failed write."""
+
+
+def format_mirror_failure(mirror: str, cause: str) -> str:
+    """Return the part of an image pull error that is about one registry mirror.
+
+    The parts of one error are separated by "; ".
+    """
+    return f"mirror {mirror}: {cause}"
+
+
+def parse_failed_mirrors(pull_error: str) -> list[str]:
+    """Return the mirrors that `format_mirror_failure` has named in an image pull error."""
+    return re.findall(r"(?:^|[:;] )mirror (\S+): ", pull_error)
