@@ -1,8 +1,13 @@
-"""The operator test bed: runs an operator behind a fault proxy, and explores its faults.
+"""The operator test bed: the engine beneath the pytest plugin and `pybernetes explore`.
 
-The proxy injects one fault per run, and undisturbed runs define the right result (ADR 38). Plans,
-comparison and findings are pure (`core/`).
+It runs a user's operator against a test cluster, behind a proxy that can inject faults (ADR 38).
 
-A copy of a test cluster starts from the store's records, with their addresses moved to its networks
-(`host.py`). A used cluster is rewound through its store if its changes allow that (`rewinding.py`).
+- `operator` and `launch` run the operator; `proxy/` records its requests and injects the faults.
+- `explore/` repeats a scenario with one fault in each run. Runs without faults define the right
+  result.
+- `directory` and `kuttl/` read scenarios from files, and `deploy` reads the operator's manifests.
+- `host` and `clusters` provide the clusters. A copy starts from a `snapshot` of the store, with its
+  addresses moved to the copy's networks. If its changes allow that, a used cluster is reused after
+  `rewinding` it through its store.
+- `core/` has the pure logic: fault plans, the comparison of runs, and findings.
 """

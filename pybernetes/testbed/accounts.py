@@ -10,7 +10,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rules.service_accounts import groups_of, user_of
 
 FIELD_MANAGER = "pybernetes-pytest"
-"""That of `pyb` and of scenarios, so that a step can apply an object of its snapshot again."""
+"""The field manager of both `pyb` and scenarios, so that each can apply the other's objects."""
 TOKEN_S = 24 * 3600
 
 _ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=True)
@@ -18,9 +18,10 @@ _ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=T
 
 def in_namespace(kubeconfig: Path, directory: Path, namespace: str) -> Path:
     """Return a copy of a kubeconfig with another current namespace."""
-    if (path := directory / f"{namespace}.kubeconfig").exists():
+    path = directory / f"{namespace}.kubeconfig"
+    if path.exists():
         return path
-    return _derive_kubeconfig(kubeconfig, path, namespace, None)
+    return _derive_kubeconfig(kubeconfig, path, namespace, user=None)
 
 
 async def of_service_account(
@@ -36,7 +37,8 @@ async def of_service_account(
     It has a client certificate if the cluster's CA directory (`ca_dir`) is available, since that
     works for both REST and gRPC. Otherwise it has a token.
     """
-    if (path := directory / f"{namespace}.{name}.kubeconfig").exists():
+    path = directory / f"{namespace}.{name}.kubeconfig"
+    if path.exists():
         return path
     if ca_dir is not None:
         user = _certificate_user(ca_dir, directory, name, namespace)
@@ -57,15 +59,17 @@ async def of_operator(
     service_account: str,
     namespace: str,
 ) -> Path:
-    """Return the administrator's kubeconfig, or that of `NAME` or `NAMESPACE/NAME`.
+    """Return a kubeconfig for `service_account`, which is `NAME` or `NAMESPACE/NAME`.
 
-    Raises ValueError if the ServiceAccount does not exist.
+    If that is empty, it has the administrator's credentials. Raises ValueError if the
+    ServiceAccount does not exist.
     """
     if not service_account:
         return in_namespace(kubeconfig, directory, namespace)
-    other, _, name = service_account.rpartition("/")
-    namespace = other or namespace
-    names = [each["metadata"]["name"] for each in await client.list_raw(_ACCOUNTS, namespace)]
+    own_namespace, _, name = service_account.rpartition("/")
+    namespace = own_namespace or namespace
+    accounts = await client.list_raw(_ACCOUNTS, namespace)
+    names = [account["metadata"]["name"] for account in accounts]
     if name not in names:
         raise ValueError(
             f'service_account: there is no ServiceAccount "{name}" in namespace {namespace},'
@@ -75,6 +79,7 @@ async def of_operator(
 
 
 def _certificate_user(ca_dir: Path, directory: Path, name: str, namespace: str) -> Json:
+    """Issue a client certificate for a ServiceAccount, and return it as a kubeconfig's user."""
     from pybernetes.cluster.pki.issuer import issue, make_ca  # slow to import
 
     files = issue(
@@ -89,8 +94,9 @@ def _certificate_user(ca_dir: Path, directory: Path, name: str, namespace: str) 
 
 
 def _derive_kubeconfig(kubeconfig: Path, path: Path, namespace: str, user: Json | None) -> Path:
+    """Copy a kubeconfig to `path`, with another namespace and, unless None, another user."""
     tree: Any = yaml_text.read(kubeconfig, strict=False)
-    (context,) = (each for each in tree["contexts"] if each["name"] == tree["current-context"])
+    (context,) = (entry for entry in tree["contexts"] if entry["name"] == tree["current-context"])
     context["context"]["namespace"] = namespace
     if user is not None:
         tree["users"] = [{"name": context["context"]["user"], "user": user}]

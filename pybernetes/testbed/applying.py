@@ -5,15 +5,17 @@ from contextlib import aclosing
 
 from pybernetes.client.connection import Connection
 from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.machinery import conditions
 from pybernetes.machinery.resource import Json, Resource
 
 ESTABLISHED_S = 30.0
 
 
 async def apply(connection: Connection, tree: Json, namespace: str) -> Json:
-    """Return the object as stored, once a CRD is established; `namespace` is its default.
+    """Apply an object, and return it as stored. For a CRD, also wait until it is established.
 
-    One without a name is created. Raises UnknownResource, ApiError and ValueError.
+    `namespace` is the default for an object without one. An object without a name is created
+    instead. Raises UnknownResource, ApiError and ValueError.
     """
     client = connection.client.with_options(field_validation="Strict")
     resource = await connection.resources.resolve(tree["kind"], tree["apiVersion"])
@@ -27,7 +29,7 @@ async def apply(connection: Connection, tree: Json, namespace: str) -> Json:
         raise ValueError(f"{tree['kind']} {name} is still being deleted")
     if resource.kind == "CustomResourceDefinition":
         try:
-            await _established(client, resource, stored)
+            await _wait_until_established(client, resource, stored)
         except TimeoutError:
             raise ValueError(
                 f"CRD {name} is not established; does another CRD use its names?"
@@ -35,15 +37,12 @@ async def apply(connection: Connection, tree: Json, namespace: str) -> Json:
     return stored
 
 
-async def _established(client: ObjectsClient, crds: Resource, crd: Json) -> None:
+async def _wait_until_established(client: ObjectsClient, crds: Resource, crd: Json) -> None:
     selector = f"metadata.name={crd['metadata']['name']}"
     since = crd["metadata"]["resourceVersion"]
     events = client.watch_raw(
         crds, resource_version=since, field_selector=selector, bookmarks=False
     )
     async with asyncio.timeout(ESTABLISHED_S), aclosing(events):
-        while not any(
-            (each["type"], each["status"]) == ("Established", "True")
-            for each in crd.get("status", {}).get("conditions") or ()
-        ):
+        while not conditions.is_true(crd.get("status", {}).get("conditions"), "Established"):
             crd = (await anext(events)).object

@@ -1,4 +1,9 @@
-"""The fork server and workers of `clusters.ClusterPool`. Standard input is a socket to the pool."""
+"""The program that hosts the clusters of `clusters.ClusterPool`, which explains the design.
+
+Standard input is a socket to the pool. Normally this program is a fork server: it imports all
+services once, and forks a worker for each socket that the pool passes to it. With the argument
+`worker` it is a single worker itself. A worker runs one in-process cluster after another.
+"""
 
 import asyncio
 import gc
@@ -26,26 +31,31 @@ from .clusters import FORK, KILL, WORKER, Channel, cause_of
 from .host import Host
 
 IMPORTED_LATE = ("cluster.pki.issuer", "formats.yaml_events", "services.nodeagent.pods.simulator")
-"""What every worker would otherwise import for itself."""
+"""Lazily imported modules that are loaded before forking, since every worker needs them."""
 
 
 async def _host_clusters(pool: Channel, host: Host) -> None:
-    """Raises ClusterError if a cluster crashes, and EOFError when the pool is gone."""
+    """Provide a cluster for each request of the pool, one at a time, without end.
+
+    Raises ClusterError if a cluster crashes, and EOFError when the pool is gone.
+    """
     previous = None
     while True:
-        running = await host.acquire(await pool.receive())
+        origin = await pool.receive()
+        running = await host.acquire(origin)
         try:
             pool.send(running.spec)
-            if previous not in (None, running.spec):
+            if previous not in (None, running.spec):  # the previous cluster was not reused
                 gc.collect()
             previous = running.spec
-            await pool.receive()
+            await pool.receive()  # the pool has finished with the cluster
         finally:
             await host.release(running)
         pool.send(None)
 
 
 async def _serve(descriptor: int, directory: Path) -> int:
+    """Be a worker for the pool at the other end of a socket; return the exit code."""
     write_to(NullOutput())
     os.set_inheritable(descriptor, False)
     pool = Channel(*await asyncio.open_connection(sock=socket.socket(fileno=descriptor)))
@@ -55,12 +65,14 @@ async def _serve(descriptor: int, directory: Path) -> int:
             await _host_clusters(pool, host)
         await host.close()
     except Exception as error:
-        pool.send(ClusterError(cause_of(error).partition("; its log: ")[0]))  # that file is removed
+        # The log file that the message may name is removed with the cluster's directory.
+        cause, _, _log_path = cause_of(error).partition("; its log: ")
+        pool.send(ClusterError(cause))
         return 1
     return 0
 
 
-def _work(descriptor: int, directory: Path) -> int:
+def _run_worker(descriptor: int, directory: Path) -> int:
     return uvloop.run(_serve(descriptor, directory))
 
 
@@ -73,21 +85,25 @@ def main() -> None:
         import_module(f"pybernetes.{name}")
     gc.freeze()
     directory = Path(mkdtemp(prefix="pybernetes-clusters-"))
-    workers = list[int]()
+    workers: list[int] = []
     try:
         if WORKER in sys.argv:
-            sys.exit(_work(os.dup(sys.stdin.fileno()), directory))
+            sys.exit(_run_worker(os.dup(sys.stdin.fileno()), directory))
         with socket.socket(fileno=sys.stdin.fileno()) as pool:
-            while (message := socket.recv_fds(pool, 1, 1))[0] == FORK:
-                (descriptor,) = message[1]
-                work = partial(_work, descriptor, directory / str(len(workers)))
+            while True:
+                command, descriptors, _, _ = socket.recv_fds(pool, bufsize=1, maxfds=1)
+                if command != FORK:
+                    break
+                (descriptor,) = descriptors
+                work = partial(_run_worker, descriptor, directory / str(len(workers)))
                 try:
                     workers.append(forks.fork(work))
                 except OSError as error:  # the pool sees that the socket closes
                     sys.stderr.write(f"pybernetes: cannot fork: {error.strerror}\n")
                 os.close(descriptor)
-        for pid in workers if message[0] == KILL else ():
-            os.kill(pid, signal.SIGKILL)
+        if command == KILL:
+            for pid in workers:
+                os.kill(pid, signal.SIGKILL)
     finally:
         for pid in workers:
             forks.wait(pid)

@@ -49,8 +49,10 @@ STOP_S = 60.0
 LENGTH_BYTES = 4
 WORKER = "worker"
 """The argument that makes the fork server's program one worker instead."""
-FORK, KILL = b"f", b"k"
-"""The messages to the fork server."""
+FORK = b"f"
+"""Asks the fork server for a worker that serves the attached socket."""
+KILL = b"k"
+"""Asks the fork server to kill all workers, and to exit."""
 
 
 def cause_of(error: BaseException) -> str:
@@ -67,10 +69,10 @@ def cause_of(error: BaseException) -> str:
 
 
 class Channel:
-    """One end of the connection between the pool and a worker.
+    """One end of the connection between the pool and a worker, which carries pickles.
 
-    The worker responds to an origin with the spec of its cluster, and to None, which ends the use
-    of that cluster, with None.
+    The pool sends a snapshot or settings, and the worker responds with the spec of a cluster that
+    has started from them. When the pool has finished with that cluster, both send None.
     """
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -97,7 +99,10 @@ class Channel:
 
 
 async def _request(worker: Channel, message: object, timeout_s: float) -> Any:
-    """Return a worker's response, or else dismiss it. Raises ClusterError."""
+    """Send a message, and return the response. On failure, close the channel and raise.
+
+    The error is a ClusterError. A worker exits when its channel is closed.
+    """
     worker.send(message)
     with ExitStack() as on_failure:
         on_failure.callback(worker.close)
@@ -122,15 +127,17 @@ class ClusterPool:
         self._workers: list[Channel] = []
         self._idle: list[Channel] = []
         self._directories: dict[Channel, Path] = {}
-        """That of each worker's cluster."""
+        """The data directory of each worker's latest cluster."""
         self._components: dict[Path, tuple[Components, AsyncExitStack]] = {}
+        """The connections to each cluster's components, and what closes them, by data directory."""
         self._has_real_pods = False
 
     async def __aenter__(self) -> Self:
-        self._control = await self._spawn() if IS_LINUX else None
+        self._fork_server = await self._spawn() if IS_LINUX else None
         return self
 
     async def _spawn(self, *arguments: str) -> socket.socket:
+        """Start the program `cluster_worker`, and return our end of its standard input."""
         ours, theirs = socket.socketpair()
         with theirs:
             process = await asyncio.create_subprocess_exec(
@@ -143,14 +150,14 @@ class ClusterPool:
         return ours
 
     async def __aexit__(self, *_: object) -> None:
-        if self._control is not None:
-            with self._control, suppress(ConnectionError):  # the server is gone
+        if self._fork_server is not None:
+            with self._fork_server, suppress(ConnectionError):  # the server is gone
                 if not self._has_real_pods:
-                    self._control.send(KILL)
+                    self._fork_server.send(KILL)
         for worker in self._workers:
             worker.close()
-        for _components, held in self._components.values():
-            await held.aclose()
+        for _components, connections in self._components.values():
+            await connections.aclose()
         deadline = asyncio.get_running_loop().time() + STOP_S
         for process in self._processes:
             try:
@@ -176,28 +183,36 @@ class ClusterPool:
             old = self._directories.get(worker)
             self._directories[worker] = spec.data_dir
             if old != spec.data_dir and old in self._components:
-                await self._components.pop(old)[1].aclose()
+                _, connections = self._components.pop(old)
+                await connections.aclose()
             yield spec
         finally:
-            if (task := asyncio.current_task()) and task.cancelling():
+            task = asyncio.current_task()
+            if task and task.cancelling():
                 worker.close()  # it may be too slow to respond
             else:
                 await _request(worker, None, STOP_S)
                 self._idle.append(worker)
 
     async def components(self, spec: ClusterSpec) -> Components:
-        """Return those of a cluster in use. They stay connected when it is rewound."""
+        """Return connections to the components of a cluster in use, to wait until it settles.
+
+        They stay open when the cluster is rewound for its next use.
+        """
         if spec.data_dir not in self._components:
-            held = AsyncExitStack()
-            self._components[spec.data_dir] = await components_of(spec, held), held
-        return self._components[spec.data_dir][0]
+            connections = AsyncExitStack()
+            self._components[spec.data_dir] = await components_of(spec, connections), connections
+        components, _ = self._components[spec.data_dir]
+        return components
 
     async def _new_worker(self) -> Channel:
-        if self._control is None:
+        if self._fork_server is None:
             ours = await self._spawn(WORKER)
         else:
             ours, theirs = socket.socketpair()
             with theirs, suppress(ConnectionError):  # the first request reports it
-                socket.send_fds(self._control, [FORK], [theirs.fileno()])
-        self._workers.append(worker := Channel(*await asyncio.open_connection(sock=ours)))
+                socket.send_fds(self._fork_server, [FORK], [theirs.fileno()])
+        reader, writer = await asyncio.open_connection(sock=ours)
+        worker = Channel(reader, writer)
+        self._workers.append(worker)
         return worker

@@ -1,4 +1,9 @@
-"""Reads and installs an operator's kustomization, chart or rendered YAML."""
+"""Reads and installs an operator's kustomization, chart or rendered YAML, for `--deploy`.
+
+The operator's pod is not started. The user's command runs on the host in its place, with the
+arguments, environment and files that `inputs_of` resolves. `core/deployments.py` decides what is
+installed.
+"""
 
 import os
 import re
@@ -37,8 +42,9 @@ __all__ = ["Deploy", "can_isolate", "inputs_of", "install", "read"]
 
 RENDER_S = 120.0
 RELEASE_CHARS_MAX = 53
+"""Helm's limit for the name of a release."""
 OLD_PATCHES = "Kustomization.patches of type"
-"""In the error of kustomize 5 about file names under `patches`, which kubebuilder used to write."""
+"""Part of kustomize 5's error for file names under `patches`, which kubebuilder used to write."""
 NOT_ISOLATED = (
     "This host allows no network and mount namespaces, so the operator uses the host's ports, has"
     " no ServiceAccount files, and finds its volumes only through paths in its arguments and"
@@ -52,46 +58,51 @@ def read(path: Path, *, deployment: str = "", namespace: str) -> Deploy:
     `deployment` is NAME[/CONTAINER]. `namespace` is that of a chart, and of objects without one.
     """
     try:
-        found = deploy_of(_render(path, namespace), deployment, namespace)
+        deploy = deploy_of(_render(path, namespace), deployment, namespace)
     except OSError as error:
         raise ValueError(f"deploy: {error.filename or path}: {error.strerror}") from None
     except (ValueError, subprocess.TimeoutExpired) as error:
         where = "" if str(error).startswith(str(path)) else f"{path}: "
         raise ValueError(f"deploy: {where}{error}") from None
-    return found if can_isolate() else replace(found, notes=(*found.notes, NOT_ISOLATED))
+    return deploy if can_isolate() else replace(deploy, notes=(*deploy.notes, NOT_ISOLATED))
 
 
 def _render(path: Path, namespace: str) -> list[Json]:
+    """Return the objects of a chart, a kustomization or plain manifests."""
     source = (path.parent if path.name in manifests.TEMPLATES else path).resolve(strict=True)
     kind = manifests.template_kind(source)
     if kind == "chart" or source.suffix == ".tgz":
         name = re.sub(r"[^a-z0-9]+", "-", source.stem.lower())[:RELEASE_CHARS_MAX].strip("-")
         options = ["--include-crds", "--skip-tests", f"--namespace={namespace}"]
-        return _output(_tool({"helm": ["template", *options, name or "release"]}, source), source)
+        command = _find_tool({"helm": ["template", *options, name or "release"]}, source)
+        return _run_renderer(command, source)
     if kind:
-        command = _tool({"kustomize": ["build"], "kubectl": ["kustomize"]}, source)
+        command = _find_tool({"kustomize": ["build"], "kubectl": ["kustomize"]}, source)
         try:
-            return _output(command, source)
+            return _run_renderer(command, source)
         except ValueError as error:
             if OLD_PATCHES not in str(error):
                 raise
         with temporary_directory() as directory:
-            return _output(command, _upgraded(source, directory))
-    if source.is_dir() and not any(each.suffix in manifests.SUFFIXES for each in source.iterdir()):
-        below = sorted(str(each) for each in path.iterdir() if manifests.template_kind(each))
+            return _run_renderer(command, _copy_with_upgraded_patches(source, directory))
+    if source.is_dir() and not any(file.suffix in manifests.SUFFIXES for file in source.iterdir()):
+        below = sorted(str(child) for child in path.iterdir() if manifests.template_kind(child))
         hint = f"; these are: {', '.join(below)}" if below else ""
         raise ValueError(f"not a kustomization, a chart or a directory of manifests{hint}")
     return list(manifests.objects(path))
 
 
-def _upgraded(source: Path, root: Path) -> Path:
-    """Copy a kustomization and its bases below `root`, with their patches in today's form."""
+def _copy_with_upgraded_patches(source: Path, root: Path) -> Path:
+    """Copy a kustomization and its bases below `root`, fix their patches, and return the copy.
+
+    File names under `patches` move to `patchesStrategicMerge`, where kustomize 5 accepts them.
+    """
     directories = [source]
     texts = {}
     for directory in directories:  # grows by the bases of each
         copy = root / directory.relative_to("/")
         shutil.copytree(directory, copy, dirs_exist_ok=True, copy_function=shutil.copyfile)
-        name = next(each for each in manifests.TEMPLATES if (directory / each).is_file())
+        name = next(marker for marker in manifests.TEMPLATES if (directory / marker).is_file())
         tree: Any = yaml_text.read(directory / name, strict=False) or {}
         if any(isinstance(each, str) for each in tree.get("patches") or ()):
             tree["patchesStrategicMerge"] = [
@@ -100,14 +111,15 @@ def _upgraded(source: Path, root: Path) -> Path:
             ]
             texts[copy / name] = yaml_values.dump(tree)
         for key in ("resources", "bases", "components"):
-            bases = {(directory / str(each)).resolve() for each in tree.get(key) or ()}
+            bases = {(directory / str(entry)).resolve() for entry in tree.get(key) or ()}
             directories += filter(manifests.template_kind, bases.difference(directories))
     for file, text in texts.items():
         file.write_text(text, "utf-8")
     return root / source.relative_to("/")
 
 
-def _output(command: list[str], source: Path) -> list[Json]:
+def _run_renderer(command: list[str], source: Path) -> list[Json]:
+    """Run helm or kustomize on `source`, and return the objects that it prints."""
     name = f"`{Path(command[0]).name} {command[1]}`"
     result = subprocess.run(
         (*command, source), input=b"", capture_output=True, timeout=RENDER_S, check=False
@@ -117,10 +129,10 @@ def _output(command: list[str], source: Path) -> list[Json]:
     return manifests.parse(f"the output of {name}", result.stdout)
 
 
-def _tool(commands: Mapping[str, list[str]], source: Path) -> list[str]:
+def _find_tool(commands: Mapping[str, list[str]], source: Path) -> list[str]:
     """Return the first command whose program is installed; the project's own version wins."""
-    projects = (each for each in (source, *source.parents) if _is_project(each))
-    own = [str(project / "bin")] if (project := next(projects, None)) else []
+    project = next(filter(_is_project, (source, *source.parents)), None)
+    own = [str(project / "bin")] if project else []
     for name, arguments in commands.items():
         if program := shutil.which(name, path=os.pathsep.join([*own, *os.get_exec_path()])):
             return [program, *arguments]
@@ -130,7 +142,10 @@ def _tool(commands: Mapping[str, list[str]], source: Path) -> list[str]:
 
 
 def _is_project(directory: Path) -> bool:
-    """Return whether it is a project's top. Not /tmp: anybody could put a program into its bin/."""
+    """Return whether a directory is the top of a project.
+
+    A sticky directory such as /tmp never is, since anybody could put a program into its bin/.
+    """
     is_marked = any(os.path.exists(directory / name) for name in ("PROJECT", "go.mod", ".git"))
     return is_marked and not directory.stat().st_mode & stat.S_ISVTX
 
@@ -158,20 +173,27 @@ async def install(deploy: Deploy, connection: Connection, namespace: str) -> Non
 async def inputs_of(
     deploy: Deploy, client: ObjectsClient, overrides: Mapping[str, str]
 ) -> containers.Inputs:
-    """Resolve the container's references in a cluster. Raises ValueError."""
+    """Return the container's inputs, with the cluster's ConfigMaps and Secrets resolved.
+
+    Raises ValueError.
+    """
     pod = deploy.pod
     namespace = deploy.pod.metadata.namespace
-    found: dict[str, dict[str, Any]] = {"ConfigMap": {}, "Secret": {}}
-    for kind, name in {each[:2] for each in pod_configuration.references(pod.spec)}:
+    by_kind: dict[str, dict[str, Any]] = {"ConfigMap": {}, "Secret": {}}
+    needed = {(kind, name) for kind, name, _ in pod_configuration.references(pod.spec)}
+    for kind, name in needed:
         view: Any = Secret if kind == "Secret" else ConfigMap
         with suppress(NotFound):
-            found[kind][name] = await client.get(view, name, namespace)
-    node = next(iter((await client.list(Node)).items), Node())
+            by_kind[kind][name] = await client.get(view, name, namespace)
+    nodes = (await client.list(Node)).items
+    node = nodes[0] if nodes else Node()
     spec = msgspec.structs.replace(pod.spec, node_name=node.metadata.name)
     pod = Pod(metadata=pod.metadata, spec=spec)
-    objects = References(found["ConfigMap"], found["Secret"], allocatable=node.status.allocatable)
+    objects = References(
+        by_kind["ConfigMap"], by_kind["Secret"], allocatable=node.status.allocatable
+    )
     try:
-        return containers.inputs(
+        return containers.resolve_inputs(
             pod, deploy.container, objects, overrides, certificate(), deploy.serving
         )
     except ConfigError as error:

@@ -1,4 +1,9 @@
-"""A directory of YAML files as a scenario. docs/explore.md describes the layout."""
+"""Reads a directory of YAML files as a scenario for `pybernetes explore`.
+
+Each file is one step, in the order of their names: its objects are applied or, for `*.delete.yaml`,
+deleted. The subdirectory `setup` is applied before the operator starts. A kuttl test case is
+recognized, and passed on to `kuttl/`. docs/explore.md describes the layout.
+"""
 
 import json
 import re
@@ -15,7 +20,7 @@ from .core.client_configs import CRD
 from .core.report import Step
 from .explore.scenario import Scenario, Target
 from .kuttl import layout
-from .writes import blaming, send
+from .writes import attribute_errors_to, write_with_retry
 
 SETUP = "setup"
 CHAINSAW = "chainsaw.kyverno.io/"
@@ -32,33 +37,33 @@ class File:
     @property
     def is_deletion(self) -> bool:
         """Whether it is named like `*.delete.yaml`."""
-        return self.path.stem.lower().rpartition(".")[2] == "delete"
+        return self.path.stem.lower().split(".")[-1] == "delete"
 
     @property
     def code(self) -> str:
         """The lines that do the same in a normal test."""
-        path = _quoted(str(self.path))
+        path = _quote(str(self.path))
         if not self.is_deletion:
             return f"pyb.apply({path}, force=True)"
         if any(each["metadata"].get("namespace") for each in self.objects):
             return f'pyb.kubectl("delete", "--wait=false", "-f", {path})'
         return "\n".join(
-            f"pyb.delete({_quoted(each['kind'])}, {_quoted(each['metadata']['name'])})"
+            f"pyb.delete({_quote(each['kind'])}, {_quote(each['metadata']['name'])})"
             for each in self.objects
         )
 
 
-def _quoted(text: str) -> str:
+def _quote(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)
 
 
 def read(directory: Path) -> tuple[list[File], list[File]]:
     """Return the files of the setup, and the steps. Raises ValueError and OSError."""
     steps = []
-    for path in _entries(directory):
+    for path in _sorted_entries(directory):
         if not path.is_dir():
-            steps.append(_file(path))
-        elif path.name != SETUP and _entries(path):
+            steps.append(_read_file(path))
+        elif path.name != SETUP and _sorted_entries(path):
             raise ValueError(f"{path}: a scenario's only subdirectory is {SETUP}")
     if not steps:
         raise ValueError(f"{directory}: no steps; a step is a file such as 1-create.yaml")
@@ -66,30 +71,37 @@ def read(directory: Path) -> tuple[list[File], list[File]]:
 
 
 def _read_setup(directory: Path) -> list[File]:
-    entries = _entries(directory) if directory.is_dir() else []
-    paths = [path for each in entries for path in (_entries(each) if each.is_dir() else [each])]
+    entries = _sorted_entries(directory) if directory.is_dir() else []
+    paths: list[Path] = []
+    for entry in entries:
+        paths += _sorted_entries(entry) if entry.is_dir() else [entry]
+    # A kustomization or chart is read first: its error advises --deploy, unlike that of a patch.
     for path in paths:
         if path.name in manifests.TEMPLATES:
-            _file(path)  # its error advises --deploy, unlike that of a patch beside it
-    for file in (files := [*map(_file, paths)]):
+            _read_file(path)
+    files = [_read_file(path) for path in paths]
+    for file in files:
         if file.is_deletion:
             raise ValueError(f"{file.path}: only a step can delete objects, not the setup")
     return files
 
 
-def _entries(directory: Path) -> list[Path]:
+def _sorted_entries(directory: Path) -> list[Path]:
     """Return the manifests and subdirectories by name, with 9 before 10."""
 
     def order(path: Path) -> list[str | int]:
         parts = re.split("([0-9]+)", path.name)
         return [int(part) if index % 2 else part for index, part in enumerate(parts)]
 
-    visible = sorted(each for each in directory.iterdir() if not each.name.startswith("."))
-    kept = (each for each in visible if each.is_dir() or each.suffix.lower() in manifests.SUFFIXES)
+    visible = sorted(entry for entry in directory.iterdir() if not entry.name.startswith("."))
+    kept = (
+        entry for entry in visible if entry.is_dir() or entry.suffix.lower() in manifests.SUFFIXES
+    )
     return sorted(kept, key=order)
 
 
-def _file(path: Path) -> File:
+def _read_file(path: Path) -> File:
+    """Read a manifest, and check the names of its objects. Raises ValueError and OSError."""
     if path.is_dir():
         raise ValueError(f"{path}: {SETUP} can have only one level of subdirectories")
     file = File(path, tuple(manifests.objects(path)))
@@ -112,7 +124,7 @@ def scenario_of(directory: Path, *, is_deployed: bool = False) -> Scenario:
 
     `is_deployed` says that `--deploy` replaces the commands of a kuttl suite.
     """
-    entries = [each for each in _entries(directory) if each.name != SETUP]
+    entries = [each for each in _sorted_entries(directory) if each.name != SETUP]
     for path in (*entries, *directory.glob("*/chainsaw-test.y*ml")):
         if layout.has_group(path, CHAINSAW):
             raise ValueError(
@@ -120,13 +132,13 @@ def scenario_of(directory: Path, *, is_deployed: bool = False) -> Scenario:
                 " a directory of manifests such as 1-create.yaml"
             )
     if any(map(layout.is_case, (directory, *entries))) or directory / layout.SUITE in entries:
-        return _of_kuttl(directory, is_deployed)
+        return _kuttl_scenario(directory, is_deployed)
     setup, steps = read(directory)
     code = tuple(file.code for file in setup)
-    return Scenario(partial(_steps, steps), partial(_setup, setup), code)
+    return Scenario(partial(_perform_steps, steps), partial(_apply_setup, setup), code)
 
 
-def _of_kuttl(directory: Path, is_deployed: bool) -> Scenario:
+def _kuttl_scenario(directory: Path, is_deployed: bool) -> Scenario:
     from .kuttl import code, reader, steps  # CEL is slow to import
 
     if not layout.is_case(directory) and (cases := reader.cases_in(directory)):
@@ -135,20 +147,22 @@ def _of_kuttl(directory: Path, is_deployed: bool) -> Scenario:
     case = reader.Case(directory, directory / SETUP, is_deployed=is_deployed)
     setup = _read_setup(directory / SETUP)
     return Scenario(
-        partial(steps.steps, case),
-        partial(steps.set_up, case, partial(_setup, setup)),
-        (*code.setup_code(case), *(file.code for file in setup)),
-        tuple(dict.fromkeys(case.notes)),
+        steps=partial(steps.steps, case),
+        setup=partial(steps.set_up, case, partial(_apply_setup, setup)),
+        code=(*code.setup_code(case), *(file.code for file in setup)),
+        notes=tuple(dict.fromkeys(case.notes)),
     )
 
 
-async def _setup(files: Sequence[File], target: Target) -> None:
+async def _apply_setup(files: Sequence[File], target: Target) -> None:
     objects = [(file, tree) for file in files for tree in file.objects]
-    for file, tree in sorted(objects, key=lambda each: each[1]["kind"] not in INSTALLED_FIRST):
+    first = [(file, tree) for file, tree in objects if tree["kind"] in INSTALLED_FIRST]
+    rest = [(file, tree) for file, tree in objects if tree["kind"] not in INSTALLED_FIRST]
+    for file, tree in first + rest:
         await _perform(file, tree, target)
 
 
-async def _steps(files: Sequence[File], target: Target) -> AsyncGenerator[Step, None]:
+async def _perform_steps(files: Sequence[File], target: Target) -> AsyncGenerator[Step, None]:
     for file in files:
         for tree in file.objects:
             await _perform(file, tree, target)
@@ -158,8 +172,8 @@ async def _steps(files: Sequence[File], target: Target) -> AsyncGenerator[Step, 
 async def _perform(file: File, tree: Json, target: Target) -> None:
     """Apply or delete an object. Raises ExploreError."""
     write = _delete if file.is_deletion else applying.apply
-    with blaming(file.path, tree["kind"], tree["apiVersion"]):
-        await send(partial(write, target.connection, tree, target.namespace), target)
+    with attribute_errors_to(file.path, tree["kind"], tree["apiVersion"]):
+        await write_with_retry(partial(write, target.connection, tree, target.namespace), target)
 
 
 async def _delete(connection: Connection, tree: Json, namespace: str) -> Json:

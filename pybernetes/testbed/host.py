@@ -1,4 +1,9 @@
-"""Runs the in-process clusters of tests and plans, and reuses one if it can be rewound."""
+"""Runs in-process clusters for the pytest plugin and the explorer, and reuses them.
+
+Starting a cluster costs far more than rewinding one, which undoes its changes through its store. So
+`Host` keeps one released cluster as a spare, for the next caller that wants the same initial state.
+A cluster has settled when none of its components has pending work.
+"""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -90,21 +95,21 @@ class Host:
         template = replace(template, data_dir=self._directory / f"in-process-{next(self._numbers)}")
         node_flags = self._fake_flags if template.runtime == "fake" else ()
         loop = asyncio.get_running_loop()
-        up: asyncio.Future[ClusterSpec] = loop.create_future()
+        ready: asyncio.Future[ClusterSpec] = loop.create_future()
         clock = MovableClock(_clock_offset(origin))
         stopping = asyncio.Event()
 
-        async def live() -> None:
+        async def run_cluster() -> None:
             use_cluster_clock(clock)
             async with in_process.running(template, keys, restore, node_flags) as spec:
-                up.set_result(spec)
+                ready.set_result(spec)
                 await stopping.wait()
 
-        life = loop.create_task(live())
-        await asyncio.wait((up, life), return_when=asyncio.FIRST_COMPLETED)
-        if not up.done():
-            await life
-        return Running(origin, up.result(), clock, life, stopping)
+        life = loop.create_task(run_cluster())
+        await asyncio.wait((ready, life), return_when=asyncio.FIRST_COMPLETED)
+        if not ready.done():
+            await life  # raises the error that kept the cluster from starting
+        return Running(origin, ready.result(), clock, life, stopping)
 
     async def acquire(self, origin: Origin) -> Running:
         """Return a settled cluster in the state of `origin`, new or rewound.

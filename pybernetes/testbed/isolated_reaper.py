@@ -1,4 +1,7 @@
-"""The reaper in a mount namespace of its own, and optionally a network namespace.
+"""Runs an operator under test in its own mount namespace, and optionally a network namespace.
+
+`sandbox.py` starts this script. It creates the namespaces, and then continues as `reaper.py`, which
+runs the command and cleans up its descendants.
 
     isolated_reaper.py DIRECTORY CHANNEL PORTS [COMMAND...]
 
@@ -33,7 +36,8 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 def _check(result: int, operation: str) -> None:
     if result < 0:
-        raise OSError(number := ctypes.get_errno(), f"{operation}: {os.strerror(number)}")
+        number = ctypes.get_errno()
+        raise OSError(number, f"{operation}: {os.strerror(number)}")
 
 
 def _mount(source: str, target: str, flags: int, kind: bytes | None = None) -> None:
@@ -42,6 +46,7 @@ def _mount(source: str, target: str, flags: int, kind: bytes | None = None) -> N
 
 
 def _unshare(kinds: int) -> None:
+    """Enter new namespaces. Without the privilege for that, add a user namespace."""
     uid = os.geteuid()
     gid = os.getegid()
     if _libc.unshare(kinds) < 0:
@@ -53,7 +58,7 @@ def _unshare(kinds: int) -> None:
 
 
 def _bind(source: str, target: str) -> None:
-    """Make a file or directory appear in a tmpfs."""
+    """Bind-mount `source` at `target`, which is in a tmpfs and does not exist yet."""
     if os.path.islink(source):
         os.symlink(os.readlink(source), target)
         return
@@ -65,11 +70,16 @@ def _bind(source: str, target: str) -> None:
 
 
 def _lay_over(files: str, view: str, directory: str) -> None:
-    """Add our entries of a directory, whose name ends with a slash, to the view of the host's."""
+    """Lay our files for one directory over the host's, recursively.
+
+    `files` is the root of our files, and `view` that of the bind-mounted copy of the host's tree.
+    `directory` is a path within both, and ends with a slash.
+    """
     ours = {directory + name for name in os.listdir(files + directory)}
     merged = {path for path in ours if os.path.isdir(path) and os.path.isdir(files + path)}
     replaced = {path for path in ours if os.path.isfile(path) and os.path.isfile(files + path)}
-    if (new := ours - merged - replaced) or not ours:
+    new = ours - merged - replaced
+    if new or not ours:  # an empty directory of ours is a volume, which the command may write to
         # Mount points must not be created on the host, so a tmpfs gets all the entries.
         _mount("tmpfs", view + directory, 0, b"tmpfs")
         names = os.listdir(directory) if os.access(directory, os.R_OK) else ()
@@ -85,6 +95,7 @@ def _lay_over(files: str, view: str, directory: str) -> None:
 
 
 def _enter_view(directory: str) -> None:
+    """Change the root to a view of the host's tree that has DIRECTORY/files laid over it."""
     cwd = os.getcwd()
     view = f"{directory}/view"
     os.makedirs(view, exist_ok=True)
@@ -98,6 +109,7 @@ def _enter_view(directory: str) -> None:
 
 
 def _send(channel: socket.socket, sock: socket.socket) -> None:
+    """Hand a socket over to the parent process."""
     socket.send_fds(channel, [b"."], [sock.fileno()])
     sock.close()
 
@@ -115,9 +127,9 @@ def _isolate(directory: str, descriptor: str, ports: str) -> None:
     _enter_view(directory)
     if ports:
         any_socket = socket.socket()
-        up = struct.pack("16sH22x", b"lo", IFF_UP)
-        _check(_libc.ioctl(any_socket.fileno(), SIOCSIFFLAGS, up), "set lo up")
-        # As container runtimes do; the setting is this network's own.
+        ifreq = struct.pack("16sH22x", b"lo", IFF_UP)
+        _check(_libc.ioctl(any_socket.fileno(), SIOCSIFFLAGS, ifreq), "set lo up")
+        # Allow ports below 1024, as container runtimes do. The setting is this network's own.
         if os.access(FIRST_PORT, os.W_OK, effective_ids=True):
             with open(FIRST_PORT, "wb") as file:
                 file.write(b"0")
@@ -129,13 +141,17 @@ def _isolate(directory: str, descriptor: str, ports: str) -> None:
         threading.Thread(target=_hand_out_sockets, args=(channel,), daemon=True).start()
 
 
-if __name__ == "__main__":
+def _main(directory: str, descriptor: str, ports: str, *command: str) -> None:
     sys.path.append(os.path.dirname(__file__))
     reaper = __import__("reaper")
     try:
-        _isolate(*sys.argv[1:4])
+        _isolate(directory, descriptor, ports)
     except OSError as error:
         reaper.report(f"cannot create its namespaces: {error}")
         sys.exit(1)
-    if sys.argv[4:]:
-        reaper.main(sys.argv[4:])
+    if command:  # without one, the caller only tests whether the host allows the namespaces
+        reaper.main(list(command))
+
+
+if __name__ == "__main__":
+    _main(*sys.argv[1:])

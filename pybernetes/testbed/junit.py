@@ -1,4 +1,4 @@
-"""The report of an exploration as JUnit XML."""
+"""Formats the report of `pybernetes explore` as JUnit XML, for `--junit`."""
 
 import re
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
@@ -10,50 +10,53 @@ _NOT_IN_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]
 
 
 def of_report(name: str, report: Report) -> bytes:
-    """Return a test suite with one case for the undisturbed runs, and one for each plan."""
-    suite = _element(None, "testsuite", name=name, time=f"{report.duration_s:.3f}")
+    """Return a test suite: one case for the runs without faults, and one for each fault plan."""
+    suite = _add_element(None, "testsuite", name=name, time=f"{report.duration_s:.3f}")
     races = [each for each in report.findings if not each.plans]
-    case = _case(suite, UNDISTURBED)
+    case = _add_case(suite, UNDISTURBED)
     if races:
-        text = "\n\n".join(each.text for each in races)
-        _element(case, "failure", text, message=races[0].title)
-    findings = {plan: each for each in report.findings for plan in each.plans}
+        text = "\n\n".join(race.text for race in races)
+        _add_element(case, "failure", text, message=races[0].title)
+    finding_by_plan = {plan: each for each in report.findings for plan in each.plans}
     for result in report.results:
-        case = _case(suite, result.plan, result.duration_s)
-        if finding := findings.get(result.plan):
-            _element(case, "failure", finding.text, message=finding.title)
+        case = _add_case(suite, result.plan, result.duration_s)
+        if finding := finding_by_plan.get(result.plan):
+            _add_element(case, "failure", finding.text, message=finding.title)
         elif result.outcome is not Outcome.PASSED:
             tag = "error" if result.outcome is Outcome.ERROR else "skipped"
-            _element(case, tag, result.detail, message=result.outcome.value)
-    _element(suite, "system-out", "\n".join((*report.remarks, *report.notes, report.summary)))
-    return _document(suite)
+            _add_element(case, tag, result.detail, message=result.outcome.value)
+    _add_element(suite, "system-out", "\n".join((*report.remarks, *report.notes, report.summary)))
+    return _serialize(suite)
 
 
 def of_error(name: str, message: str) -> bytes:
     """Return a test suite for an exploration that could not start."""
-    suite = _element(None, "testsuite", name=name)
-    _element(_case(suite, UNDISTURBED), "error", message, message=message.partition("\n")[0])
-    return _document(suite)
+    suite = _add_element(None, "testsuite", name=name)
+    _add_element(
+        _add_case(suite, UNDISTURBED), "error", message, message=message.partition("\n")[0]
+    )
+    return _serialize(suite)
 
 
-def _case(suite: Element, name: str, duration_s: float = 0) -> Element:
+def _add_case(suite: Element, name: str, duration_s: float = 0) -> Element:
     names = {"classname": suite.attrib["name"], "name": name}
-    return _element(suite, "testcase", **names, time=f"{duration_s:.3f}")
+    return _add_element(suite, "testcase", **names, time=f"{duration_s:.3f}")
 
 
-def _element(parent: Element | None, tag: str, text: str = "", /, **attributes: str) -> Element:
-    attributes = {name: _printable(value) for name, value in attributes.items()}
+def _add_element(parent: Element | None, tag: str, text: str = "", /, **attributes: str) -> Element:
+    attributes = {name: _escape_for_xml(value) for name, value in attributes.items()}
     element = Element(tag, attributes) if parent is None else SubElement(parent, tag, attributes)
-    element.text = _printable(text)
+    element.text = _escape_for_xml(text)
     return element
 
 
-def _printable(text: str) -> str:
+def _escape_for_xml(text: str) -> str:
     """Spell out the characters that XML cannot hold, such as those of terminal colours."""
-    return _NOT_IN_XML.sub(lambda found: ascii(found[0])[1:-1], text)
+    return _NOT_IN_XML.sub(lambda match: ascii(match.group()).strip("'"), text)
 
 
-def _document(suite: Element) -> bytes:
+def _serialize(suite: Element) -> bytes:
+    """Add the totals to a suite, and return the whole XML document."""
     tags = {"tests": "testcase", "failures": "failure", "errors": "error", "skipped": "skipped"}
     for attribute, tag in tags.items():
         suite.set(attribute, str(len(suite.findall(f".//{tag}"))))

@@ -1,4 +1,10 @@
-"""Prepares one copy of an operator: its credentials, fault proxy, files, ports and webhooks."""
+"""Prepares one copy of an operator under test, for `pyb.operator` and the explorer.
+
+The operator gets credentials, a fault proxy in front of the API server, and a serving certificate.
+Its webhook configurations are pointed at it. With `deploy`, which is the project's own manifests,
+it also gets the arguments, variables and files of its container and, if the host allows that, a
+sandbox: mount and network namespaces of its own.
+"""
 
 import os
 from collections.abc import AsyncIterator, Mapping
@@ -10,6 +16,7 @@ from pybernetes.client.connection import Connection
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.ports import reserved_port
 from pybernetes.linux.temporary import temporary_directory
+from pybernetes.machinery.names import PORT_MAX
 from pybernetes.primitives.dataclass import dataclass
 
 from . import accounts
@@ -24,7 +31,7 @@ if TYPE_CHECKING:
     from .sandbox import Sandbox
 
 CERTIFICATES = "k8s-webhook-server/serving-certs"
-"""Where controller-runtime looks, below $TMPDIR."""
+"""Where controller-runtime looks for its serving certificate, below $TMPDIR."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +51,7 @@ class Settings:
             raise ValueError("webhook_service: not with deploy, which finds the webhooks itself")
         if self.host_network and not self.deploy:
             raise ValueError("host_network: needs deploy; without it, the host's network is used")
-        if self.webhook_port and not (self.has_webhooks and 0 < self.webhook_port < 1 << 16):
+        if self.webhook_port and not (self.has_webhooks and 0 < self.webhook_port <= PORT_MAX):
             raise ValueError(
                 f"webhook_port: {self.webhook_port}: must be a port, and needs webhook_service, or"
                 " deploy with webhooks"
@@ -91,21 +98,27 @@ async def launch(
         account = f"{deploy.pod.metadata.namespace}/{deploy.pod.spec.service_account_name}"
     async with AsyncExitStack() as stack:
         directory = stack.enter_context(temporary_directory(prefix="pybernetes-run-"))
-        user = await accounts.of_operator(kubeconfig, directory, ca_dir, client, account, namespace)
-        proxy = await stack.enter_async_context(FaultProxy(user, faults=faults, log=log))
+        credentials = await accounts.of_operator(
+            kubeconfig, directory, ca_dir, client, account, namespace
+        )
+        proxy = await stack.enter_async_context(FaultProxy(credentials, faults=faults, log=log))
         certificates = directory / "tmp" / CERTIFICATES
-        _write({certificates / name: content for name, content in certificate().items()})
+        _write_files({certificates / name: content for name, content in certificate().items()})
         env = {"TMPDIR": str(directory / "tmp")}
         sandbox = None
-        targets = deploy.ports if deploy else {}
-        targets = {service: settings.webhook_port or port for service, port in targets.items()}
-        ports = sorted(set(targets.values()))
+        declared_ports = deploy.ports if deploy else {}
+        port_by_service = {
+            service: settings.webhook_port or port for service, port in declared_ports.items()
+        }
+        ports = sorted(set(port_by_service.values()))
         if settings.webhook_service:
             ports = [settings.webhook_port or stack.enter_context(reserved_port())]
         if ports:
             env |= {"WEBHOOK_PORT": str(ports[0]), "WEBHOOK_CERT_DIR": str(certificates)}
         if deploy:
-            command, variables, sandbox = await _pod(command, settings, client, proxy, directory)
+            command, variables, sandbox = await _emulate_container(
+                command, settings, client, proxy, directory
+            )
             env |= variables
         if sandbox:
             stack.push_async_callback(sandbox.aclose)
@@ -121,7 +134,7 @@ async def launch(
                 on_failure.push_async_callback(webhooks.restore)
                 if deploy:
                     on_host = {port: sandbox.publish(port) if sandbox else port for port in ports}
-                    routes = {service: on_host[port] for service, port in targets.items()}
+                    routes = {service: on_host[port] for service, port in port_by_service.items()}
                     await webhooks.add(deploy.webhooks, routes)
                 else:
                     await webhooks.redirect(settings.webhook_service, ports[0])
@@ -129,30 +142,33 @@ async def launch(
         yield await stack.enter_async_context(operator)
 
 
-async def _pod(
+async def _emulate_container(
     command: Command, settings: Settings, client: ObjectsClient, proxy: FaultProxy, directory: Path
 ) -> tuple[Command, Mapping[str, str], "Sandbox | None"]:
     """Write the container's files; return the whole command, its variables, and its sandbox."""
     from .core import containers  # only `deploy` needs these
     from .deploy import inputs_of
-    from .sandbox import Sandbox, can_isolate, place
+    from .sandbox import Sandbox, can_isolate, host_path
 
     assert settings.deploy is not None
     inputs = await inputs_of(settings.deploy, client, settings.env or {})
     sandbox = None
-    places = {path: place(directory, path) for path in inputs.files}
-    _write({places[path]: content for path, content in inputs.files.items()})
+    places = {path: host_path(directory, path) for path in inputs.files}
+    _write_files({places[path]: content for path, content in inputs.files.items()})
     if can_isolate():
         ports = [each.container_port for each in settings.deploy.container.ports]
         ports += (*settings.deploy.ports.values(), settings.webhook_port)
         sandbox = Sandbox(directory, proxy.kubeconfig, ports, host_network=settings.host_network)
     else:
-        inputs = containers.outside_a_pod(inputs, {path: str(at) for path, at in places.items()})
+        inputs = containers.outside_a_pod(
+            inputs, {path: str(on_host) for path, on_host in places.items()}
+        )
     command = containers.command_with([os.fspath(word) for word in command], inputs.arguments)
     return command, {**inputs.env, **(sandbox.variables if sandbox else {})}, sandbox
 
 
-def _write(files: Mapping[Path, bytes | None]) -> None:
+def _write_files(files: Mapping[Path, bytes | None]) -> None:
+    """Write files with their parent directories. None in place of content creates a directory."""
     for path, content in files.items():
         (path if content is None else path.parent).mkdir(parents=True, exist_ok=True)
         if content is not None:

@@ -1,4 +1,4 @@
-"""Loads the manifests that `apply` accepts: dicts, Structs, YAML files or YAML text."""
+"""Loads the manifests that `pyb.apply` accepts: dicts, Structs, YAML files or YAML text."""
 
 from collections.abc import Iterator, Mapping
 from os import PathLike
@@ -24,6 +24,7 @@ TEMPLATES = {
 """The files that mark a directory which must be rendered."""
 
 _TEXT = "a text"
+"""What error messages call YAML that was given as a string."""
 
 
 def objects(manifest: Manifest) -> Iterator[Json]:
@@ -31,30 +32,31 @@ def objects(manifest: Manifest) -> Iterator[Json]:
 
     Raises ValueError, with file and line, before the first object if any part is invalid.
     """
-    trees = [(source, tree) for source, tree in _trees(manifest) if tree is not None]
+    trees = [(source, tree) for source, tree in _load_documents(manifest) if tree is not None]
     if not trees:
         raise ValueError(f"{_TEXT if _is_text(manifest) else manifest}: no objects to apply")
-    yield from [each for source, tree in trees for each in _flattened(source, tree)]
+    yield from [obj for source, tree in trees for obj in _flatten(source, tree)]
 
 
 def parse(source: str, text: bytes) -> list[Json]:
     """Return the objects of YAML text, which errors call `source`. Raises ValueError."""
-    trees = [(where, tree) for where, tree in _documents(source, text) if tree is not None]
-    return [each for where, tree in trees for each in _flattened(where, tree)]
+    trees = [(where, tree) for where, tree in _parse_documents(source, text) if tree is not None]
+    return [obj for where, tree in trees for obj in _flatten(where, tree)]
 
 
 def template_kind(directory: Path) -> str:
-    """Return "kustomization", "chart" or ""."""
+    """Return whether a directory is a "kustomization" or a "chart"; "" if it is neither."""
     return next((kind for name, kind in TEMPLATES.items() if (directory / name).is_file()), "")
 
 
-def _flattened(source: str, tree: Any) -> Iterator[Json]:
+def _flatten(source: str, tree: Any) -> Iterator[Json]:
+    """Yield a document's object, or the items of a List. Raises ValueError for anything else."""
     names = [tree.get("kind"), tree.get("apiVersion")] if isinstance(tree, Mapping) else [None]
     if not all(name and isinstance(name, str) for name in names):
         raise ValueError(f"{source}: not an object: apiVersion and kind must be set")
     if tree["kind"].endswith("List") and isinstance(tree.get("items"), list):
         for item in tree["items"]:
-            yield from _flattened(source, item)
+            yield from _flatten(source, item)
     else:
         yield dict(tree)
 
@@ -63,7 +65,8 @@ def _is_text(manifest: Manifest) -> bool:
     return isinstance(manifest, str) and "\n" in manifest
 
 
-def _trees(manifest: Manifest) -> Iterator[tuple[str, Any]]:
+def _load_documents(manifest: Manifest) -> Iterator[tuple[str, Any]]:
+    """Yield each document of a manifest, after the name that error messages give it."""
     if isinstance(manifest, msgspec.Struct):
         resource = getattr(type(manifest), "resource", None)
         names = {"apiVersion": resource.api_version, "kind": resource.kind} if resource else {}
@@ -71,12 +74,13 @@ def _trees(manifest: Manifest) -> Iterator[tuple[str, Any]]:
     elif isinstance(manifest, Mapping):
         yield "a mapping", manifest
     elif _is_text(manifest):
-        yield from _documents(_TEXT, str(manifest))
+        yield from _parse_documents(_TEXT, str(manifest))
     else:
-        # These come first, so that the error is not about a patch or a values file.
+        # A Chart.yaml or kustomization comes first, so that the error is not about a patch or a
+        # values file.
         for file in sorted(_files(Path(manifest)), key=lambda each: each.name not in TEMPLATES):
-            documents = _documents(str(file), file.read_bytes())
-            if file.name in TEMPLATES and not any(_is_for_a_cluster(e) for _, e in documents):
+            documents = _parse_documents(str(file), file.read_bytes())
+            if file.name in TEMPLATES and not any(_is_for_a_cluster(tree) for _, tree in documents):
                 raise ValueError(
                     f"{file.parent}: is a {TEMPLATES[file.name]}, not plain manifests. Render it"
                     " first, or if it installs the operator, pass it as --deploy (in Python,"
@@ -91,7 +95,7 @@ def _is_for_a_cluster(tree: Any) -> bool:
     return has_kind and not str(tree["apiVersion"]).startswith("kustomize.config.k8s.io/")
 
 
-def _documents(source: str, text: str | bytes) -> list[tuple[str, Any]]:
+def _parse_documents(source: str, text: str | bytes) -> list[tuple[str, Any]]:
     try:
         documents = yaml_values.documents(yaml_values.utf8(text))
     except yaml_values.YamlError as error:
@@ -101,5 +105,5 @@ def _documents(source: str, text: str | bytes) -> list[tuple[str, Any]]:
 
 def _files(path: Path) -> list[Path]:
     if path.is_dir():
-        return sorted(each for each in path.iterdir() if each.suffix in SUFFIXES)
+        return sorted(file for file in path.iterdir() if file.suffix in SUFFIXES)
     return [path]

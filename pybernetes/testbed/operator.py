@@ -18,7 +18,7 @@ import signal
 import socket
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from functools import partial
 from itertools import islice
@@ -40,11 +40,15 @@ if TYPE_CHECKING:
     from .webhooks import Redirection
 
 QUIET_S = 0.3
-"""Longer than the usual short timers: client-go polls its caches every 0.1 s, and its default rate
-limit leaves 0.2 s between requests."""
+"""The default time without activity after which an operator is idle.
+
+It is longer than the usual short timers: client-go polls its caches every 0.1 s, and its default
+rate limit leaves 0.2 s between requests.
+"""
 FIRST_WATCH_S = 2.0
 """How long a new process may sleep before its first watch; it may be one that never watches."""
 SAMPLE_S = 0.025
+"""The shortest interval at which the operator's threads are sampled."""
 SAMPLES = 12
 """A quiet time has about this many samples, unless it is very short or long."""
 BUSY_TICKS = 4
@@ -97,7 +101,7 @@ class Operator:
         self.proxy = proxy
         self.quiet_s = quiet_s
         self.webhooks: Redirection | None = None
-        """Those that have been sent to it."""
+        """The webhooks that have been redirected to the operator, if any."""
         self.notes: Sequence[str] = ()
         """Further lines for its report."""
         self._sandbox = sandbox
@@ -106,11 +110,11 @@ class Operator:
         for name in ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"):
             self._env.pop(name, None)  # in a pod, clients would prefer that pod's cluster
         for name, value in (env or {}).items():
-            self._env[name] = _expanded(str(value), self._env)
-        self.command = [_expanded(os.fspath(word), self._env) for word in command]
+            self._env[name] = _expand_variables(str(value), self._env)
+        self.command = [_expand_variables(os.fspath(word), self._env) for word in command]
         self._cwd = cwd
         self._process: Process | None = None
-        self._is_wanted = False
+        self._should_run = False
         self._started_at = 0.0
         self._is_starting = False
         self._output = bytearray()
@@ -125,16 +129,16 @@ class Operator:
     @property
     def is_running(self) -> bool:
         """Whether it has been started, and has not exited or been killed or stopped since."""
-        return self._is_wanted and self.exit_code is None
+        return self._should_run and self.exit_code is None
 
     @property
     def exit_code(self) -> int | None:
-        """That of the latest process, negative for a signal; None until it has ended."""
+        """The exit code of the latest process, negative for a signal; None until it has ended."""
         return self._process.exit_code if self._process else None
 
     @property
     def pid(self) -> int:
-        """That of the latest process."""
+        """The ID of the latest process; 0 before the first start."""
         return self._process.pid if self._process else 0
 
     @property
@@ -151,36 +155,39 @@ class Operator:
             raise ValueError("the operator is already running")
         if self._process is not None:
             await self.kill()
-            self._append(f"--- restarted after it {self._ending()} ---\n".encode())
+            self._append_output(f"--- restarted after it {self._describe_exit()} ---\n".encode())
         if admin is not None:
             await self.release_leadership(admin)
-        ports = list(self._ports)
+        closed_ports = list(self._ports)
         self._started_at = time.monotonic()
         self._is_starting = True
         try:
             with self._sandbox.reaper() if self._sandbox else nullcontext(ON_THE_HOST) as reaper:
-                process = Process(self.command, self._env, self._cwd, self._append, reaper)
+                process = Process(self.command, self._env, self._cwd, self._append_output, reaper)
             self._process = process
-            self._is_wanted = True
+            self._should_run = True
             await process.started()
         except OSError as error:
-            self._is_wanted = False
+            self._should_run = False
             raise OperatorError(f"cannot run {shlex.join(self.command)}: {error}") from None
         try:
             async with asyncio.timeout(timeout_s):
-                await first_of(self._ready(ports), process.ended(None))
+                await first_of(self._wait_until_ready(closed_ports), process.ended(None))
         except TimeoutError:
             problem = "made no request (it must use the kubeconfig that $KUBECONFIG names)"
-            if self.proxy.is_connected.is_set() and ports:
-                problem = f"does not listen on {LOOPBACK}:{ports[0]}, its $WEBHOOK_PORT"
+            if self.proxy.is_connected.is_set() and closed_ports:
+                problem = f"does not listen on {LOOPBACK}:{closed_ports[0]}, its $WEBHOOK_PORT"
             await self.kill()
             raise OperatorError(
                 f"after {timeout_s:g} s, the operator {problem}\n{self.report()}"
             ) from None
         self.check()
 
-    async def _ready(self, ports: list[int]) -> None:
-        """Wait for its first request, and remove each port once it is open."""
+    async def _wait_until_ready(self, ports: list[int]) -> None:
+        """Wait for the operator's first request, and for all its ports to be open.
+
+        Each is removed from `ports` once it is open, so that the caller can name one that is not.
+        """
         await self.proxy.is_connected.wait()
         is_open = self._sandbox.is_listening if self._sandbox else partial(is_listening, LOOPBACK)
         while ports:
@@ -197,7 +204,8 @@ class Operator:
         log = self.proxy.log
         env = self._env
         names = (socket.gethostname(), env.get("HOSTNAME", ""), env.get("POD_NAME", ""))
-        for claim in [each for each in log.claims.values() if each.is_heartbeat]:
+        claims = [claim for claim in log.claims.values() if claim.is_heartbeat]
+        for claim in claims:
             with suppress(errors.NotFound, LookupError):
                 resource = await admin.resources.resolve(f"{claim.resource}.{claim.group}")
                 patch: Json = {"status": None}
@@ -209,7 +217,7 @@ class Operator:
                 await admin.client.patch_raw(resource, claim.name, patch, claim.namespace)
 
     def _kill(self) -> None:
-        self._is_wanted = False
+        self._should_run = False
         if self._process is not None:
             self._process.kill()
 
@@ -230,7 +238,7 @@ class Operator:
         """Send SIGTERM, and kill it if it has not exited after `grace_s`."""
         try:
             if self._process is not None and self.is_running:
-                self._is_wanted = False
+                self._should_run = False
                 self._process.terminate()
                 with suppress(TimeoutError):
                     await self._process.ended(grace_s)
@@ -244,9 +252,9 @@ class Operator:
 
     def check(self) -> None:
         """Raise OperatorExited if it has exited by itself."""
-        if self._is_wanted and self.exit_code is not None:
+        if self._should_run and self.exit_code is not None:
             when = "" if self.proxy.is_connected.is_set() else " before its first request"
-            raise OperatorExited(f"the operator {self._ending()}{when}\n{self.report()}")
+            raise OperatorExited(f"the operator {self._describe_exit()}{when}\n{self.report()}")
 
     async def idle(self) -> None:
         """Wait, without a deadline, until it is idle or down. Raises OperatorExited."""
@@ -255,21 +263,19 @@ class Operator:
 
     async def stays_idle(self) -> bool:
         """Wait until it is idle or down; return False as soon as it has made a request."""
-        seen = self.proxy.log.total
-        slept_s = 0.0
-        while self._is_starting and slept_s < FIRST_WATCH_S and not self._has_watched():
-            slept_s += 0 if (await self._sample())[0] else SAMPLE_S
-        self._is_starting = False
+        requests_before = self.proxy.log.total
+        await self._wait_for_first_watch()
         slept_s = 0.0
         ticks_before = None
         busy_ticks = BUSY_TICKS * max(1, self.quiet_s / QUIET_S)
         sample_s = min(max(SAMPLE_S, self.quiet_s / SAMPLES), QUIET_S)
         while slept_s < self.quiet_s:
             has_work, ticks = await self._sample(sample_s)
-            if _has_worked(self, seen):
+            if _has_worked(self, requests_before):
                 return False
             if not self.is_running:
                 break
+            # Threads can work between two samples, which shows only in their CPU time.
             if ticks_before is None or abs(ticks - ticks_before) >= busy_ticks:
                 slept_s = 0.0
                 ticks_before = ticks
@@ -277,7 +283,17 @@ class Operator:
                 slept_s += sample_s
         return True
 
+    async def _wait_for_first_watch(self) -> None:
+        """Give a new process the time to open a watch, so that a slow start does not look idle."""
+        slept_s = 0.0
+        while self._is_starting and slept_s < FIRST_WATCH_S and not self._has_watched():
+            has_work, _ = await self._sample()
+            if not has_work:
+                slept_s += SAMPLE_S
+        self._is_starting = False
+
     async def _sample(self, after_s: float = SAMPLE_S) -> tuple[bool, int]:
+        """Wait for `after_s` without requests; return whether a thread has work, and CPU ticks."""
         await self.proxy.idle(after_s)
         self.check()
         return self._process.activity() if self._process and self.is_running else (False, 0)
@@ -290,11 +306,11 @@ class Operator:
         """Return the latest requests that arrived after a time of `time.monotonic`."""
         return [each for each in self.proxy.log.requests if each.time >= since]
 
-    def _append(self, chunk: bytes) -> None:
+    def _append_output(self, chunk: bytes) -> None:
         self._output += chunk
         del self._output[:-OUTPUT_BYTES_MAX]
 
-    def _ending(self) -> str:
+    def _describe_exit(self) -> str:
         code = self.exit_code or 0
         if code < 0:
             return f"was ended by signal {-code} ({signal.strsignal(-code)})"
@@ -302,10 +318,10 @@ class Operator:
 
     def report(self) -> str:
         """Return its command and state, the refused requests, and the end of its output."""
-        state = "is running" if self.exit_code is None else self._ending()
+        state = "is running" if self.exit_code is None else self._describe_exit()
         parts = [f"Operator `{shlex.join(self.command)}` {state}.", *self.notes]
         if refused := [each for each in self.proxy.requests if each.code >= 400]:
-            parts += ["Refused requests:", counted(refused)]
+            parts += ["Refused requests:", _format_request_counts(refused)]
         lines = self.output.splitlines()
         if len(lines) > LINES_SHOWN:
             parts.append(f"Its output, without the first {len(lines) - LINES_SHOWN} lines:")
@@ -316,18 +332,19 @@ class Operator:
     def why_busy(self, since: float) -> str:
         """Return what has kept it from becoming idle since a time of `time.monotonic`."""
         if requests := [each for each in self.requests_since(since) if not each.is_heartbeat]:
-            return f"It keeps making requests:\n{counted(requests)}"
+            return f"It keeps making requests:\n{_format_request_counts(requests)}"
         return "It keeps using the CPU, receiving watch events, or waiting for a response."
 
 
 def check_command(command: Command) -> None:
-    """Raise ValueError unless it is a list of words."""
+    """Raise ValueError unless a command is a list of words."""
     if isinstance(command, str | os.PathLike) or not command:
         raise ValueError(f"command: must be a list of a program and its arguments: {command!r}")
 
 
-def _expanded(text: str, env: Mapping[str, str]) -> str:
-    return re.sub(r"\$\((\w+)\)", lambda found: env.get(found[1], found[0]), text)
+def _expand_variables(text: str, env: Mapping[str, str]) -> str:
+    """Replace each `$(NAME)` that `env` defines."""
+    return re.sub(r"\$\((?P<name>\w+)\)", lambda match: env.get(match["name"], match.group()), text)
 
 
 async def is_listening(host: str, port: int) -> bool:
@@ -352,11 +369,12 @@ async def first_of(*waits: Coroutine[Any, Any, object]) -> None:
     done.pop().result()
 
 
-def counted(requests: Iterable[Request]) -> str:
+def _format_request_counts(requests: Sequence[Request]) -> str:
     """Return the most frequent requests, one per line; a 404 is often routine, and comes last."""
-    counts = Counter((each.code == errors.NotFound.http_code, str(each)) for each in requests)
-    ranked = sorted(counts.most_common(), key=lambda each: each[0][0])
-    lines = [f"  {count} x {text}" for (_, text), count in ranked[:REQUESTS_SHOWN]]
+    counts = Counter(map(str, requests))
+    not_found = {str(request) for request in requests if request.code == errors.NotFound.http_code}
+    ranked = sorted(counts, key=lambda text: (text in not_found, -counts[text]))
+    lines = [f"  {counts[text]} x {text}" for text in ranked[:REQUESTS_SHOWN]]
     if len(counts) > REQUESTS_SHOWN:
         lines.append(f"  and {len(counts) - REQUESTS_SHOWN} others")
     return "\n".join(lines)
@@ -385,14 +403,17 @@ async def settle(
                     if not await operator.stays_idle():
                         break
                 else:
+                    # All are idle. A request since this round began may have given the cluster new
+                    # work.
                     if not any(map(_has_worked, operators, totals)):
                         return None
     since = deadline - timeout_s / 2
-    reasons = "\n".join(f"{each.why_busy(since)}\n{each.report()}" for each in busy)
+    reasons = "\n".join(f"{operator.why_busy(since)}\n{operator.report()}" for operator in busy)
     raise OperatorError(f"the operator is not idle after {timeout_s:g} s. {reasons}")
 
 
 def _has_worked(operator: Operator, total_before: int) -> bool:
+    """Return whether the log has grown beyond `total_before`, other than by leader election."""
     log = operator.proxy.log
     latest = islice(reversed(log.requests), max(0, log.total - total_before))
-    return not all(each.is_heartbeat for each in latest)
+    return not all(request.is_heartbeat for request in latest)

@@ -1,4 +1,9 @@
-"""A program under test: its process group, its output, and whether its threads are running."""
+"""Runs a program under test, collects its output, and tells whether its threads are working.
+
+The program is not our direct child. In between is the script `reaper.py`, which kills all the
+program's descendants when it exits or when we die. The reaper reports the program's pid and its
+exit code as lines on a pipe.
+"""
 
 import asyncio
 import os
@@ -21,6 +26,10 @@ START_S = 60.0
 RESTING = (b"S", b"I", b"Z", b"X")
 """The thread states of proc(5) in which a thread neither runs nor waits for a CPU or a disk."""
 PYTHON = (sys.executable, "-I", "-S")
+# The positions of fields in /proc/PID/stat, counted after the command's name.
+_STAT_STATE = 0
+_STAT_USER_TICKS = 11
+_STAT_SYSTEM_TICKS = 12
 
 
 class Reaper(NamedTuple):
@@ -31,6 +40,7 @@ class Reaper(NamedTuple):
 
 
 ON_THE_HOST = Reaper()
+"""The plain reaper, which creates no namespaces."""
 
 
 class Process:
@@ -47,7 +57,7 @@ class Process:
         """Start the command. Raises OSError if `cwd` does not exist."""
         self.pid = 0
         self.exit_code: int | None = None
-        """Negative for a signal."""
+        """The program's exit code, negative for a signal; None while it runs."""
         self._on_output = on_output
         self._failure = ""
         self._started = asyncio.Event()
@@ -64,11 +74,12 @@ class Process:
         )
         assert self._reaper.stdout is not None
         assert self._reaper.stderr is not None
-        self._reports, self._output = self._reaper.stdout.fileno(), self._reaper.stderr.fileno()
-        os.set_blocking(self._output, False)
+        self._reports_fd = self._reaper.stdout.fileno()
+        self._output_fd = self._reaper.stderr.fileno()
+        os.set_blocking(self._output_fd, False)
         self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(self._reports, self._read_reports)
-        self._loop.add_reader(self._output, self._read_output)
+        self._loop.add_reader(self._reports_fd, self._read_reports)
+        self._loop.add_reader(self._output_fd, self._read_output)
 
     async def started(self) -> None:
         """Wait until the program runs. Raises OSError if it cannot be executed."""
@@ -111,21 +122,23 @@ class Process:
         pids = [self._reaper.pid, self.pid]
         for pid in pids:  # grows by the children of each
             for thread in reaper.threads(pid):
-                if fields := reaper.read(f"{thread}/stat").rpartition(b")")[2].split():
-                    has_work |= fields[0] not in RESTING
-                    ticks += int(fields[11]) + int(fields[12])
+                _, _, after_name = reaper.read(f"{thread}/stat").rpartition(b")")
+                if fields := after_name.split():
+                    has_work |= fields[_STAT_STATE] not in RESTING
+                    ticks += int(fields[_STAT_USER_TICKS]) + int(fields[_STAT_SYSTEM_TICKS])
                 pids += [child for child in reaper.children(thread) if child not in pids]
         return has_work, ticks
 
     def _read_output(self) -> None:
         with suppress(BlockingIOError):
-            if chunk := os.read(self._output, READ_BYTES):
+            if chunk := os.read(self._output_fd, READ_BYTES):
                 self._on_output(chunk)
             else:
-                self._loop.remove_reader(self._output)
+                self._loop.remove_reader(self._output_fd)
 
     def _read_reports(self) -> None:
-        lines = os.read(self._reports, READ_BYTES).decode().splitlines()
+        """Read the reaper's lines: first the pid or a start error, and later the exit code."""
+        lines = os.read(self._reports_fd, READ_BYTES).decode().splitlines()
         for line in lines:
             if self.pid:
                 self.exit_code = int(line)
@@ -134,15 +147,15 @@ class Process:
             else:
                 self._failure = line
         if not lines:
-            self._end()
+            self._on_reaper_exit()
         self._started.set()
 
-    def _end(self) -> None:
+    def _on_reaper_exit(self) -> None:
         if self.exit_code is None:  # the reaper itself was killed
             self.kill()
             self.exit_code = -signal.SIGKILL
         self._read_output()
-        self._loop.remove_reader(self._reports)
-        self._loop.remove_reader(self._output)
+        self._loop.remove_reader(self._reports_fd)
+        self._loop.remove_reader(self._output_fd)
         self._reaper.__exit__(None, None, None)  # closes the pipes; it has exited
         self._ended.set()

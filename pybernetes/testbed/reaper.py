@@ -12,14 +12,18 @@ import os
 import sys
 
 PR_SET_CHILD_SUBREAPER = 36
-SIGKILL, SIGPIPE = 9, 13
-"""The signal module takes longer to import than Python takes to start."""
+# The signal module takes longer to import than Python takes to start.
+SIGKILL = 9
+SIGPIPE = 13
+STDIN = 0
+STDOUT = 1
+STDERR = 2
 
 
 def threads(pid: int) -> list[str]:
     """Return the /proc directories of a process's threads; none if it is gone."""
     try:
-        return [f"/proc/{pid}/task/{each}" for each in os.listdir(f"/proc/{pid}/task")]
+        return [f"/proc/{pid}/task/{thread_id}" for thread_id in os.listdir(f"/proc/{pid}/task")]
     except (FileNotFoundError, ProcessLookupError):
         return []
 
@@ -35,7 +39,7 @@ def read(path: str) -> bytes:
 
 def children(thread: str) -> list[int]:
     """Return the processes that a thread has started or adopted."""
-    return [int(each) for each in read(f"{thread}/children").split()]
+    return [int(pid) for pid in read(f"{thread}/children").split()]
 
 
 def send(pid: int, number: int) -> None:
@@ -47,14 +51,14 @@ def send(pid: int, number: int) -> None:
 
 
 def _kill_when_orphaned(pid: int) -> None:
-    os.read(0, 1)
+    os.read(STDIN, 1)  # returns when the parent closes the pipe, or dies
     send(-pid, SIGKILL)
 
 
 def report(line: object) -> None:
     """Send a line to the parent."""
     try:  # noqa: SIM105
-        os.write(1, f"{line}\n".encode())
+        os.write(STDOUT, f"{line}\n".encode())
     except BrokenPipeError:
         pass  # the parent is dead, and the command must still be killed
 
@@ -65,7 +69,10 @@ def main(command: list[str]) -> None:
         import ctypes
 
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    files = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0), (os.POSIX_SPAWN_DUP2, 2, 1)]
+    files = [
+        (os.POSIX_SPAWN_OPEN, STDIN, os.devnull, os.O_RDONLY, 0),
+        (os.POSIX_SPAWN_DUP2, STDERR, STDOUT),
+    ]
     try:
         pid = os.posix_spawnp(
             command[0], command, os.environ, file_actions=files, setpgroup=0, setsigdef=[SIGPIPE]
@@ -75,14 +82,16 @@ def main(command: list[str]) -> None:
         return
     report(pid)
     _thread.start_new_thread(_kill_when_orphaned, (pid,))
-    while (exited := os.wait())[0] != pid:
-        pass
+    while True:
+        exited_pid, status = os.wait()  # this also reaps adopted descendants
+        if exited_pid == pid:
+            break
     send(-pid, SIGKILL)
     while orphans := [child for thread in threads(os.getpid()) for child in children(thread)]:
         for orphan in orphans:
             send(orphan, SIGKILL)
         os.wait()
-    report(os.waitstatus_to_exitcode(exited[1]))
+    report(os.waitstatus_to_exitcode(status))
 
 
 if __name__ == "__main__":

@@ -24,31 +24,34 @@ from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 from pybernetes.services.apiserver.controllers.flow_control import MANAGER, STATUS_MANAGER
 
 CHANGES_MAX = 1_000
-"""With more changed keys, a new cluster is about as cheap."""
+"""The most changed keys to undo. With more, a new cluster is about as cheap."""
 ROUNDS_MAX = 5
-"""A controller may replace a deleted object before it sees that the owner is deleted too."""
+"""How often changes are undone before a rewind gives up.
+
+A controller may replace a deleted object before it sees that the owner is deleted too.
+"""
 SETTLE_S = 20.0
 
-UNSETTLED = (
+HOUSEKEEPING_PREFIXES = (
     b"/registry/coordination.k8s.io/leases/kube-node-lease/",
     b"/registry/storage.k8s.io/csinodes/",
     b"/registry/flowcontrol.apiserver.k8s.io/",
 )
-"""The keys that services write even after the cluster has settled."""
-SERVICES = frozenset({"nodeagent", "simulated-nodes", MANAGER, STATUS_MANAGER})
-"""Their field managers."""
+"""The prefixes of the keys that our own services write even after the cluster has settled."""
+HOUSEKEEPING_MANAGERS = frozenset({"nodeagent", "simulated-nodes", MANAGER, STATUS_MANAGER})
+"""The field managers of those writes."""
 _TIMES = re.compile(rb'"(lastHeartbeatTime|time)":"[^"]*"')
-CONTAINERS = (b"/registry/namespaces/", b"/registry/apiextensions.k8s.io/")
-"""The keys that are deleted after their contents."""
+DELETED_LAST = (b"/registry/namespaces/", b"/registry/apiextensions.k8s.io/")
+"""The prefixes of Namespaces and CRDs, which are deleted after their contents."""
 
 
 def is_housekeeping(key: bytes, value: bytes) -> bool:
-    """Return whether an object is one that only a service has written, at a time of its own."""
-    if not key.startswith(UNSETTLED):
+    """Return whether only our services have written an object, as they do in an idle cluster."""
+    if not key.startswith(HOUSEKEEPING_PREFIXES):
         return False
     entries = orjson.loads(value)["metadata"].get("managedFields", ())
     managers = {each.get("manager") for each in entries}
-    return bool(managers) and managers <= SERVICES
+    return bool(managers) and managers <= HOUSEKEEPING_MANAGERS
 
 
 def is_heartbeat(key: bytes, old: bytes, new: bytes) -> bool:
@@ -58,7 +61,7 @@ def is_heartbeat(key: bytes, old: bytes, new: bytes) -> bool:
 
 def is_plain_data(key: bytes) -> bool:
     """Return whether a key is a ConfigMap, a Secret, a leader's Lease or a third party's CR."""
-    group = key.split(b"/")[2]
+    group = key.split(b"/")[2]  # /registry/GROUP/..., or the plural in the core group
     if b"." in group and not group.endswith(b".k8s.io"):
         return True
     return group in (b"configmaps", b"secrets", b"coordination.k8s.io")
@@ -70,7 +73,10 @@ class Rewinder:
     def __init__(self, kv: Any, components: Components) -> None:
         self._kv = kv
         self._components = components
-        self._revision = self._count = 0
+        self._revision = 0
+        """The store's revision in the remembered state."""
+        self._count = 0
+        """The number of keys in the remembered state."""
 
     @classmethod
     async def of(
@@ -80,21 +86,26 @@ class Rewinder:
         servers = stores.servers(spec)
         channel = await held.enter_async_context(dial(servers.addresses[0], servers.tls))
         rewinder = cls(pb_grpc.KVStub(channel), components)
-        current = await rewinder._range(count_only=True)
+        current = await rewinder._read_registry(count_only=True)
         rewinder._revision = current.header.revision
         rewinder._count = current.count
         return rewinder
 
     async def rewind(self) -> bool:
-        """Return whether the cluster is now settled, with exactly the remembered objects."""
+        """Undo all changes. Return whether the cluster has settled with the remembered objects."""
         try:
             for number in range(ROUNDS_MAX):
-                current = await self._range(min_mod_revision=self._revision + 1, limit=CHANGES_MAX)
-                writes = None if current.more else await self._undoing(current.kvs, current.count)
+                current = await self._read_registry(
+                    min_mod_revision=self._revision + 1, limit=CHANGES_MAX
+                )
+                if current.more:
+                    return False
+                writes = await self._undo_writes(current.kvs, current.count)
                 if writes is None:
                     return False
-                if number and not writes:
-                    # older revisions get compacted
+                has_settled = number > 0
+                if has_settled and not writes:
+                    # Remember this equal state instead, since older revisions get compacted.
                     self._revision = current.header.revision
                     self._count = current.count
                     return True
@@ -106,30 +117,38 @@ class Rewinder:
             return False
         return False
 
-    async def _undoing(self, changed: Sequence[KeyValue], count: int) -> list[pb.RequestOp] | None:
-        """Return the writes that undo the changes, or None if there are none that can."""
-        added = sum(each.create_revision > self._revision for each in changed)
+    async def _undo_writes(
+        self, changed: Sequence[KeyValue], count: int
+    ) -> list[pb.RequestOp] | None:
+        """Return the writes that undo some changes; None if they cannot be undone.
+
+        `count` is the current number of keys.
+        """
+        added = sum(record.create_revision > self._revision for record in changed)
         if count - added != self._count:  # something was deleted
             return None
         writes = []
-        for each in sorted(
-            changed, key=lambda e: (e.key.startswith(CONTAINERS), e.create_revision)
-        ):
-            if is_housekeeping(each.key, each.value):
+        contents_first = sorted(
+            changed,
+            key=lambda record: (record.key.startswith(DELETED_LAST), record.create_revision),
+        )
+        for record in contents_first:
+            if is_housekeeping(record.key, record.value):
                 continue
-            if each.create_revision > self._revision:
-                deletion = pb.DeleteRangeRequest(key=each.key)
+            if record.create_revision > self._revision:
+                deletion = pb.DeleteRangeRequest(key=record.key)
                 writes.append(pb.RequestOp(request_delete_range=deletion))
                 continue
-            request = pb.RangeRequest(key=each.key, revision=self._revision)
+            request = pb.RangeRequest(key=record.key, revision=self._revision)
             (old,) = (await self._kv.Range(request, timeout=etcd.CALL_S)).kvs
-            if not is_plain_data(each.key):
-                if not is_heartbeat(each.key, old.value, each.value):
+            if not is_plain_data(record.key):
+                if not is_heartbeat(record.key, old.value, record.value):
                     return None
-            elif old.value != each.value:
+            elif old.value != record.value:
                 writes.append(pb.RequestOp(request_put=pb.PutRequest(key=old.key, value=old.value)))
         return writes
 
-    async def _range(self, **options: Any) -> Any:
-        request = pb.RangeRequest(key=etcd.REGISTRY[0], range_end=etcd.REGISTRY[1], **options)
+    async def _read_registry(self, **options: Any) -> Any:
+        start, end = etcd.REGISTRY
+        request = pb.RangeRequest(key=start, range_end=end, **options)
         return await self._kv.Range(request, timeout=etcd.CALL_S)

@@ -1,7 +1,9 @@
-"""The namespaces in which an operator finds a pod's files, and has its ports to itself.
+"""Gives an operator under test a pod's files and its own ports, with Linux namespaces.
 
-Each process gets new ones from isolated_reaper.py, which passes sockets of its network to this
-process. Connections are relayed through those: outwards to the fault proxy, inwards to webhooks.
+Each process of the operator gets new mount and network namespaces from isolated_reaper.py. That
+network has only a loopback interface, so the script passes sockets of it to this process, over a
+Unix socket (the channel). Connections are relayed through those: outwards to the fault proxy, which
+stands for the API server, and inwards to the operator's webhooks.
 """
 
 import asyncio
@@ -25,15 +27,17 @@ from pybernetes.transport.pipes import SocketPipe, relay
 
 from .process import PYTHON, START_S, Reaper
 
-ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
-HOSTS, API_HOST, API_PORT = "/etc/hosts", "kubernetes.default.svc", 443
+SERVICE_ACCOUNT_DIR = "/var/run/secrets/kubernetes.io/serviceaccount"
+HOSTS = "/etc/hosts"
+API_PORT = 443
+API_HOST = "kubernetes.default.svc"
 """Some clients, such as kopf's, use this name and not $KUBERNETES_SERVICE_HOST."""
 SCRIPT = str(Path(__file__).with_name("isolated_reaper.py"))
 
 Connect = Callable[[], Awaitable[socket.socket]]
 
 
-def place(directory: Path, path: str) -> Path:
+def host_path(directory: Path, path: str) -> Path:
     """Return where to write the file that the sandbox of a directory shows at a path."""
     return directory / "files" / os.path.realpath(os.path.join("/", path)).lstrip("/")
 
@@ -45,7 +49,7 @@ def can_isolate() -> bool:
         return False
     ours, theirs = socket.socketpair()
     with ours, theirs, temporary_directory() as directory:
-        place(directory, ACCOUNT).mkdir(parents=True)
+        host_path(directory, SERVICE_ACCOUNT_DIR).mkdir(parents=True)
         command = (*PYTHON, SCRIPT, directory, str(theirs.fileno()), "0")
         trial = subprocess.run(
             command, pass_fds=[theirs.fileno()], capture_output=True, timeout=START_S, check=False
@@ -59,7 +63,11 @@ class Sandbox:
     def __init__(
         self, directory: Path, kubeconfig: Path, ports: Collection[int], *, host_network: bool
     ) -> None:
-        """`kubeconfig` is that of the fault proxy, and `ports` are known to be the operator's."""
+        """Prepare a sandbox in `directory`.
+
+        `kubeconfig` is that of the fault proxy. `ports` are those that the operator listens on,
+        which are not taken for the API server.
+        """
         self._directory = directory
         self._kubeconfig = kubeconfig
         self._host_network = host_network
@@ -70,18 +78,19 @@ class Sandbox:
             "KUBERNETES_SERVICE_PORT": str(self._proxy_port),
         }
         if not host_network:
-            (hosts := place(directory, HOSTS)).parent.mkdir(parents=True, exist_ok=True)
+            hosts = host_path(directory, HOSTS)
+            hosts.parent.mkdir(parents=True, exist_ok=True)
             hosts.write_text(f"{LOOPBACK} localhost {socket.gethostname()} {API_HOST}\n", "utf-8")
         self._channel: socket.socket | None = None
-        self._turn = asyncio.Lock()
-        self._outwards: asyncio.Task[None] | None = None
+        self._channel_lock = asyncio.Lock()
+        self._proxy_relay: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
     def _write_account(self) -> int:
         """Write the ServiceAccount's files with the proxy's current token; return its port."""
         tree: Any = yaml_text.read(self._kubeconfig, strict=False)
         cluster = tree["clusters"][0]["cluster"]
-        account = place(self._directory, ACCOUNT)
+        account = host_path(self._directory, SERVICE_ACCOUNT_DIR)
         account.mkdir(parents=True, exist_ok=True)
         (account / "ca.crt").write_bytes(base64.b64decode(cluster["certificate-authority-data"]))
         (account / "token").write_text(tree["users"][0]["user"]["token"], "utf-8")
@@ -90,13 +99,13 @@ class Sandbox:
 
     @contextmanager
     def reaper(self) -> Iterator[Reaper]:
-        """Yield what the next process is started with."""
+        """Yield the script and the arguments with which the next process enters the sandbox."""
         self._write_account()
-        if self._outwards is not None:
-            self._outwards.cancel()
+        if self._proxy_relay is not None:
+            self._proxy_relay.cancel()
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
-        self._outwards = self._spawn(self._serve(ours), ours)
+        self._proxy_relay = self._spawn(self._relay_to_proxy(ours), ours)
         with theirs:
             ports = "" if self._host_network else ",".join(map(str, self._api_ports))
             arguments = (SCRIPT, str(self._directory), str(theirs.fileno()), ports)
@@ -125,6 +134,7 @@ class Sandbox:
             await asyncio.wait(tasks)
 
     def _spawn(self, work: Coroutine[Any, Any, None], owned: socket.socket) -> asyncio.Task[None]:
+        """Run a task until `aclose`, and close the socket `owned` when it ends."""
         # Not in a TaskGroup, which would have to be left by the task that entered it.
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
@@ -132,10 +142,13 @@ class Sandbox:
         task.add_done_callback(lambda _: owned.close())
         return task
 
-    async def _serve(self, channel: socket.socket) -> None:
+    async def _relay_to_proxy(self, channel: socket.socket) -> None:
+        """Receive the listeners of a new network, and relay their connections to the proxy."""
         # No listener comes with the host's network, or from a reaper that reports a failure.
         with suppress(ConnectionError), ExitStack() as stack:
-            listeners = [stack.enter_context(await _receive(channel)) for _ in self._api_ports]
+            listeners = [
+                stack.enter_context(await _receive_socket(channel)) for _ in self._api_ports
+            ]
             self._channel = channel
             to_proxy = partial(_connect_on_host, self._proxy_port)
             async with TaskGroup() as tasks:
@@ -143,13 +156,14 @@ class Sandbox:
                     tasks.create_task(self._forward(each, to_proxy))
 
     async def _connect(self, port: int) -> socket.socket:
+        """Connect to a port of the operator, with a socket from its network."""
         if self._host_network:
             return await _connect_on_host(port)
-        async with self._turn:
+        async with self._channel_lock:
             if self._channel is None:
                 raise ConnectionRefusedError
             self._channel.send(b".")
-            sock = await _receive(self._channel)
+            sock = await _receive_socket(self._channel)
         return await connected(sock, LOOPBACK, port)
 
     async def _forward(self, listener: socket.socket, connect: Connect) -> None:
@@ -165,12 +179,12 @@ async def _connect_on_host(port: int) -> socket.socket:
 
 async def _relay(client: socket.socket, connect: Connect) -> None:
     with suppress(OSError), await connect() as server:  # the client reports a closed connection
-        for each in (client, server):
-            each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for sock in (client, server):
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         await relay(SocketPipe(client), SocketPipe(server), SocketPipe.write_eof)
 
 
-async def _receive(channel: socket.socket) -> socket.socket:
+async def _receive_socket(channel: socket.socket) -> socket.socket:
     """Return the next socket that a reaper sends. Raises ConnectionError if it has ended."""
     loop = asyncio.get_running_loop()
     is_readable = asyncio.Event()
@@ -180,7 +194,7 @@ async def _receive(channel: socket.socket) -> socket.socket:
         await is_readable.wait()
     finally:
         loop.remove_reader(number)
-    _, descriptors, _, _ = socket.recv_fds(channel, 1, 1)
+    _, descriptors, _, _ = socket.recv_fds(channel, bufsize=1, maxfds=1)
     if not descriptors:
         raise ConnectionResetError
     os.set_inheritable(descriptors[0], False)

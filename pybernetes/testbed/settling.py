@@ -1,4 +1,4 @@
-"""Waits until a local cluster has no pending work."""
+"""Waits until a local cluster has settled: none of its components has pending work."""
 
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -15,9 +15,10 @@ SYNCHRONOUS_COMPONENTS = ("store-", "apiserver")
 async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
     """Return the components of a local cluster, connected until `held` closes."""
     administrator = TlsFiles.of_admin(spec.pki)
+    # The nodes that the autoscaler has added are left out, since they may be gone by now.
     addresses = {
         process.name: process.health
-        for process in processes(replace(spec, added_nodes=()))  # those may be gone by now
+        for process in processes(replace(spec, added_nodes=()))
         if not process.name.startswith(SYNCHRONOUS_COMPONENTS)
     }
     apiserver = f"{LOOPBACK}:{spec.ports['apiserver-grpc']}"
@@ -25,6 +26,10 @@ async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
 
 
 async def settle(spec: ClusterSpec, timeout_s: float = TIMEOUT_S) -> None:
-    """Settle a cluster once; `components_of` saves reconnecting. Raises NotSettledError."""
+    """Connect, wait until the cluster has settled, and disconnect. Raises NotSettledError.
+
+    A caller that waits repeatedly uses `components_of`, to stay connected.
+    """
     async with AsyncExitStack() as held:
-        await (await components_of(spec, held)).settle(timeout_s)
+        connected = await components_of(spec, held)
+        await connected.settle(timeout_s)

@@ -1,6 +1,7 @@
 """A copy of all objects of an in-process cluster, from which new clusters start.
 
-With volumes, it is an archive of `pybernetes save`. The objects are relocated as by `up --from`.
+A snapshot with volumes also has an archive in the format of `pybernetes save`. On restore, the
+addresses and paths in the objects are changed to those of the new cluster, as `up --from` does.
 """
 
 import asyncio
@@ -58,8 +59,8 @@ async def take(spec: ClusterSpec, namespace: str = "default", file: Path | None 
         raise ClusterError("snapshot: cannot hold the nodes that the autoscaler has added")
     if file is None:
         async with etcd.connect(stores.servers(spec)) as store:
-            stored = [each async for page in store.pages(etcd.REGISTRY) for each in page]
-            leases = await store.time_to_live({each.lease for each in stored} - {0})
+            stored = [record async for page in store.pages(etcd.REGISTRY) for record in page]
+            leases = await store.time_to_live({record.lease for record in stored} - {0})
         revision = store.revision
     else:
         platforms.require_linux("a snapshot with volumes")
@@ -68,12 +69,29 @@ async def take(spec: ClusterSpec, namespace: str = "default", file: Path | None 
         leases = backup.leases
         revision = backup.manifest.revision
     records = tuple(
-        key_value(e.key, e.value, e.create_revision, e.mod_revision, e.version, e.lease)
-        for e in stored
+        key_value(
+            record.key,
+            record.value,
+            record.create_revision,
+            record.mod_revision,
+            record.version,
+            record.lease,
+        )
+        for record in stored
     )
     keys = {name: (spec.pki / name).read_bytes() for name in plan.SHARED_KEYS}
-    offset = clock.offset if isinstance(clock := cluster_clock(), MovableClock) else timedelta()
-    return Snapshot(namespace, spec, revision, records, leases, keys, offset, file)
+    clock = cluster_clock()
+    offset = clock.offset if isinstance(clock, MovableClock) else timedelta()
+    return Snapshot(
+        namespace=namespace,
+        spec=spec,
+        revision=revision,
+        records=records,
+        leases=leases,
+        keys=keys,
+        clock_offset=offset,
+        archive=file,
+    )
 
 
 def _save(spec: ClusterSpec, path: Path) -> archive.Backup:
@@ -89,7 +107,10 @@ def _unpack(spec: ClusterSpec, path: Path) -> None:
 
 
 def key_cache(snapshot: Snapshot, parent: Path) -> Path:
-    """Return the directory for the certificates of the snapshot's CA."""
+    """Return a directory below `parent` that has the snapshot's keys, creating it if needed.
+
+    Clusters with the same CA share it, as a cache for their certificates.
+    """
     directory = parent / hashlib.sha256(snapshot.keys["ca.crt"]).hexdigest()[:16]
     if not directory.exists():
         parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -103,8 +124,8 @@ async def restore(snapshot: Snapshot, spec: ClusterSpec) -> None:
     """Write the store, the volumes and the images of a new cluster. Raises ClusterError."""
     if snapshot.archive is not None:
         await asyncio.to_thread(_unpack, spec, snapshot.archive)
-    move = relocation(snapshot.spec, spec)
-    records = [_changed(each, move) for each in snapshot.records]
+    relocate = relocation(snapshot.spec, spec)
+    records = [_rewrite_record(each, relocate) for each in snapshot.records]
     state = State(Mvcc.restore(snapshot.revision, snapshot.revision, iter(records), iter(())))
     for lease, ttl_s in snapshot.leases.items():
         state.leases.grant(lease, ttl_s, 0)
@@ -114,7 +135,8 @@ async def restore(snapshot: Snapshot, spec: ClusterSpec) -> None:
     await backups.write_member(state, member, "")
 
 
-def _changed(record: KeyValue, change: Callable[[bytes], bytes]) -> KeyValue:
+def _rewrite_record(record: KeyValue, change: Callable[[bytes], bytes]) -> KeyValue:
+    """Return a record with a replacement applied to its key and its value."""
     if change(record.wire) == record.wire:
         return record
     revisions = record.create_revision, record.mod_revision, record.version

@@ -1,4 +1,8 @@
-"""Points the webhooks that are configured for a Service at an operator on the host."""
+"""Points the webhooks that are configured for a Service at an operator under test.
+
+That operator runs on the host and not in a pod, so no Service leads to it. Each `clientConfig` gets
+a loopback URL instead, and the CA of a serving certificate that the test bed issues.
+"""
 
 import base64
 import copy
@@ -36,7 +40,7 @@ def certificate() -> Mapping[str, bytes]:
     with temporary_directory() as directory:
         ca = make_ca(directory, name="webhooks")
         files = issue(ca, "operator", (), (LOOPBACK, "localhost"), directory, file_name="tls")
-        return {each.name: each.read_bytes() for each in (files.ca, files.cert, files.key)}
+        return {path.name: path.read_bytes() for path in (files.ca, files.cert, files.key)}
 
 
 class Redirection:
@@ -50,17 +54,23 @@ class Redirection:
         self._client = client
 
     async def add(self, trees: Sequence[Json], ports: Mapping[ServicePort, int]) -> None:
-        """Configure the webhooks of a `Deploy`, with ports of the host. Raises ValueError."""
+        """Install a project's webhooks, sending each Service port to a port of the host.
+
+        `trees` are webhook configurations and CRDs. Raises ValueError if one is invalid.
+        """
         for tree in copy.deepcopy(trees):
-            resource = next(each for each in (*ADMISSION, CRDS) if each.kind == tree["kind"])
+            resource = next(
+                candidate for candidate in (*ADMISSION, CRDS) if candidate.kind == tree["kind"]
+            )
             name = tree["metadata"]["name"]
             tree["metadata"].pop("namespace", None)
             for config in client_configs(tree):
-                _point(config, ports[service_port(config)])
+                _point_at_host(config, ports[service_port(config)])
             try:
+                # An object that exists, such as a CRD, is patched; any other is created.
                 with suppress(errors.NotFound):
                     self.originals.append((resource, await self._client.get_raw(resource, name)))
-                    await self._write(resource, tree, _settings(resource, tree))
+                    await self._write_settings(resource, tree, _webhook_settings(resource, tree))
                     continue
                 self.created.append((resource, name))
                 await self._client.create_raw(resource, tree)
@@ -69,23 +79,30 @@ class Redirection:
 
     async def redirect(self, service: str, port: int) -> None:
         """Send a Service's webhook calls to the host. Raises ValueError if it has none."""
-        others = set()
+        all_services = set()
         for resource in (*ADMISSION, CRDS):
             for original in await self._client.list_raw(resource):
                 tree = original | {"kind": resource.kind}
                 names = {each["service"]["name"] for each in client_configs(tree)}
-                others |= names
+                all_services |= names
                 if service in names:
-                    for config in client_configs(tree := copy.deepcopy(tree)):
+                    tree = copy.deepcopy(tree)
+                    for config in client_configs(tree):
                         if config["service"]["name"] == service:
-                            _point(config, port)
+                            _point_at_host(config, port)
                     self.originals.append((resource, original))
-                    await self._write(resource, original, _settings(resource, tree))
+                    await self._write_settings(
+                        resource, original, _webhook_settings(resource, tree)
+                    )
         if not self.originals:
-            found = f"; there are webhooks for: {', '.join(sorted(others))}" if others else ""
+            hint = (
+                f"; there are webhooks for: {', '.join(sorted(all_services))}"
+                if all_services
+                else ""
+            )
             raise ValueError(
                 f"webhook_service: no webhook configuration or CRD refers to a Service named"
-                f' "{service}". Apply them before starting the operator{found}'
+                f' "{service}". Apply them before starting the operator{hint}'
             )
 
     async def suspend(self) -> None:
@@ -93,7 +110,7 @@ class Redirection:
         for resource, original in self.originals:
             if resource != CRDS:
                 lenient = [each | {"failurePolicy": "Ignore"} for each in original["webhooks"]]
-                await self._write(resource, original, lenient)
+                await self._write_settings(resource, original, lenient)
 
     async def restore(self) -> None:
         """Undo all changes, in the objects that still exist."""
@@ -102,9 +119,10 @@ class Redirection:
                 await self._client.delete_raw(*self.created.pop())
         while self.originals:
             resource, original = self.originals.pop()
-            await self._write(resource, original, _settings(resource, original))
+            await self._write_settings(resource, original, _webhook_settings(resource, original))
 
-    async def _write(self, resource: Resource, obj: Json, settings: object) -> None:
+    async def _write_settings(self, resource: Resource, obj: Json, settings: object) -> None:
+        """Replace the webhooks or the conversion of an object, unless it has been deleted."""
         path = "/spec/conversion" if resource == CRDS else "/webhooks"
         patch = [{"op": "add", "path": path, "value": settings}]
         with suppress(errors.NotFound):
@@ -113,10 +131,12 @@ class Redirection:
             )
 
 
-def _settings(resource: Resource, obj: Json) -> Any:
+def _webhook_settings(resource: Resource, obj: Json) -> Any:
     return obj["spec"].get("conversion", {}) if resource == CRDS else obj.get("webhooks", [])
 
 
-def _point(config: Json, port: int) -> None:
-    config["url"] = f"https://{LOOPBACK}:{port}{config.pop('service').get('path') or ''}"
+def _point_at_host(config: Json, port: int) -> None:
+    """Change a clientConfig to call a port of the host instead of its Service."""
+    path = config.pop("service").get("path") or ""
+    config["url"] = f"https://{LOOPBACK}:{port}{path}"
     config["caBundle"] = base64.b64encode(certificate()["ca.crt"]).decode()

@@ -1,4 +1,4 @@
-"""How the steps of a directory send their writes."""
+"""Retries and error messages for the writes of an explorer scenario that was read from files."""
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
@@ -13,8 +13,11 @@ from .explore.scenario import WEBHOOK_IS_DOWN, ExploreError, Target
 T = TypeVar("T")
 
 
-async def send(write: Callable[[], Awaitable[T]], target: Target) -> T:
-    """Write, and like a user do it again if a fault has just killed the operator's webhook."""
+async def write_with_retry(write: Callable[[], Awaitable[T]], target: Target) -> T:
+    """Call `write`, and retry it once, as a user would, if a webhook was unreachable.
+
+    An injected fault may just have killed the operator. Settling the target waits for its restart.
+    """
     try:
         return await write()
     except ApiError as error:
@@ -25,8 +28,8 @@ async def send(write: Callable[[], Awaitable[T]], target: Target) -> T:
 
 
 @contextmanager
-def blaming(file: object, kind: str, api_version: str) -> Iterator[None]:
-    """Turn the refusal of a file's object into an ExploreError."""
+def attribute_errors_to(file: object, kind: str, api_version: str) -> Iterator[None]:
+    """Turn an error about a file's object into an ExploreError that names the file."""
     try:
         yield
     except UnknownResource:

@@ -18,7 +18,7 @@ from .steps import Steps
 T = TypeVar("T")
 
 APPLY_GRACE: Final = timedelta(seconds=5)
-"""The grace period for a missing object, which the same `kubectl apply` may be about to create."""
+"""The grace period for a missing object, which may come later in the manifests being applied."""
 CONTROLLER_GRACE: Final = timedelta(seconds=10)
 """The grace period for a provisioner, finalizer controller or similar to act."""
 EVENT_LIFETIME: Final = timedelta(minutes=20)

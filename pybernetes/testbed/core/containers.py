@@ -1,4 +1,8 @@
-"""The arguments, environment and files of a container, for a program that runs in its place."""
+"""Computes the arguments, environment and files that the operator's container would get.
+
+With `--deploy`, the operator's pod does not run. The user's own command, such as `go run .`, runs
+on the host in its place, and gets these inputs from the container in the project's Deployment.
+"""
 
 import base64
 import dataclasses
@@ -16,15 +20,26 @@ from pybernetes.services.nodeagent.core.pods import environment
 from pybernetes.services.nodeagent.core.pods.environment import ConfigError, References
 from pybernetes.services.nodeagent.core.volumes.written import written
 
-IPS = ("127.0.0.1", "127.0.0.1")
-"""The host's and the pod's."""
+HOST_AND_POD_IP = ("127.0.0.1", "127.0.0.1")
+"""The values of `status.hostIP` and `status.podIP` in the downward API."""
 POD_UID = "00000000-0000-4000-8000-000000000000"
-NOT_TAKEN = ("PATH", "TMPDIR", "KUBECONFIG", "KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT")
+HOST_VARIABLES = (
+    "PATH",
+    "TMPDIR",
+    "KUBECONFIG",
+    "KUBERNETES_SERVICE_HOST",
+    "KUBERNETES_SERVICE_PORT",
+)
+"""The variables that are not taken from the container, because the host or the test bed sets
+them.
+"""
 LAUNCHER = re.compile(
     r"(ba|a|da)?sh|python[\d.]*|java|node|dotnet|kopf|poetry|uv|env|tini|dumb-init"
 )
 """Programs whose first arguments say what to run in the image."""
 LEADER_ELECTION = re.compile(r"^(--?(?:enable-)?leader-elect(?:ion)?)(=true)?$")
+"""Matches the usual flags that turn leader election on."""
+# Patterns for the name, volume or path of a Secret that holds a serving certificate.
 FOR_WEBHOOKS = "webhook|serving"
 FOR_TLS = "webhook|serving|cert|tls"
 CERTGEN_KEYS = {"tls.crt": "cert", "tls.key": "key", "ca.crt": "ca"}
@@ -38,36 +53,53 @@ class Inputs:
     arguments: Sequence[str]
     env: Mapping[str, str]
     files: Mapping[str, bytes | None]
-    """By absolute path; None is a directory."""
+    """The content of each file, by absolute path; None is a directory."""
 
 
-def _split(container: Container) -> tuple[list[str], list[str]]:
+def _split_command(container: Container) -> tuple[list[str], list[str]]:
     """Return the words that name the image's program, and its arguments."""
     words = [*container.command, *container.args]
     if words and LAUNCHER.fullmatch(posixpath.basename(words[0])):
-        starts = (i for i, word in enumerate(words) if re.fullmatch(r"--\w.*|\S*\.py", word))
-        options = words[next(starts, len(words)) :]
-        arguments = [word for word in options if not word.endswith(".py")]
+        # The operator's own arguments begin at the first long option, or after a Python script.
+        launcher_words = list(
+            takewhile(lambda word: not re.fullmatch(r"--\w.*|\S*\.py", word), words)
+        )
+        arguments = [word for word in words[len(launcher_words) :] if not word.endswith(".py")]
         return [word for word in words if word not in arguments], arguments
-    count = 1 if container.command or (words and words[0].startswith("/")) else 0
-    return words[:count], words[count:]
+    starts_with_program = container.command or (words and words[0].startswith("/"))
+    if starts_with_program:
+        return words[:1], words[1:]
+    return [], words  # the program is the image's entrypoint
 
 
 def command_with(command: Sequence[str], arguments: Sequence[str]) -> list[str]:
-    """Insert a container's arguments after the user's program, such as `python -m x`."""
+    """Insert a container's arguments between the user's program and the user's own flags.
 
-    def flag(word: str) -> str:
-        return word.lstrip("-").partition("=")[0] if word.startswith("-") else ""
+    The program can have several words, as in `python -m x`.
+    """
+    container_flags = set(map(_flag_name, arguments)) - {""}
+    is_launcher = LAUNCHER.fullmatch(posixpath.basename(command[0]))
 
-    flags = set(map(flag, arguments)) - {""}
-    # The long options of a launcher, as in `uv run --frozen python x.py`, are not the operator's.
-    prefixes = () if LAUNCHER.fullmatch(posixpath.basename(command[0])) else ("--",)
-    program = list(
-        takewhile(lambda w: not w.startswith(prefixes) and flag(w) not in flags, command)
-    )
-    subcommand = list(takewhile(lambda word: not flag(word), arguments))
-    repeated = len(subcommand) if program[1:][-len(subcommand) :] == subcommand else 0
-    return [*program, *arguments[repeated:], *command[len(program) :]]
+    def is_part_of_program(word: str) -> bool:
+        # The long options of a launcher, as in `uv run --frozen python x.py`, are its own.
+        if word.startswith("--") and not is_launcher:
+            return False
+        return _flag_name(word) not in container_flags
+
+    program = list(takewhile(is_part_of_program, command))
+    user_flags = command[len(program) :]
+    subcommand = list(takewhile(lambda word: not _flag_name(word), arguments))
+    if subcommand and program[1:][-len(subcommand) :] == subcommand:  # the user has given it too
+        arguments = arguments[len(subcommand) :]
+    return [*program, *arguments, *user_flags]
+
+
+def _flag_name(word: str) -> str:
+    """Return `name` for `-name`, `--name` or `--name=value`; "" if the word is no flag."""
+    if not word.startswith("-"):
+        return ""
+    name, _, _ = word.lstrip("-").partition("=")
+    return name
 
 
 def _mounts(pod: Pod, container: Container) -> list[tuple[VolumeMount, Volume]]:
@@ -75,96 +107,124 @@ def _mounts(pod: Pod, container: Container) -> list[tuple[VolumeMount, Volume]]:
     return [(each, volumes[each.name]) for each in container.volume_mounts if each.name in volumes]
 
 
-def _is_written(volume: Volume) -> bool:
+def _has_generated_files(volume: Volume) -> bool:
+    """Return whether we write a volume's files from API objects, as a kubelet would."""
     if volume.projected:  # a token would be of no use at the fault proxy
         return not any(each.service_account_token for each in volume.projected.sources)
     return any((volume.config_map, volume.secret, volume.downward_api))
 
 
-def notes(pod: Pod, container: Container) -> Iterator[str]:
-    """Yield what the program does not get of a pod."""
-    everyone = (*pod.spec.init_containers, *pod.spec.containers)
-    if others := [each.name for each in everyone if each is not container]:
+def omission_notes(pod: Pod, container: Container) -> Iterator[str]:
+    """Yield a note for each part of the pod that the user's command does not get."""
+    all_containers = (*pod.spec.init_containers, *pod.spec.containers)
+    if others := [other.name for other in all_containers if other is not container]:
         yield f"The other containers of the operator's pod do not run: {', '.join(others)}."
-    if len(program := _split(container)[0]) > 1:
+    program, _ = _split_command(container)
+    if len(program) > 1:
         yield f"The command replaces `{shlex.join(program)}`."
-    if names := [each.name for each in container.env if each.name in NOT_TAKEN]:
+    if names := [each.name for each in container.env if each.name in HOST_VARIABLES]:
         yield f"These variables are not taken from the Deployment: {', '.join(names)}."
     for mount, volume in _mounts(pod, container):
-        if not _is_written(volume) and volume.empty_dir is None:
+        if not _has_generated_files(volume) and volume.empty_dir is None:
             yield f"Volume {volume.name} at {mount.mount_path} is replaced by an emptyDir."
 
 
-def _secrets(pod: Pod, container: Container, words: str) -> list[str]:
-    """Return the mounted Secrets that have one of the words in their name, volume or path."""
+def _mounted_secrets(pod: Pod, container: Container, pattern: str) -> list[str]:
+    """Return the names of the mounted Secrets whose name, volume or path matches a pattern."""
     return [
         volume.secret.secret_name
         for mount, volume in _mounts(pod, container)
         if volume.secret
-        and re.search(words, f"{volume.secret.secret_name} {volume.name} {mount.mount_path}")
+        and re.search(pattern, f"{volume.secret.secret_name} {volume.name} {mount.mount_path}")
     ]
 
 
 def serving_secrets(pod: Pod, container: Container) -> tuple[str, ...]:
     """Return the mounted Secrets that seem to hold the certificate of its webhooks."""
-    return tuple(_secrets(pod, container, FOR_WEBHOOKS) or _secrets(pod, container, FOR_TLS))
+    return tuple(
+        _mounted_secrets(pod, container, FOR_WEBHOOKS) or _mounted_secrets(pod, container, FOR_TLS)
+    )
 
 
 def _with_certificate(
-    found: References, name: str, files: Mapping[str, bytes], serving: Collection[str]
+    references: References, name: str, files: Mapping[str, bytes], serving: Collection[str]
 ) -> References:
-    """Fill a Secret that is missing or empty, or has a certificate for the webhooks' Service."""
-    old = secret.data if (secret := found.secrets.get(name)) else {}
-    if old and not (name in serving and "tls.crt" in old):
-        return found
+    """Return the references with the test bed's certificate `files` in the Secret `name`.
+
+    A Secret that has data is left alone, unless it is one of `serving` and has a certificate.
+    """
+    secret = references.secrets.get(name)
+    old = secret.data if secret else {}
+    is_serving_certificate = name in serving and "tls.crt" in old
+    if old and not is_serving_certificate:
+        return references
     data = {key: base64.b64encode(content).decode() for key, content in files.items()}
     data |= {CERTGEN_KEYS[key]: value for key, value in data.items()}
-    secrets = {**found.secrets, name: Secret(data={**old, **data})}
-    return dataclasses.replace(found, secrets=secrets)
+    secrets = {**references.secrets, name: Secret(data={**old, **data})}
+    return dataclasses.replace(references, secrets=secrets)
 
 
-def inputs(
+def resolve_inputs(
     pod: Pod,
     container: Container,
-    found: References,
+    references: References,
     overrides: Mapping[str, str],
     certificate: Mapping[str, bytes],
     serving: Collection[str],
 ) -> Inputs:
-    """`overrides` replace variables, also where others refer to them. Raises ConfigError."""
+    """Return what a kubelet would give the container. Raises ConfigError.
+
+    `references` has the ConfigMaps and Secrets that the pod uses. `overrides` replace variables,
+    also where others refer to them. The files of `certificate` go into the TLS Secrets that are
+    missing, and into those that `serving` names.
+    """
     variables = [EnvVar(name=name, value=str(value)) for name, value in overrides.items()]
     variables += [each for each in container.env if each.name not in overrides]
-    env = environment.environment(pod, replace(container, env=tuple(variables)), found, *IPS)
-    for name in _secrets(pod, container, FOR_TLS):
-        found = _with_certificate(found, name, certificate, serving)
+    env = environment.environment(
+        pod, replace(container, env=tuple(variables)), references, *HOST_AND_POD_IP
+    )
+    for name in _mounted_secrets(pod, container, FOR_TLS):
+        references = _with_certificate(references, name, certificate, serving)
     files: dict[str, bytes | None] = {}
     for mount, volume in _mounts(pod, container):
         try:
-            content = written(pod, volume, found, IPS) if _is_written(volume) else None
+            content = (
+                written(pod, volume, references, HOST_AND_POD_IP)
+                if _has_generated_files(volume)
+                else None
+            )
         except ConfigError as error:
             raise ConfigError(f"volume {volume.name}: {error}") from None
-        top = posixpath.normpath(posixpath.join("/", mount.mount_path))
-        part = mount.sub_path or environment.expand(mount.sub_path_expr, env)
-        files[top] = None
-        for file in content.files if content else ():
-            below = posixpath.relpath(f"/{file.path}", f"/{part}")
-            if below.partition("/")[0] != "..":
-                files[posixpath.normpath(f"{top}/{below}")] = file.content
-    arguments = [environment.expand(word, env) for word in _split(container)[1]]
-    taken = {name: env[name] for name in env if name not in (*NOT_TAKEN, *overrides)}
-    return Inputs(arguments, taken, files)
+        mount_path = posixpath.normpath(posixpath.join("/", mount.mount_path))
+        sub_path = mount.sub_path or environment.expand(mount.sub_path_expr, env)
+        files[mount_path] = None
+        if content is None:
+            continue
+        for file in content.files:
+            relative_path = posixpath.relpath(f"/{file.path}", f"/{sub_path}")
+            is_within_sub_path = relative_path.split("/")[0] != ".."
+            if is_within_sub_path:
+                files[posixpath.normpath(f"{mount_path}/{relative_path}")] = file.content
+    _, raw_arguments = _split_command(container)
+    arguments = [environment.expand(word, env) for word in raw_arguments]
+    kept_env = {name: env[name] for name in env if name not in (*HOST_VARIABLES, *overrides)}
+    return Inputs(arguments, kept_env, files)
 
 
-def outside_a_pod(given: Inputs, places: Mapping[str, str]) -> Inputs:
-    """Adapt to a host without mount namespaces, where the files are at other `places`.
+def outside_a_pod(original: Inputs, host_paths: Mapping[str, str]) -> Inputs:
+    """Adapt the inputs to a host without mount namespaces, where the files are at `host_paths`.
 
     Leader election is turned off, because it reads its namespace from the ServiceAccount's files.
     """
-    paths = "|".join(map(re.escape, sorted(places, key=len, reverse=True)))
+    any_path = "|".join(map(re.escape, sorted(host_paths, key=len, reverse=True)))
+    # A path starts a text or follows "=" or ",". It ends the text or precedes "/" or ",".
+    pattern = rf"(?<![^=,])(?:{any_path})(?![^/,])"
 
-    def moved(text: str) -> str:
-        pattern = rf"(?<![^=,])({paths})(?![^/,])"
-        return re.sub(pattern, lambda found: places[found[1]], text) if places else text
+    def relocate(text: str) -> str:
+        if not host_paths:
+            return text
+        return re.sub(pattern, lambda match: host_paths[match.group()], text)
 
-    arguments = [LEADER_ELECTION.sub(r"\1=false", moved(word)) for word in given.arguments]
-    return Inputs(arguments, {name: moved(text) for name, text in given.env.items()}, given.files)
+    arguments = [LEADER_ELECTION.sub(r"\1=false", relocate(word)) for word in original.arguments]
+    env = {name: relocate(text) for name, text in original.env.items()}
+    return Inputs(arguments, env, original.files)

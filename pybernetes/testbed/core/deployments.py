@@ -1,4 +1,10 @@
-"""Divides a project's manifests into what is installed, the operator's pod, and its webhooks."""
+"""Divides a project's manifests into what is installed, the operator's pod, and its webhooks.
+
+With `--deploy`, the test bed installs an operator from its own kustomization or chart, but runs the
+user's command on the host in place of its pod. So the Deployment is scaled to zero, and the
+webhooks are set aside, to be pointed at that command when it starts. A `tree` is one manifest as
+JSON.
+"""
 
 import copy
 import re
@@ -14,13 +20,21 @@ from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 
 from . import containers
-from .client_configs import ADMISSION_KINDS, CRD, ServicePort, at, client_configs, service_port
+from .client_configs import (
+    ADMISSION_KINDS,
+    CRD,
+    ServicePort,
+    client_configs,
+    field_at,
+    service_port,
+)
 
 INSTALLED_FIRST = ("Namespace", CRD, "PriorityClass", "ServiceAccount", "Secret", "ConfigMap")
 ADD_ONS = re.compile(r"(cert-manager\.io|certmanager\.k8s\.io|monitoring\.coreos\.com)/.*")
 SAME_AS_V1 = ("rbac.authorization.k8s.io/v1beta1", "policy/v1beta1", "scheduling.k8s.io/v1beta1")
-COPY = "-pybernetes"
-CHOOSE = "choose with --deployment (in Python, deployment=)"
+"""Removed API versions whose objects are installed as v1."""
+COPY_SUFFIX = "-pybernetes"
+HOW_TO_CHOOSE = "choose with --deployment (in Python, deployment=)"
 
 T = TypeVar("T")
 
@@ -38,7 +52,7 @@ class Deploy:
     ports: Mapping[ServicePort, int]
     """The operator's port behind each Service port that they call."""
     notes: tuple[str, ...]
-    """What was left out, or has no effect."""
+    """Sentences for the user about what was left out, or has no effect."""
 
     @property
     def serving(self) -> tuple[str, ...]:
@@ -47,63 +61,78 @@ class Deploy:
 
 
 def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
-    """`choice` is "" or NAME[/CONTAINER], and `namespace` the default. Raises ValueError."""
-    trees, notes = _usable(copy.deepcopy(manifests))
+    """Divide a project's manifests. Raises ValueError.
+
+    `choice` selects the operator as DEPLOYMENT[/CONTAINER]; "" guesses it. `namespace` is that of
+    the objects that have none.
+    """
+    trees, notes = _filter_installable(copy.deepcopy(manifests))
     name, _, container_name = choice.partition("/")
-    deployment = _deployment(trees, name)
-    pod = _pod(deployment, namespace)
-    container = _container(pod, deployment["metadata"]["name"], container_name)
+    deployment = _choose_deployment(trees, name)
+    pod = _pod_of(deployment, namespace)
+    container = _choose_container(pod, deployment["metadata"]["name"], container_name)
     deployment["spec"]["replicas"] = 0
-    served = dict(_served(trees, pod, container, namespace))
+    operator_ports = dict(_ports_of_operator(trees, pod, container, namespace))
     objects = []
     webhooks = []
     for tree in trees:
         if not any(client_configs(tree)):
             objects.append(tree)
             continue
-        foreign = [each for each in client_configs(tree) if service_port(each) not in served]
+        foreign = [
+            config for config in client_configs(tree) if service_port(config) not in operator_ports
+        ]
         notes += [
-            f"{_title(tree)}: the webhooks of Service {each['service']['name']} are left out,"
+            f"{_title(tree)}: the webhooks of Service {config['service']['name']} are left out,"
             " because it does not lead to the operator."
-            for each in foreign
+            for config in foreign
         ]
         if tree["kind"] == CRD:
             spec = {key: value for key, value in tree["spec"].items() if key != "conversion"}
             objects.append(tree | {"spec": spec})
-            webhooks += [] if foreign or len(spec.get("versions") or ()) == 1 else [tree]
-        elif kept := [each for each in tree["webhooks"] if each.get("clientConfig") not in foreign]:
+            has_one_version = len(spec.get("versions") or ()) == 1
+            if not foreign and not has_one_version:
+                webhooks.append(tree)
+        elif kept := [hook for hook in tree["webhooks"] if hook.get("clientConfig") not in foreign]:
             webhooks.append(tree | {"webhooks": kept})
     if webhooks and _may_inject_a_ca(trees):
-        webhooks = [each for tree in webhooks for each in _with_a_copy(tree)]
+        webhooks = [variant for tree in webhooks for variant in _with_a_copy(tree)]
         notes.append(
-            f"The operator may write its own caBundle, so copies named *{COPY} of its webhook"
-            " configurations call it, and the originals have no rules."
+            f"The operator may write its own caBundle, so copies named *{COPY_SUFFIX} of its"
+            " webhook configurations call it, and the originals have no rules."
         )
-    if converted := [each["metadata"]["name"] for each in webhooks if each["kind"] == CRD]:
+    if converted := [tree["metadata"]["name"] for tree in webhooks if tree["kind"] == CRD]:
         notes.append(
             "Objects that are created before the operator starts are not converted, and must have"
             f" the storage version: {', '.join(converted)}."
         )
     called = [service_port(each) for tree in webhooks for each in client_configs(tree)]
-    objects += _implied(objects, pod, namespace)
+    objects += _implied_objects(objects, pod, namespace)
     order = {kind: index for index, kind in enumerate(INSTALLED_FIRST)}
     objects.sort(key=lambda each: order.get(each["kind"], len(order)))
-    notes += containers.notes(pod, container)
-    ports = {each: served[each] for each in called}
+    notes += containers.omission_notes(pod, container)
+    ports = {port: operator_ports[port] for port in called}
     return Deploy(
-        tuple(objects), pod, container, tuple(webhooks), ports, tuple(dict.fromkeys(notes))
+        objects=tuple(objects),
+        pod=pod,
+        container=container,
+        webhooks=tuple(webhooks),
+        ports=ports,
+        notes=tuple(dict.fromkeys(notes)),
     )
 
 
 def _may_inject_a_ca(trees: Sequence[Json]) -> bool:
-    rules = (each.get("rules") for each in trees if each["kind"] == "ClusterRole")
-    return any(
-        "webhookconfigurations" in str(at(rule, "resources"))
-        and re.search(r"update|patch|\*", str(at(rule, "verbs")))
-        for each in rules
-        if isinstance(each, list)
-        for rule in each
-    )
+    """Return whether a ClusterRole may let the operator change webhook configurations."""
+    for tree in trees:
+        rules = tree.get("rules")
+        if tree["kind"] != "ClusterRole" or not isinstance(rules, list):
+            continue
+        for rule in rules:
+            is_about_webhooks = "webhookconfigurations" in str(field_at(rule, "resources"))
+            if is_about_webhooks and re.search(r"update|patch|\*", str(field_at(rule, "verbs"))):
+                return True
+    return False
 
 
 def _with_a_copy(tree: Json) -> list[Json]:
@@ -111,81 +140,94 @@ def _with_a_copy(tree: Json) -> list[Json]:
     if tree["kind"] == CRD:
         return [tree]
     inert = tree | {"webhooks": [each | {"rules": []} for each in tree["webhooks"]]}
-    return [inert, copy.deepcopy(tree) | {"metadata": {"name": tree["metadata"]["name"] + COPY}}]
+    return [
+        inert,
+        copy.deepcopy(tree) | {"metadata": {"name": tree["metadata"]["name"] + COPY_SUFFIX}},
+    ]
 
 
 def _title(tree: Json) -> str:
     return f"{tree['kind']} {tree['metadata'].get('name') or tree['metadata']['generateName']}"
 
 
-def _usable(trees: Sequence[Json]) -> tuple[list[Json], list[str]]:
-    """Return the objects that a cluster without add-ons or images can use, and notes."""
-    own_groups = [at(each, "spec", "group") for each in trees if each["kind"] == CRD]
+def _filter_installable(trees: Sequence[Json]) -> tuple[list[Json], list[str]]:
+    """Return the objects that work without add-ons or images, and notes about the others."""
+    own_groups = [field_at(tree, "spec", "group") for tree in trees if tree["kind"] == CRD]
     kept: list[Json] = []
     left_out: dict[str, list[str]] = {}
     for tree in trees:
         kind = tree["kind"]
         version = tree["apiVersion"]
-        name = at(tree, "metadata", "name") or at(tree, "metadata", "generateName")
-        if not isinstance(name, str) or not isinstance(
-            tree["metadata"].get("namespace") or "", str
-        ):
+        name = field_at(tree, "metadata", "name") or field_at(tree, "metadata", "generateName")
+        namespace = field_at(tree, "metadata", "namespace") or ""
+        if not isinstance(name, str) or not isinstance(namespace, str):
             raise ValueError(f"{kind}: metadata.name must be a string, as must metadata.namespace")
-        hooks = str(at(tree, "metadata", "annotations", "helm.sh/hook") or "")
-        if hooks and ("install" not in hooks or kind in ("Job", "Pod")):
-            reason = "Helm hooks do not run"
-        elif ADD_ONS.fullmatch(version) and version.partition("/")[0] not in own_groups:
-            reason = "cert-manager and prometheus-operator are not needed"
-        elif kind == "APIService" and at(tree, "spec", "service"):
-            reason = "aggregated APIs are not sent to the operator"
-        elif kind == "PodSecurityPolicy":
-            reason = "Kubernetes has removed the kind"
-        elif kind in (CRD, *ADMISSION_KINDS) and version.endswith("/v1beta1"):
-            raise ValueError(f"{_title(tree)}: Kubernetes 1.22 removed {version}; generate v1")
-        else:
-            if version in SAME_AS_V1:
-                tree["apiVersion"] = version.removesuffix("beta1")
-            kept.append(tree)
+        if reason := _reason_to_leave_out(tree, own_groups):
+            left_out.setdefault(reason, []).append(_title(tree))
             continue
-        left_out.setdefault(reason, []).append(_title(tree))
+        if kind in (CRD, *ADMISSION_KINDS) and version.endswith("/v1beta1"):
+            raise ValueError(f"{_title(tree)}: Kubernetes 1.22 removed {version}; generate v1")
+        if version in SAME_AS_V1:
+            tree["apiVersion"] = version.removesuffix("beta1")
+        kept.append(tree)
     return kept, [f"Left out, as {why}: {', '.join(names)}." for why, names in left_out.items()]
 
 
-def _deployment(trees: Sequence[Json], name: str) -> Json:
-    found = [each for each in trees if each["kind"] == "Deployment" and "name" in each["metadata"]]
-    if not found:
+def _reason_to_leave_out(tree: Json, own_groups: Sequence[str]) -> str:
+    """Return why an object is not installed, or "". `own_groups` are the project's API groups."""
+    kind = tree["kind"]
+    group, _, _ = tree["apiVersion"].partition("/")
+    hooks = str(field_at(tree, "metadata", "annotations", "helm.sh/hook") or "")
+    if hooks and ("install" not in hooks or kind in ("Job", "Pod")):
+        return "Helm hooks do not run"
+    if ADD_ONS.fullmatch(tree["apiVersion"]) and group not in own_groups:
+        return "cert-manager and prometheus-operator are not needed"
+    if kind == "APIService" and field_at(tree, "spec", "service"):
+        return "aggregated APIs are not sent to the operator"
+    if kind == "PodSecurityPolicy":
+        return "Kubernetes has removed the kind"
+    return ""
+
+
+def _choose_deployment(trees: Sequence[Json], name: str) -> Json:
+    """Return the named Deployment or, if `name` is empty, the only one. Raises ValueError."""
+    deployments = [
+        tree for tree in trees if tree["kind"] == "Deployment" and "name" in tree["metadata"]
+    ]
+    if not deployments:
         raise ValueError(
             "there is no Deployment. Name the kustomization, chart or YAML that has the operator's"
             " Deployment, such as config/default"
         )
-    chosen = [each for each in found if name in ("", each["metadata"]["name"])]
+    chosen = [tree for tree in deployments if name in ("", tree["metadata"]["name"])]
     if len(chosen) != 1:
         problem = "there are several Deployments" if chosen else f'there is no Deployment "{name}"'
-        names = ", ".join(each["metadata"]["name"] for each in found)
-        raise ValueError(f"{problem}; {CHOOSE} one of: {names}")
+        names = ", ".join(tree["metadata"]["name"] for tree in deployments)
+        raise ValueError(f"{problem}; {HOW_TO_CHOOSE} one of: {names}")
     return chosen[0]
 
 
-def _normalized(value: Any, key: str = "") -> Any:
+def _normalize(value: Any, key: str = "") -> Any:
     """Drop nulls and turn quantities into strings, as the API server does."""
     if isinstance(value, list):
-        return [_normalized(each) for each in value if each is not None]
+        return [_normalize(item) for item in value if item is not None]
     if not isinstance(value, dict):
         return str(value) if key in ("divisor", "sizeLimit") else value
     if key in ("limits", "requests", "overhead"):
-        return {name: str(each) for name, each in value.items() if each is not None}
-    return {name: _normalized(each, name) for name, each in value.items() if each is not None}
+        return {name: str(item) for name, item in value.items() if item is not None}
+    return {name: _normalize(item, name) for name, item in value.items() if item is not None}
 
 
-def _typed(tree: Json, kind: type[T]) -> T:
+def _decode(tree: Json, kind: type[T]) -> T:
     try:
-        return msgspec.json.decode(msgspec.json.encode(_normalized(tree)), type=kind)
+        return msgspec.json.decode(msgspec.json.encode(_normalize(tree)), type=kind)
     except msgspec.ValidationError as error:
         raise ValueError(f"{_title(tree)}: {error}") from None
 
 
-def _pod(tree: Json, namespace: str) -> Pod:
-    deployment = _typed(tree, Deployment)
+def _pod_of(tree: Json, namespace: str) -> Pod:
+    """Return the pod that a Deployment would create. Raises ValueError."""
+    deployment = _decode(tree, Deployment)
     replace = msgspec.structs.replace
     template = deployment.spec.template
     if not template.spec.containers:
@@ -200,45 +242,48 @@ def _pod(tree: Json, namespace: str) -> Pod:
     return Pod(metadata=metadata, spec=replace(template.spec, service_account_name=account))
 
 
-def _container(pod: Pod, deployment: str, name: str) -> Container:
-    by_name = {each.name: each for each in pod.spec.containers}
-    others = [each for each in by_name if not each.endswith("-proxy")] or list(by_name)
-    only = others[0] if len(others) == 1 else ""
-    guesses = (pod.metadata.annotations.get(well_known.DEFAULT_CONTAINER, ""), "manager", only)
-    for each in [name] if name else guesses:
-        if each in by_name:
-            return by_name[each]
+def _choose_container(pod: Pod, deployment: str, name: str) -> Container:
+    """Return the named container or, if `name` is empty, the likely one. Raises ValueError."""
+    by_name = {container.name: container for container in pod.spec.containers}
+    not_proxies = [key for key in by_name if not key.endswith("-proxy")] or list(by_name)
+    only = not_proxies[0] if len(not_proxies) == 1 else ""
+    default = pod.metadata.annotations.get(well_known.DEFAULT_CONTAINER, "")
+    candidates = [name] if name else [default, "manager", only]  # kubebuilder's is "manager"
+    for candidate in candidates:
+        if candidate in by_name:
+            return by_name[candidate]
     problem = f'no container "{name}"' if name else "several containers"
-    names = ", ".join(f"{deployment}/{each}" for each in by_name)
-    raise ValueError(f"Deployment {deployment} has {problem}; {CHOOSE} one of: {names}")
+    names = ", ".join(f"{deployment}/{key}" for key in by_name)
+    raise ValueError(f"Deployment {deployment} has {problem}; {HOW_TO_CHOOSE} one of: {names}")
 
 
-def _served(
+def _ports_of_operator(
     trees: Sequence[Json], pod: Pod, container: Container, namespace: str
 ) -> Iterator[tuple[ServicePort, int]]:
     """Yield the Service ports that lead to a container, each with its port there."""
-    named = {each.name: each.container_port for each in container.ports}
-    of_sidecars = {
+    port_by_name = {each.name: each.container_port for each in container.ports}
+    sidecar_ports = {
         port.container_port
-        for each in pod.spec.containers
-        if each is not container
-        for port in each.ports
+        for other in pod.spec.containers
+        if other is not container
+        for port in other.ports
     }
     for tree in trees:
         if (tree["apiVersion"], tree["kind"]) != ("v1", "Service"):
             continue
-        service = _typed(tree, Service)
+        service = _decode(tree, Service)
         selector = service.spec.selector.items()
-        where = service.metadata.namespace or namespace
-        if where == pod.metadata.namespace and selector and selector <= pod.metadata.labels.items():
+        service_namespace = service.metadata.namespace or namespace
+        matches_labels = selector and selector <= pod.metadata.labels.items()
+        if service_namespace == pod.metadata.namespace and matches_labels:
             for port in service.spec.ports:
                 target = port.target_port or port.port
-                number = named.get(target) if isinstance(target, str) else target
-                if number and number not in of_sidecars:
-                    yield (where, service.metadata.name, port.port), number
+                number = port_by_name.get(target) if isinstance(target, str) else target
+                if number and number not in sidecar_ports:
+                    yield (service_namespace, service.metadata.name, port.port), number
 
 
-def _implied(trees: Sequence[Json], pod: Pod, namespace: str) -> list[Json]:
+def _implied_objects(trees: Sequence[Json], pod: Pod, namespace: str) -> list[Json]:
     """Return the Namespaces, and the default ServiceAccount, that the objects take for granted."""
     used = {each["metadata"].get("namespace") or namespace for each in trees} - {namespace}
     implied = [("Namespace", {"name": name}) for name in sorted(used)]

@@ -1,4 +1,10 @@
-"""Faults as plain data, and the decision which one hits a request."""
+"""The faults that the fault proxy injects between an operator and the API server.
+
+A `Fault` is an action with a selector. A test sets it through `pyb.faults`, and `Faults` then
+tracks it as a `SetFault`. A request passes three stages: the fault's selector matches it
+(selected), the fault is due for it (picked), and the action takes effect (hit, or fired). This
+module only decides; `proxy/` carries the actions out.
+"""
 
 import json
 import math
@@ -25,7 +31,7 @@ Action = Literal[
     "expire_watch",
     "stale_list",
 ]
-"""Each is also the name of a method of `pyb.faults`."""
+"""What a fault does. Each action is also the name of a method of `pyb.faults`."""
 
 WRITE: Final = "write"
 """In place of a verb: any write."""
@@ -48,8 +54,8 @@ _OPTIONS: Final[dict[str, tuple[str, ...]]] = {
 
 _RESOURCE: Final = re.compile(r"\*|[a-z0-9][-a-z0-9.]*(/[a-z]+)?")
 _ERRORS: Final = {
-    each.http_code: each
-    for each in (
+    error.http_code: error
+    for error in (
         errors.Forbidden,
         errors.NotFound,
         errors.Conflict,
@@ -61,7 +67,7 @@ _ERRORS: Final = {
     )
 }
 RETRY_AFTER_S: Final = 1
-"""What a 429 asks for; it is the least that Kubernetes sends."""
+"""The Retry-After of an injected 429; it is the least that Kubernetes sends."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,11 +100,13 @@ class Fault:
             raise ValueError(f"{self.action}: {problem}")
 
     def _problem(self) -> str:
+        """Return what is wrong with the fields, or ""."""
         for option in self._options():
             if option not in (*_OPTIONS[self.action], "resource", "namespace"):
                 return f"{option} does not apply to this fault"
         for option in ("name", "namespace"):
-            if not isinstance(value := getattr(self, option), str):
+            value = getattr(self, option)
+            if not isinstance(value, str):
                 return f"{option} must be a string, not {value!r}"
         if problem := selector_problem(self.verb, self.resource):
             return problem
@@ -115,17 +123,28 @@ class Fault:
 
     def _options(self) -> dict[str, object]:
         """Return the fields that differ from their defaults."""
-        values = ((each, getattr(self, each.name)) for each in fields(self)[1:])
-        return {each.name: value for each, value in values if value != each.default}
+        return {
+            field.name: getattr(self, field.name)
+            for field in fields(self)
+            if field.name != "action" and getattr(self, field.name) != field.default
+        }
 
     @classmethod
     def at(
         cls, action: Action, request: Request, *, code: int = 500, seconds: float | None = None
     ) -> "Fault":
         """Return a fault that hits the same request in another run, if set before that begins."""
-        name = request.stable_name if request.generate_name else _literal(request.name)
-        selector = (request.verb, request.target, name, request.namespace)
-        return cls(action, *selector, request.occurrence, code=code, seconds=seconds)
+        name = request.stable_name if request.generate_name else _escape_pattern(request.name)
+        return cls(
+            action,
+            verb=request.verb,
+            resource=request.target,
+            name=name,
+            namespace=request.namespace,
+            occurrence=request.occurrence,
+            code=code,
+            seconds=seconds,
+        )
 
     @property
     def is_on_requests(self) -> bool:
@@ -140,7 +159,7 @@ class Fault:
         """Return the statement that sets this fault in a test whose namespace is `namespace`."""
         options = self._options()
         positional = ("verb", "resource") if self.is_on_requests else ("resource",)
-        arguments = [json.dumps(getattr(self, each)) for each in positional]
+        arguments = [json.dumps(getattr(self, name)) for name in positional]
         for option, value in options.items():
             if option == "namespace" and value == namespace:
                 arguments.append("namespace=pyb.namespace")
@@ -157,7 +176,7 @@ def _is_count(value: object) -> bool:
     return isinstance(value, int) and value >= 1
 
 
-def _literal(name: str) -> str:
+def _escape_pattern(name: str) -> str:
     """Return a pattern that matches only `name`; RBAC objects may have any name."""
     return re.sub(r"[*?[]", r"[\g<0>]", name)
 
@@ -208,21 +227,25 @@ class SetFault:
     picked: int = 0
     """The number of requests that it was due for; `hits` follows when they have taken effect."""
     picked_at: float | None = None
+    """When it was last picked, by `time.monotonic`."""
     hits: int = 0
+    """How often it has taken effect."""
     is_removed: bool = False
 
     def why_not_fired(self, requests: Collection[Request]) -> str:
         """Return an error message that compares the selector with the operator's requests."""
         fault = self.fault
-        same = [each for each in requests if matches(each, ANY, fault.resource, "", "")]
+        of_resource = [each for each in requests if matches(each, ANY, fault.resource, "", "")]
         if self.selected:
             reason = f"it selected {self.selected} of the operator's requests"
-        elif fault.action == "stale_list" and same:
+        elif fault.action == "stale_list" and of_resource:
             reason = "no list since had resourceVersion=0 or was streamed; others are never stale"
-        elif fault.action == "delay_watch" and any(each.verb == "watch" for each in same):
+        elif fault.action == "delay_watch" and any(
+            request.verb == "watch" for request in of_resource
+        ):
             reason = "no watch that it selects had an event"
-        elif same:
-            reason = f"its resource had these requests: {summary(same, with_names=True)}"
+        elif of_resource:
+            reason = f"its resource had these requests: {summary(of_resource, with_names=True)}"
         else:
             reason = f"the operator's requests: {summary(requests)}"
         return f"{fault} never fired; {reason}"
@@ -241,7 +264,8 @@ class Faults:
         """Set a fault. `revision` is the cluster's, which a `stale_list` needs."""
         if fault.action == "stale_list" and not revision:
             raise ValueError("stale_list: no resourceVersion is known yet")
-        self.all.append(added := SetFault(fault, revision))
+        added = SetFault(fault, revision)
+        self.all.append(added)
         self.notify()
         return added
 
@@ -252,10 +276,12 @@ class Faults:
 
     def clear(self, requests: Collection[Request]) -> list[str]:
         """Remove all faults; return a message for each of them that never fired."""
-        left = [each for each in self.all if not each.is_removed]
-        for each in left:
-            self.remove(each)
-        return [each.why_not_fired(requests) for each in left if not each.hits and not each.picked]
+        active = [fault for fault in self.all if not fault.is_removed]
+        for fault in active:
+            self.remove(fault)
+        return [
+            fault.why_not_fired(requests) for fault in active if not fault.hits and not fault.picked
+        ]
 
     def hit(self, fault: SetFault) -> None:
         """Count that a fault has taken effect."""
@@ -271,28 +297,31 @@ class Faults:
     def selecting(self, request: Request, *actions: Action) -> list[SetFault]:
         """Return the faults with one of these actions that are set and select a request."""
         return [
-            each
-            for each in self.all
-            if not each.is_removed and each.fault.action in actions and each.fault.selects(request)
+            entry
+            for entry in self.all
+            if not entry.is_removed
+            and entry.fault.action in actions
+            and entry.fault.selects(request)
         ]
 
     def pick(self, request: Request, now: float) -> SetFault | None:
-        """Count a request for every fault that selects it; the oldest that is due hits it."""
+        """Count a request for every fault that selects it; return the oldest due one, if any."""
         due = []
-        for each in self.all:
-            fault = each.fault
-            if each.is_removed or not fault.selects(request):
+        for entry in self.all:
+            fault = entry.fault
+            if entry.is_removed or not fault.selects(request):
                 continue
             if fault.is_on_requests or (fault.action == "stale_list" and request.allows_stale):
-                each.selected += 1
-                has_hits_left = fault.times is None or each.picked < fault.times
-                if each.selected >= fault.occurrence and has_hits_left:
-                    due.append(each)
+                entry.selected += 1
+                has_hits_left = fault.times is None or entry.picked < fault.times
+                if entry.selected >= fault.occurrence and has_hits_left:
+                    due.append(entry)
         if not due:
             return None
-        due[0].picked += 1
-        due[0].picked_at = now
-        return due[0]
+        oldest = due[0]
+        oldest.picked += 1
+        oldest.picked_at = now
+        return oldest
 
     def event_time(self, watch: Request, arrived_at: float) -> float:
         """Return when a watch event is due; infinity while a fault holds it back until removed.
@@ -300,8 +329,8 @@ class Faults:
         After a stale list the watch waits too, or the operator would catch up before it acts.
         """
         times = [arrived_at]
-        for each in self.selecting(watch, "delay_watch", "stale_list"):
-            start = arrived_at if each.fault.action == "delay_watch" else each.picked_at
+        for entry in self.selecting(watch, "delay_watch", "stale_list"):
+            start = arrived_at if entry.fault.action == "delay_watch" else entry.picked_at
             if start is not None:
-                times.append(start + (each.fault.seconds or math.inf))
+                times.append(start + (entry.fault.seconds or math.inf))
         return max(times)

@@ -1,4 +1,8 @@
-"""The changes of objects during one step, and the pauses between them."""
+"""Analyzes the changes of objects during one step of a scenario, for `pybernetes explore`.
+
+Nothing tells the explorer that an operator has finished reacting to a step. It infers that from
+which changes are real progress, and from the pauses between them.
+"""
 
 import re
 from collections import Counter
@@ -11,6 +15,7 @@ from pybernetes.primitives.dataclass import dataclass
 from .states import Ignores, Key, Path, format_path
 
 _SECOND = re.compile(r'"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"')
+"""Matches a timestamp with a resolution of one second, as JSON."""
 PERIODS_MIN = 4
 """A field that changes after this many pauses of an endless step is periodic."""
 
@@ -25,37 +30,44 @@ class Change:
     old: Json | None
     new: Json | None
     is_derived: bool = False
+    """Whether a built-in controller derives the object from another, as a ReplicaSet's pod."""
 
     @property
     def begins_deletion(self) -> bool:
         """Whether it marks the object as deleted, or removes it without that."""
-        was_live, is_live = (
-            each is not None and "deletionTimestamp" not in each["metadata"]
-            for each in (self.old, self.new)
-        )
-        return was_live and not is_live
+        return _is_live(self.old) and not _is_live(self.new)
 
     def is_idle(self, ignores: Ignores) -> bool:
-        """Return whether it changes only ignored fields, and times in the status.
+        """Return whether it changes only ignored fields, and whole-second times in the status.
 
-        A reconcile that records the second triggers itself only on a machine so slow that it takes
-        a second. With a finer time it always does, which is a bug.
+        An operator that writes the current second into a status triggers its own reconcile only on
+        a machine so slow that a reconcile takes a second. With a finer time it always does, which
+        is a bug.
         """
         if self.is_derived or not (self.old and self.new):
             return False
-        old, new = (ignores.fields(self.key, each) for each in (self.old, self.new))
-        return old.keys() == new.keys() and all(
+        old = ignores.fields(self.key, self.old)
+        new = ignores.fields(self.key, self.new)
+        if old.keys() != new.keys():
+            return False
+        differing = old.items() ^ new.items()
+        return all(
             path[0] == "status" and all(map(_SECOND.fullmatch, values))
-            for path, values in old.items() ^ new.items()
+            for path, values in differing
         )
 
     def paths(self, ignores: Ignores) -> set[Path]:
         """Return the fields that changed in more than a time or an address."""
-        old, new = (ignores.fields(self.key, o, ()) if o else {} for o in (self.old, self.new))
+        old = ignores.fields(self.key, self.old, random_words=()) if self.old else {}
+        new = ignores.fields(self.key, self.new, random_words=()) if self.new else {}
         return {path for path, _ in old.items() ^ new.items()}
 
 
-def progress(changes: Sequence[Change], ignores: Ignores) -> list[float]:
+def _is_live(obj: Json | None) -> bool:
+    return obj is not None and "deletionTimestamp" not in obj["metadata"]
+
+
+def progress_times(changes: Sequence[Change], ignores: Ignores) -> list[float]:
     """Return the times of the changes that show that a step is not over."""
     return [each.time for each in changes if each.is_derived or each.paths(ignores)]
 
@@ -67,22 +79,31 @@ def pauses(times: Sequence[float], least_s: float) -> list[float]:
 
 def blocked_pods(changes: Sequence[Change]) -> Iterator[tuple[Key, str, str]]:
     """Yield each pod that still cannot start after some changes, with a reason and a message."""
-    for key, pod in {each.key: each.new for each in changes if each.key.resource == "pods"}.items():
+    latest_pods = {change.key: change.new for change in changes if change.key.resource == "pods"}
+    for key, pod in latest_pods.items():
         status = (pod or {}).get("status", {})
-        causes = [e for e in status.get("conditions", ()) if e.get("reason") == "Unschedulable"]
-        for containers in ("initContainerStatuses", "containerStatuses"):
-            causes += [each.get("state", {}).get("waiting") for each in status.get(containers, ())]
+        conditions = status.get("conditions", ())
+        causes = [
+            condition for condition in conditions if condition.get("reason") == "Unschedulable"
+        ]
+        for field in ("initContainerStatuses", "containerStatuses"):
+            for container in status.get(field, ()):
+                causes.append(container.get("state", {}).get("waiting"))
         if cause := next(filter(None, causes), None):
             yield key, cause.get("reason", ""), cause.get("message", "")
 
 
-def periodic(changes: Sequence[Change], ignores: Ignores, pause_s: float) -> list[str]:
+def periodic_fields(changes: Sequence[Change], ignores: Ignores, pause_s: float) -> list[str]:
     """Return ignore patterns for the fields that change again and again, with pauses between."""
-    counts: Counter[str] = Counter()
-    latest: dict[str, float] = {}
-    for each in changes:
-        for path in each.paths(ignores) if each.old and each.new else ():
-            pattern = f"{each.key.kind}:{'*'.join(format_path(path).split())}"
-            counts[pattern] += each.time - latest.get(pattern, each.time) > pause_s
-            latest[pattern] = each.time
-    return sorted(pattern for pattern, count in counts.items() if count >= PERIODS_MIN)
+    pause_counts: Counter[str] = Counter()
+    changed_at: dict[str, float] = {}
+    for change in changes:
+        if not (change.old and change.new):
+            continue
+        for path in change.paths(ignores):
+            field = "*".join(format_path(path).split())  # a pattern cannot contain spaces
+            pattern = f"{change.key.kind}:{field}"
+            if change.time - changed_at.get(pattern, change.time) > pause_s:
+                pause_counts[pattern] += 1
+            changed_at[pattern] = change.time
+    return sorted(pattern for pattern, count in pause_counts.items() if count >= PERIODS_MIN)

@@ -1,4 +1,8 @@
-"""The objects of kuttl.dev/v1beta1, and what their commands and assertions mean."""
+"""The objects of kuttl.dev/v1beta1, and what their commands and assertions mean.
+
+kuttl is a declarative test tool for operators, whose test cases `pybernetes explore` accepts as
+scenarios. This is the pure part of that; `testbed/kuttl/` reads the files and performs the steps.
+"""
 
 import json
 import re
@@ -27,16 +31,16 @@ class Check(Struct, frozen=True, rename="camel"):
     skip_log_output: bool = False
 
     def __post_init__(self) -> None:
-        if bool(_words(self.command)) == bool(self.script):
+        if bool(_split_command(self.command)) == bool(self.script):
             raise ValueError("exactly one of command and script must be set")
         if self.script and self.namespaced:
             raise ValueError("a script cannot be namespaced; use $NAMESPACE")
 
     def arguments(self, env: Mapping[str, str]) -> list[str]:
-        """Return what to execute. Raises ValueError."""
+        """Return the command line to execute, with its variables expanded. Raises ValueError."""
         if self.script:
             return ["sh", "-c", self.script]
-        if not (words := _words(expand(self.command, env))):
+        if not (words := _split_command(expand(self.command, env))):
             raise ValueError("its variables are not set")
         flags = words[: words.index("--")] if "--" in words else words
         if self.namespaced and not any(re.match("-n|--namespace(=|$)", each) for each in flags):
@@ -99,14 +103,16 @@ class TestAssert(Struct, frozen=True, rename="camel"):
 
     def programs(self) -> dict[Expression, Program]:
         """Compile the expressions. Raises ValueError."""
-        environment = Environment({each.ref: DYN for each in self.resource_refs})
+        environment = Environment({reference.ref: DYN for reference in self.resource_refs})
         try:
             expressions = self.assert_all + self.assert_any
             return {each: environment.compile(each.cel_expr) for each in expressions}
         except CompileError as error:
             raise ValueError(f"celExpr: {error}") from None
 
-    def untrue(self, programs: Mapping[Expression, Program], objects: Mapping[str, Json]) -> str:
+    def describe_failures(
+        self, programs: Mapping[Expression, Program], objects: Mapping[str, Json]
+    ) -> str:
         """Return which expressions fail for the objects of `resourceRefs`, or ""."""
 
         def failure(expression: Expression) -> str:
@@ -117,9 +123,13 @@ class TestAssert(Struct, frozen=True, rename="camel"):
                 return f"{text}: {error}"
             return "" if value is True else f"{text} is not true"
 
-        if (failures := [*map(failure, self.assert_any)]) and all(failures):
+        failures = [failure(expression) for expression in self.assert_any]
+        if failures and all(failures):
             return f"assertAny: {'; '.join(failures)}"
-        return next((f"assertAll: {each}" for each in map(failure, self.assert_all) if each), "")
+        for expression in self.assert_all:
+            if message := failure(expression):
+                return f"assertAll: {message}"
+        return ""
 
 
 class TestSuite(Struct, frozen=True, rename="camel"):
@@ -142,26 +152,36 @@ def unused_fields(tree: Any, used: Any, path: str = "") -> Iterator[str]:
     elif isinstance(tree, dict):
         for key, value in tree.items():
             field = f"{path}.{key}" if path else key
-            yield from unused_fields(value, used[key], field) if key in used else [field]
+            if key in used:
+                yield from unused_fields(value, used[key], field)
+            else:
+                yield field
 
 
 def expand(text: str, env: Mapping[str, str]) -> str:
     """Replace `$NAME` and `${NAME}` like Go's os.Expand, and `$$` by `$`."""
     values = {**env, "$": "$"}
-    variable = r"(?a)\$(?:\{([^}]*)\}|([-*#$@!?0-9]|\w+))"
-    return re.sub(variable, lambda match: values.get(match[1] or match[2], ""), text)
+    variable = r"(?a)\$(?:\{(?P<braced>[^}]*)\}|(?P<bare>[-*#$@!?0-9]|\w+))"
+    return re.sub(variable, lambda match: values.get(match["braced"] or match["bare"], ""), text)
 
 
-def _words(command: str) -> list[str]:
-    """Split like Go's shlex: a comment starts a word, and a backslash escapes anything."""
+def _split_command(command: str) -> list[str]:
+    """Split a command like Go's shlex, which kuttl uses.
 
-    def normalized(match: re.Match[str]) -> str:
-        if match[0][0] == '"':
-            return shlex.quote(re.sub(r"(?s)\\(.)", r"\1", match[0][1:-1]))
-        return "" if match[0][0] == "#" else match[0]
+    Unlike in Python's, `#` begins a comment only at the start of a word, and a backslash escapes
+    any character within double quotes.
+    """
 
+    def to_python_syntax(match: re.Match[str]) -> str:
+        token = match.group()
+        if token.startswith('"'):
+            unescaped = re.sub(r"(?s)\\(.)", r"\1", token[1:-1])
+            return shlex.quote(unescaped)
+        return "" if token.startswith("#") else token
+
+    # An escape, a text in single or double quotes, or a comment.
     special = r"""(?s)\\.|'[^']*'|"(?:\\.|[^"\\])*"|(?<!\S)#[^\n]*"""
-    return shlex.split(re.sub(special, normalized, command))
+    return shlex.split(re.sub(special, to_python_syntax, command))
 
 
 def mismatch(expected: Any, actual: Any, path: str = "") -> str:
@@ -170,32 +190,38 @@ def mismatch(expected: Any, actual: Any, path: str = "") -> str:
         for key, value in expected.items():
             field = f"{path}.{key}" if path else key
             if key not in actual:
-                return f"{field} is not set, expected {_shown(value)}"
-            if found := mismatch(value, actual[key], field):
-                return found
+                return f"{field} is not set, expected {_format_value(value)}"
+            if problem := mismatch(value, actual[key], field):
+                return problem
     elif isinstance(expected, list) and isinstance(actual, list):
         if len(expected) != len(actual):
             return f"{path} has length {len(actual)}, expected {len(expected)}"
         for index, item in enumerate(expected):
-            if found := mismatch(item, actual[index], f"{path}[{index}]"):
-                return found
+            if problem := mismatch(item, actual[index], f"{path}[{index}]"):
+                return problem
     elif expected != actual or isinstance(expected, bool) != isinstance(actual, bool):
-        return f"{path} is {_shown(actual)}, expected {_shown(expected)}"
+        return f"{path} is {_format_value(actual)}, expected {_format_value(expected)}"
     return ""
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     text = json.dumps(value, ensure_ascii=False)
     return text if len(text) <= SHOWN_CHARACTERS else f"{text[:SHOWN_CHARACTERS]}..."
 
 
-def violation(reference: Reference, tree: Json, found: Sequence[Json], *, is_error: bool) -> str:
-    """Return how the objects of a reference violate an object of an assert or errors file."""
+def violation(
+    reference: Reference, pattern: Json, objects: Sequence[Json], *, is_error: bool
+) -> str:
+    """Return how the objects that `reference` selects violate an assertion; "" if they do not.
+
+    One of them must match `pattern`. With `is_error` it comes from an errors file, and none may.
+    """
     labels = ",".join(map("=".join, reference.labels.items()))
-    subject = f"{reference.kind} {reference.name or (labels and f'with labels {labels}')}".strip()
-    mismatches = [mismatch(tree, each) for each in found]
+    selection = f"with labels {labels}" if labels else ""
+    subject = f"{reference.kind} {reference.name or selection}".strip()
+    mismatches = [mismatch(pattern, each) for each in objects]
     if is_error:
         return "" if all(mismatches) else f"{subject} matches, but must not"
-    if not found:
+    if not objects:
         return f"{subject} is missing"
     return f"{subject}: {min(mismatches)}" if all(mismatches) else ""

@@ -1,4 +1,7 @@
-"""What is known about each plan of an exploration, and which plans show the same bug.
+"""Keeps the verdict on each plan of `pybernetes explore`, and groups those that show one bug.
+
+A plan is one fault to inject, and an attempt is one run of the scenario with it. An attempt differs
+if its result is not that of the undisturbed runs, which have no fault. A plan's states are:
 
     not run --> first run --+--> passed       the fault fired, and every step matched
                             +--> not fired
@@ -22,6 +25,8 @@ from .report import Outcome, Result
 
 @dataclass(slots=True)
 class _Entry:
+    """What is known about one plan."""
+
     attempt: Attempt | None = None
     """The run that counts, with the differences that undisturbed runs do not explain."""
     difference: str = ""
@@ -32,7 +37,10 @@ class _Entry:
 
 
 class Ledger:
-    """`judge` returns the differences of an attempt, by all that is known when it is called."""
+    """The attempts of all plans.
+
+    `judge` returns the differences of an attempt, by all that is known when it is called.
+    """
 
     def __init__(self, plans: Iterable[Plan], judge: Callable[[Attempt], list[Difference]]) -> None:
         self._entries = {plan: _Entry() for plan in plans}
@@ -42,13 +50,14 @@ class Ledger:
         """Record a run. One whose fault did not fire does not replace one that differed."""
         entry = self._entries[attempt.plan]
         if attempt.has_fired or not entry.difference:
-            entry.attempt = self._judged(attempt)
+            entry.attempt = self._with_current_differences(attempt)
             reason = "the scenario needs the operator; " if attempt.needs_operator else ""
             entry.difference = reason + attempt.differences[0].title if attempt.differences else ""
 
     def record_repetition(self, repetition: Attempt) -> None:
         """Confirm a suspect if its repetition has one of its symptoms."""
-        repetition, suspect = self._judged(repetition), self.suspect(repetition.plan)
+        repetition = self._with_current_differences(repetition)
+        suspect = self.suspect(repetition.plan)
         if suspect and repetition.has_fired and repetition.symptoms & suspect.symptoms:
             self.record(repetition)
             self._entries[repetition.plan].is_confirmed = True
@@ -61,9 +70,10 @@ class Ledger:
     def judge_again(self) -> None:
         """Drop the differences that undisturbed runs have explained by now."""
         for entry in self._entries.values():
-            entry.attempt = entry.attempt and self._judged(entry.attempt)
+            if entry.attempt is not None:
+                entry.attempt = self._with_current_differences(entry.attempt)
 
-    def _judged(self, attempt: Attempt) -> Attempt:
+    def _with_current_differences(self, attempt: Attempt) -> Attempt:
         return replace(attempt, differences=tuple(self._judge(attempt)))
 
     @property
@@ -75,27 +85,34 @@ class Ledger:
         """Return a plan's run if it differed after its fault, and belongs to no finding."""
         entry = self._entries[plan]
         is_suspect = entry.attempt and entry.attempt.has_fired and entry.difference
-        return entry.attempt if is_suspect and plan not in self._failed() else None
+        return entry.attempt if is_suspect and plan not in self._failed_plans() else None
 
     def groups(self) -> list[list[Attempt]]:
         """Return the runs of each finding, starting with a confirmed one."""
         groups: list[list[Attempt]] = []
-        for entry in sorted(self._entries.values(), key=lambda each: not each.is_confirmed):
-            if (attempt := entry.attempt) and attempt.has_fired and attempt.differences:
-                alike = (g for g in groups if any(is_same_cause(attempt, each) for each in g))
-                if group := next(alike, None):
-                    group.append(attempt)
-                elif entry.is_confirmed:
-                    groups.append([attempt])
+        confirmed_first = sorted(self._entries.values(), key=lambda entry: not entry.is_confirmed)
+        for entry in confirmed_first:
+            attempt = entry.attempt
+            if not (attempt and attempt.has_fired and attempt.differences):
+                continue
+            alike = (
+                group for group in groups if any(is_same_cause(attempt, other) for other in group)
+            )
+            if group := next(alike, None):
+                group.append(attempt)
+            elif entry.is_confirmed:
+                groups.append([attempt])
         return groups
 
-    def _failed(self) -> set[Plan]:
-        return {each.plan for group in self.groups() for each in group}
+    def _failed_plans(self) -> set[Plan]:
+        return {attempt.plan for group in self.groups() for attempt in group}
 
     def results(self) -> tuple[Result, ...]:
         """Return the outcome of every plan."""
-        failed = self._failed()
-        return tuple(_result(plan, each, plan in failed) for plan, each in self._entries.items())
+        failed = self._failed_plans()
+        return tuple(
+            _result(plan, entry, has_failed=plan in failed) for plan, entry in self._entries.items()
+        )
 
 
 def _result(plan: Plan, entry: _Entry, has_failed: bool) -> Result:
@@ -114,6 +131,7 @@ def _result(plan: Plan, entry: _Entry, has_failed: bool) -> Result:
         is_suspect = bool(entry.error) or not entry.is_finished
         if not attempt.differences:
             details.insert(1, "undisturbed runs differ in the same way")
-    outcome = Outcome.ERROR if entry.error else outcome
+    if entry.error:
+        outcome = Outcome.ERROR
     detail = "; ".join(filter(None, details))
     return replace(result, outcome=outcome, detail=detail, is_suspect=is_suspect)

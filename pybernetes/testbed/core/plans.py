@@ -1,10 +1,24 @@
-"""Fault plans: the single faults that are worth trying, derived from undisturbed runs."""
+"""Derives the fault plans of `pybernetes explore`: the single faults that are worth trying.
+
+The explorer first runs a scenario, which is a list of steps, several times without faults. From
+what the operator did in each step (an `Activity`), this module derives a `Plan` for each way to
+disturb it. Running the scenario with a plan gives an `Attempt`. The kinds of plan are:
+
+- kill: the operator is killed right after one of its writes.
+- fail, conflict, failed-read: one request gets an error.
+- lost-response: a write succeeds, but the operator gets no response.
+- downtime: the operator is down during some steps.
+- stale-view: the operator restarts, and its informer first lists outdated objects.
+- late-watch: the watch events of one resource are held back during a step.
+"""
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
+from http import HTTPStatus
+from typing import NamedTuple
 from zlib import crc32
 
 from pybernetes.primitives.dataclass import dataclass
@@ -35,15 +49,36 @@ READS_MAX = 2
 URGENT_ALIKE_MAX = 3
 """How many plans that are alike may run before all ordinary ones."""
 UNDISTURBED = "undisturbed runs"
-"""In place of a plan's name: only the runs without faults."""
+"""The name that selects only the runs without faults, where a plan's name is expected."""
 
-_ON_REQUESTS: dict[str, tuple[Action, int, str]] = {
-    "kill": ("kill_after", 500, "kill after {}"),
-    "fail": ("fail", 500, "{} fails with 500"),
-    "lost-response": ("lose_response", 500, "the response to {} is lost"),
-    "conflict": ("fail", 409, "{} fails with 409"),
-    "failed-read": ("fail", 500, "{} fails with 500"),
+_ORDINARY, _URGENT, _MOST_URGENT = range(3)
+
+
+class _RequestFault(NamedTuple):
+    """How a kind of plan disturbs one request."""
+
+    action: Action
+    name_template: str
+    """The plan's name, with a placeholder for the request."""
+    code: int = 500
+
+
+_REQUEST_FAULTS = {
+    "kill": _RequestFault("kill_after", "kill after {}"),
+    "fail": _RequestFault("fail", "{} fails with 500"),
+    "lost-response": _RequestFault("lose_response", "the response to {} is lost"),
+    "conflict": _RequestFault("fail", "{} fails with 409", code=409),
+    "failed-read": _RequestFault("fail", "{} fails with 500"),
 }
+
+
+class _FaultSite(NamedTuple):
+    """A request that a kind of plan can disturb, described in the same way in every run."""
+
+    kind: str
+    selector: Fault
+    number: int
+    """See `Plan.number`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,13 +98,14 @@ class Activity:
 
     @property
     def deletions(self) -> list[Change]:
-        """The changes that begin a deletion, except those of derived objects."""
+        """The changes that begin a deletion, except of objects that built-in controllers derive."""
         return [each for each in self.changes if each.begins_deletion and not each.is_derived]
 
     @property
     def terminating(self) -> dict[str, int]:
         """By resource, the first revision at which an object waited for its finalizers."""
-        return {each.key.resource: each.revision for each in self.deletions[::-1] if each.new}
+        latest_first = reversed(self.deletions)
+        return {change.key.resource: change.revision for change in latest_first if change.new}
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,12 +113,17 @@ class Plan:
     """One fault, which begins before step `first`. A downtime or stale view ends after `last`."""
 
     kind: str
+    """One of `KINDS`, or "control" for a run without a fault."""
     first: int
     last: int
     fault: Fault | None = None
+    """What the proxy injects; None for a downtime or a control."""
     number: int = 1
-    """Counts the same requests of a step. Unlike the fault's occurrence, it skips conflicts and
-    no-ops, so that a plan has the same name in every exploration."""
+    """Which of several equal requests of the step is disturbed, counted from 1.
+
+    Unlike the fault's occurrence, it skips conflicts and no-ops, so that a plan has the same name
+    in every exploration.
+    """
     is_terminating: bool = False
     """Whether a stale view is from the middle of a deletion in step `first`."""
 
@@ -106,12 +147,12 @@ class Plan:
         name = "/".join(filter(None, (fault.namespace, fault.name)))
         number = f" (#{self.number})" if self.number > 1 else ""
         request = f"{fault.verb} {fault.resource} {name}".rstrip() + number
-        return f"{_ON_REQUESTS[self.kind][2].format(request)} in {steps}"
+        return f"{_REQUEST_FAULTS[self.kind].name_template.format(request)} in {steps}"
 
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One run of a plan. It ends at the first step that differs."""
+    """One run of a plan. It ends at the first step whose result differs from undisturbed runs."""
 
     plan: Plan
     activities: tuple[Activity, ...]
@@ -121,13 +162,15 @@ class Attempt:
     """The last step that matched."""
     differences: tuple[Difference, ...]
     has_fired: bool = True
+    """Whether the fault took effect."""
     has_restarted: bool = False
     """Whether the operator was killed by the fault or exited, and was started again."""
     has_churned: bool = False
-    """Whether it kept writing for as long as its watch was held back."""
+    """Whether the operator kept writing for as long as its watch was held back."""
     has_webhooks: bool = False
-    """Whether a downtime only held back its watch events until the restart."""
+    """Whether the operator has webhooks. A downtime then only holds back its watch events."""
     waited_s: float = 0.0
+    """How long the operator was given to repair the differences."""
     blocked_s: float = 0.0
     """The duration of a step that waited for the operator to start again."""
     duration_s: float = 0.0
@@ -145,7 +188,7 @@ class Attempt:
 
     @property
     def symptoms(self) -> set[object]:
-        """Those of its differences."""
+        """Its differences, without the names of their objects; see `Difference.symptom`."""
         return {each.symptom for each in self.differences}
 
 
@@ -157,135 +200,160 @@ def is_compared_write(request: Request) -> bool:
 def plans_of(
     runs: Sequence[Sequence[Activity]], stable: frozenset[str], custom: Collection[str] = ()
 ) -> list[Plan]:
-    """Return the plans, most promising first. `stable` has the words that are not generated.
+    """Return the plans for some undisturbed runs, most promising first.
 
-    Those around deletions and the `custom` resources come first. Plans that are alike, such as
-    failures of the same write for ten objects, take turns with all others, so that a time limit
-    cuts off repetitions.
+    `stable` has the words of object names that are not generated, and `custom` the custom
+    resources. Urgent plans come first. Plans that are alike, such as failures of the same write for
+    ten objects, take turns with all others, so that a time limit cuts off repetitions.
     """
-    seen: Counter[tuple[object, ...]] = Counter()
+    alike_counts: Counter[tuple[object, ...]] = Counter()
     ranks = {}
-    for plan in (*_on_requests(runs, stable), *_on_steps(runs)):
+    for plan in (*_plans_for_requests(runs, stable), *_plans_for_steps(runs)):
         urgency = _urgency(plan, custom, has_deletions=bool(runs[0][plan.first].deletions))
         target = (plan.fault.verb, plan.fault.resource) if plan.fault else plan.first
-        seen[
-            alike := (plan.kind, target, plan.last - plan.first, plan.is_terminating, urgency)
-        ] += 1
-        ranks[plan] = (
-            -urgency if seen[alike] <= URGENT_ALIKE_MAX else 0,
-            seen[alike] + (plan.last - plan.first) // 2,
-            [*KINDS].index(plan.kind),
-        )
-    return sorted(ranks, key=ranks.__getitem__)
+        extra_steps = plan.last - plan.first
+        likeness = (plan.kind, target, extra_steps, plan.is_terminating, urgency)
+        alike_counts[likeness] += 1
+        if alike_counts[likeness] > URGENT_ALIKE_MAX:
+            urgency = _ORDINARY
+        turn = alike_counts[likeness] + extra_steps // 2
+        ranks[plan] = (-urgency, turn, list(KINDS).index(plan.kind))
+    return sorted(ranks, key=lambda plan: ranks[plan])
 
 
 def _urgency(plan: Plan, custom: Collection[str], *, has_deletions: bool) -> int:
+    """Rate a plan. Downtimes, and faults around deletions and custom resources, are urgent."""
     fault = plan.fault
     if fault is None or fault.verb.startswith("delete"):
-        return 2
-    is_custom = fault.resource.partition("/")[0] in custom
+        return _MOST_URGENT
+    resource, _, _subresource = fault.resource.partition("/")
     if fault.is_on_requests:
-        return int(is_custom or has_deletions)
-    return 2 if is_custom else 0
+        return _URGENT if resource in custom or has_deletions else _ORDINARY
+    return _MOST_URGENT if resource in custom else _ORDINARY
 
 
-def named(plans: Sequence[Plan], patterns: Sequence[str]) -> list[Plan]:
-    """Return the plans that have one of some names, or else match it. Raises ValueError."""
+def select_by_name(plans: Sequence[Plan], patterns: Sequence[str]) -> list[Plan]:
+    """Return the plans that these names or shell patterns select. Raises ValueError."""
     by_name: dict[str, Plan] = {}
     for plan in plans:
         by_name.setdefault(str(plan), plan)
     chosen = set()
     for pattern in patterns:
-        names = {pattern} & {*by_name, UNDISTURBED}
-        if not (names := names or {each for each in by_name if fnmatchcase(each, pattern)}):
-            similar = "".join(f"\n  {each}" for each in get_close_matches(pattern, by_name, 5, 0))
+        if pattern in by_name or pattern == UNDISTURBED:  # a name may itself contain `*`
+            names = {pattern}
+        else:
+            names = {name for name in by_name if fnmatchcase(name, pattern)}
+        if not names:
+            closest = get_close_matches(pattern, by_name, n=5, cutoff=0)
+            similar = "".join(f"\n  {name}" for name in closest)
             raise ValueError(f"there is no plan {pattern!r}; the most similar are:{similar}")
         chosen |= names
     return [plan for name, plan in by_name.items() if name in chosen]
 
 
 def shard_of(plan: Plan, shards: int, namespace: str) -> int:
-    """Return a number from 1, which depends neither on other plans nor on a test's namespace."""
+    """Return a plan's shard, from 1. It depends neither on other plans nor on the namespace."""
     return crc32(str(plan).replace(namespace, "").encode()) % shards + 1
 
 
-def _on_requests(runs: Sequence[Sequence[Activity]], stable: frozenset[str]) -> Iterator[Plan]:
+def _plans_for_requests(
+    runs: Sequence[Sequence[Activity]], stable: frozenset[str]
+) -> Iterator[Plan]:
     """Yield the plans for the requests that every run makes, in whatever order."""
     for step, activities in enumerate(zip(*runs, strict=True)):
-        places = [_places(each.requests, stable) for each in activities]
-        for place in places[0]:
-            if all(place in each for each in places):
-                kind, selector, number = place
-                action, code, _ = _ON_REQUESTS[kind]
-                occurrence = min(each[place] for each in places)
-                fault = replace(selector, action=action, code=code, occurrence=occurrence)
-                yield Plan(kind, step, step, fault, number)
+        sites_by_run = [_fault_sites(activity.requests, stable) for activity in activities]
+        for site in sites_by_run[0]:
+            if all(site in sites for sites in sites_by_run):
+                effect = _REQUEST_FAULTS[site.kind]
+                occurrence = min(sites[site] for sites in sites_by_run)
+                fault = replace(
+                    site.selector, action=effect.action, code=effect.code, occurrence=occurrence
+                )
+                yield Plan(site.kind, first=step, last=step, fault=fault, number=site.number)
 
 
 def _kinds_for(request: Request) -> tuple[str, ...]:
+    """Return the kinds of plan that can disturb a request."""
     if request.resource in ("", *VOLATILE_RESOURCES) or request.subresource in STREAMS:
         return ()
     if request.changed:
-        return ("kill", "fail", "lost-response", *(["conflict"] if request.is_conditional else []))
-    return ("failed-read",) if request.verb in ("get", "list") and not request.allows_stale else ()
+        kinds = ("kill", "fail", "lost-response")
+        return (*kinds, "conflict") if request.is_conditional else kinds
+    if request.verb in ("get", "list") and not request.allows_stale:
+        return ("failed-read",)
+    return ()
 
 
-def _places(
-    requests: Sequence[Request], stable: frozenset[str]
-) -> dict[tuple[str, Fault, int], int]:
-    """Return the occurrence of the request for each kind of plan, selector and `Plan.number`."""
+def _fault_sites(requests: Sequence[Request], stable: frozenset[str]) -> dict[_FaultSite, int]:
+    """Return the sites in one step of one run, each with the `Fault.occurrence` that hits it."""
     numbers: Counter[Fault] = Counter()
-    found: dict[tuple[str, Fault, int], int] = {}
+    occurrences: dict[_FaultSite, int] = {}
     for index, request in enumerate(requests):
-        if kinds := _kinds_for(request):
-            name = f"{request.generate_name}*" if request.generate_name else request.name
-            name, namespace = (masked_name(each, stable) for each in (name, request.namespace))
-            selector = Fault("fail", request.verb, request.target, name, namespace)
-            numbers[selector] += 1
-            if request.is_write or numbers[selector] <= READS_MAX:
-                occurrence = sum(map(selector.selects, requests[: index + 1]))
-                found |= {(kind, selector, numbers[selector]): occurrence for kind in kinds}
-    return found
+        if not (kinds := _kinds_for(request)):
+            continue
+        name = f"{request.generate_name}*" if request.generate_name else request.name
+        selector = Fault(
+            "fail",  # the caller replaces the action
+            verb=request.verb,
+            resource=request.target,
+            name=masked_name(name, stable),
+            namespace=masked_name(request.namespace, stable),
+        )
+        numbers[selector] += 1
+        if request.is_write or numbers[selector] <= READS_MAX:
+            occurrence = sum(map(selector.selects, requests[: index + 1]))
+            for kind in kinds:
+                occurrences[_FaultSite(kind, selector, numbers[selector])] = occurrence
+    return occurrences
 
 
-def _on_steps(runs: Sequence[Sequence[Activity]]) -> Iterator[Plan]:
-    requests = [request for each in runs[0] for request in each.requests]
-    watched = {each.target for each in requests if each.verb == "watch"}
-    listed = watched | {each.target for each in requests if each.verb == "list"}
-    cached = {each.target for each in requests if each.allows_stale}
+def _plans_for_steps(runs: Sequence[Sequence[Activity]]) -> Iterator[Plan]:
+    """Yield the plans that last for whole steps: late watches, downtimes and stale views."""
+    first_run = runs[0]
+    requests = [request for activity in first_run for request in activity.requests]
+    watched = {request.target for request in requests if request.verb == "watch"}
+    listed = watched | {request.target for request in requests if request.verb == "list"}
+    cached = {request.target for request in requests if request.allows_stale}
+    # For each step, the resources that it changes in every run.
     changed = [
-        frozenset.intersection(*(each.changed for each in activities))
+        frozenset.intersection(*(activity.changed for activity in activities))
         for activities in zip(*runs, strict=True)
     ]
     for first in range(1, len(changed)):
-        for resource in sorted(watched & changed[first] - _transient(runs[0][first : first + 1])):
+        lasting_changes = changed[first] - _transient_resources([first_run[first]])
+        for resource in sorted(watched & lasting_changes):
             yield Plan("late-watch", first, first, Fault("delay_watch", resource=resource))
         for last in range(first, min(first + SPAN_STEPS_MAX, len(changed))):
-            is_unseen = listed & _transient(runs[0][first : last + 1])
-            if changed[first] and changed[last] and not is_unseen:
+            would_miss_objects = bool(listed & _transient_resources(first_run[first : last + 1]))
+            if changed[first] and changed[last] and not would_miss_objects:
                 yield Plan("downtime", first, last)
             for resource in sorted(cached & changed[first] & changed[last]):
                 fault = Fault("stale_list", resource=resource)
-                if last > first and resource in runs[0][first].terminating:
+                if last > first and resource in first_run[first].terminating:
                     yield Plan("stale-view", first, last, fault, is_terminating=True)
                 yield Plan("stale-view", first, last, fault)
 
 
-def _transient(activities: Sequence[Activity]) -> set[str]:
+def _transient_resources(activities: Sequence[Activity]) -> set[str]:
     """Return the resources of which the scenario creates and deletes an object within some steps.
 
     An operator that misses those steps cannot know of the object.
     """
-    requests = (request for each in activities for request in each.requests)
-    own = {(each.target, each.name) for each in requests if each.code == 201}
-    created = set()
-    found = set()
-    for change in (change for each in activities for change in each.changes):
+    created_by_operator = {
+        (request.target, request.name)
+        for activity in activities
+        for request in activity.requests
+        if request.code == HTTPStatus.CREATED
+    }
+    created_by_scenario = set()
+    resources = set()
+    changes = (change for activity in activities for change in activity.changes)
+    for change in changes:
         key = change.key
         if change.new and not change.old:
             is_owned = change.is_derived or change.new["metadata"].get("ownerReferences")
-            if not is_owned and (key.resource, key.name) not in own:
-                created.add(key)
-        elif key in created and change.begins_deletion:
-            found.add(key.resource)
-    return found
+            if not is_owned and (key.resource, key.name) not in created_by_operator:
+                created_by_scenario.add(key)
+        elif key in created_by_scenario and change.begins_deletion:
+            resources.add(key.resource)
+    return resources

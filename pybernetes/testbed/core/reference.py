@@ -1,7 +1,15 @@
-"""What undisturbed runs agree on, and how another run differs from that.
+"""Compares a run of `pybernetes explore` with the undisturbed runs, which had no fault.
 
-A field that is different in every undisturbed run is random: it only has to exist. Any other
-disagreement is a race. A race exempts only its own field, or the existence of its own object.
+Nobody states what an operator's right result is. The `Reference` learns it from those runs:
+
+1. A word that occurs in the object names of only one run is generated. It is masked with `*`, and
+   the objects with the same masked name form a group, whose field values are pooled.
+2. A field that is different in every undisturbed run is random: it only has to exist.
+3. Any other disagreement is a `Race`. It exempts only its own field, or the existence of its own
+   object, from comparisons.
+4. Wherever else a run with a fault deviates, that is a `Difference`.
+
+A field's value is a sorted tuple of JSON texts; see `states`.
 """
 
 import re
@@ -33,6 +41,8 @@ VALUE_LENGTH_MAX = 70
 _ENUMERATED = re.compile(r'true|false|current|outdated|\d|"([A-Z][a-z]{2,})+"')
 """Values such as a phase or a small count, which are never random."""
 _NO_OBJECT = Key("", "", "", "")
+_OBJECT_COUNT: Path = ()
+"""In place of a field's path: the number of objects in a group."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +52,7 @@ class Difference:
     type: Literal[
         "missing", "extra", "field", "recreated", "busy", "crash", "invariant", "scenario"
     ]
+    """The first four types come from comparing objects; for the others, `message` says all."""
     key: Key = _NO_OBJECT
     """The object; generated words in its name are `*`."""
     path: Path = ()
@@ -67,15 +78,17 @@ class Difference:
 
     def __str__(self) -> str:
         if self.type == "field":
-            found, expected = _shown((self.found, self.expected))
+            found, expected = _format_variants((self.found, self.expected))
             return f"{self.key}: {format_path(self.path)} is {found}, expected {expected}"
         if self.type in ("missing", "extra") and "*" in self.key.name:
             return f"{self.key}: there are {self.found[0]}, expected {self.expected[0]}"
-        return {
-            "missing": f"{self.key} is missing",
-            "extra": f"{self.key} should not exist",
-            "recreated": f"{self.key} was deleted and created again; undisturbed runs keep it",
-        }.get(self.type, self.message)
+        if self.type == "missing":
+            return f"{self.key} is missing"
+        if self.type == "extra":
+            return f"{self.key} should not exist"
+        if self.type == "recreated":
+            return f"{self.key} was deleted and created again; undisturbed runs keep it"
+        return self.message
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,26 +104,28 @@ class Race:
 
     def __str__(self) -> str:
         values, counts = zip(*Counter(self.values).most_common(), strict=True)
-        shown = ", ".join(map("{} in {}".format, _shown(values), counts))
+        texts = _format_variants(values)
+        shown = ", ".join(f"{text} in {count}" for text, count in zip(texts, counts, strict=True))
         subject = format_path(self.path) or "the number of objects"
         return f"{self.key}: {subject} is {shown} of {len(self.values)} runs"
 
 
-def prominence(each: Difference | Race) -> tuple[bool, ...]:
+def prominence(item: Difference | Race) -> tuple[bool, ...]:
     """Sort whole objects before fields, a Namespace before its contents, and metadata last."""
-    return bool(each.path), each.path[:1] == ("metadata",), each.key.kind != "Namespace"
+    return bool(item.path), item.path[:1] == ("metadata",), item.key.kind != "Namespace"
 
 
-def _shown(fields: Sequence[tuple[str, ...]]) -> list[str]:
-    """Return some values of a field; long ones are cut around their first difference."""
-    texts = [", ".join(each) or "not set" for each in fields]
+def _format_variants(variants: Sequence[tuple[str, ...]]) -> list[str]:
+    """Return a text for each variant of a field; long ones are cut around the first difference."""
+    texts = [", ".join(values) or "not set" for values in variants]
     start = 0
     if max(map(len, texts)) > VALUE_LENGTH_MAX:
-        same = takewhile(lambda column: len({*column}) == 1, zip(*texts, strict=False))
-        start = max(0, len([*same]) - VALUE_LENGTH_MAX // 3)
+        columns = zip(*texts, strict=False)
+        common_prefix = list(takewhile(lambda column: len(set(column)) == 1, columns))
+        start = max(0, len(common_prefix) - VALUE_LENGTH_MAX // 3)
     end = start + VALUE_LENGTH_MAX
     before = MASK if start else ""
-    return [before + each[start:end] + (MASK if len(each) > end else "") for each in texts]
+    return [before + text[start:end] + (MASK if len(text) > end else "") for text in texts]
 
 
 @dataclass(slots=True)
@@ -138,139 +153,189 @@ class Reference:
         self._start = start
         self._runs = runs
         self._ignores = ignores
-        counts = Counter(word for run in runs for word in run[-1].words)
-        self.stable = frozenset(
-            (
-                *(word for word, count in counts.items() if count > 1),
-                *(word for key in start for word in words_of(f"{key.namespace} {key.name}")),
-            )
-        )
+        run_counts = Counter(word for run in runs for word in run[-1].words)
+        shared_words = {word for word, count in run_counts.items() if count > 1}
+        initial_words = {word for key in start for word in words_of(f"{key.namespace} {key.name}")}
+        self.stable = frozenset(shared_words | initial_words)
         """The words that names have in more than one run; all others are generated."""
         self._touched = {key for run in runs for key in run[-1].changed if key in start}
+        """The objects of the snapshot that any undisturbed run has written."""
         self._views = [
             [self._view(run[step], self._touched) for run in runs if step < len(run)]
             for step in range(max(map(len, runs)))
         ]
-        disagreements = [*self._disagreements()]
+        """For each step, the view of each run that got so far."""
+        disagreements = list(self._disagreements())
         self._random = {
-            (each.key, each.path) for each in disagreements if _is_random(each, together)
+            (race.key, race.path) for race in disagreements if _is_random(race, together)
         }
-        races: dict[tuple[Key, Path], Race] = {}
-        for each in disagreements:
-            is_varying = len({len(values) for values in each.values}) > 1
-            if is_varying or (each.key, each.path) not in self._random:
-                races.setdefault((each.key, each.path), each)
-        self.races = races
+        self.races: dict[tuple[Key, Path], Race] = {}
         """The first disagreement on each field that is not random."""
+        for race in disagreements:
+            varies_in_length = len({len(values) for values in race.values}) > 1
+            if varies_in_length or (race.key, race.path) not in self._random:
+                self.races.setdefault((race.key, race.path), race)
 
-    def _masked(self, key: Key) -> Key:
-        names = (masked_name(each, self.stable) for each in (key.namespace, key.name))
-        return key if key in self._start else Key(key.resource, key.kind, *names)
+    def _masked_key(self, key: Key) -> Key:
+        if key in self._start:
+            return key
+        return key._replace(
+            namespace=masked_name(key.namespace, self.stable),
+            name=masked_name(key.name, self.stable),
+        )
 
-    def _view(self, state: State, touched: Collection[Key]) -> dict[Key, _Group]:
-        words = state.words - self.stable
+    def _view(self, state: State, from_start: Collection[Key]) -> dict[Key, _Group]:
+        """Group the objects that a run has written, and those of `from_start`, by masked key."""
+        generated_words = state.words - self.stable
+        objects: dict[Key, Json | None] = {key: self._start[key] for key in from_start}
+        objects.update(state.changed)
         groups: dict[Key, _Group] = {}
-        for key, obj in ({key: self._start[key] for key in touched} | {**state.changed}).items():
+        for key, obj in objects.items():
             if obj is not None:
-                group = groups.setdefault(self._masked(key), _Group())
+                group = groups.setdefault(self._masked_key(key), _Group())
                 group.count += 1
-                for path, values in self._ignores.fields(key, obj, words).items():
+                for path, values in self._ignores.fields(key, obj, generated_words).items():
                     group.fields[path] = tuple(sorted(group.fields.get(path, ()) + values))
         return groups
 
     def _disagreements(self) -> Iterator[Race]:
+        """Yield everything on which the undisturbed runs disagree, including random fields."""
         for step, views in enumerate(self._views):
             for key in sorted({key for view in views for key in view}):
                 groups = [view.get(key, _Group()) for view in views]
-                counts = Counter(each.count for each in groups if each.count)
-                if len({each.count for each in groups}) > 1:
-                    yield Race(step, key, (), tuple((str(each.count),) for each in groups))
-                alike = [each for each in groups if each.count == counts.most_common(1)[0][0]]
-                for path in dict.fromkeys(path for each in alike for path in each.fields):
-                    values = tuple(each.fields.get(path, ()) for each in alike)
+                sizes = [group.count for group in groups]
+                if len(set(sizes)) > 1:
+                    yield Race(step, key, _OBJECT_COUNT, tuple((str(size),) for size in sizes))
+                # Pooled values can be compared only between groups of the same size.
+                usual_size, _ = Counter(size for size in sizes if size).most_common(1)[0]
+                comparable = [group for group in groups if group.count == usual_size]
+                for path in dict.fromkeys(path for group in comparable for path in group.fields):
+                    values = tuple(group.fields.get(path, ()) for group in comparable)
                     if len(set(values)) > 1:
                         yield Race(step, key, path, values)
 
     def differences(
         self, state: State, step: int, previous: int, has_hidden_steps: bool = False
     ) -> list[Difference]:
-        """Return how a state after `step` differs; the run was last compared after `previous`."""
-        untouched = {key for key in state.changed if key in self._start} - self._touched
-        unchanged = self._view(State({}), untouched)
+        """Return how a run's state after `step` differs, the most telling difference first.
+
+        The run was last compared after step `previous`. `has_hidden_steps` says that its operator
+        was down for several steps, and so never saw the result of one of them.
+        """
+        # An object that only this run has written is expected to be as in the snapshot.
+        only_written_here = {key for key in state.changed if key in self._start} - self._touched
+        unchanged = self._view(State({}), only_written_here)
         views = [view | unchanged for view in self._views[step]]
         actual = self._view(state, self._touched)
-        may_be_deleted = {
-            self._masked(key)
+        expected_deletions = {
+            self._masked_key(key)
             for run in self._runs
-            for each in run[previous + 1 : step + 1]
-            for key in each.deleted
+            for later_state in run[previous + 1 : step + 1]
+            for key in later_state.deleted
         }
-        deleted = set(map(self._masked, state.deleted)) - may_be_deleted
-        found: list[Difference] = []
+        unexpected_deletions = set(map(self._masked_key, state.deleted)) - expected_deletions
+        differences: list[Difference] = []
         for key in sorted({key for view in (*views, actual) for key in view}):
-            groups = [view.get(key, _Group()) for view in views]
+            expected_groups = [view.get(key, _Group()) for view in views]
             group = actual.get(key, _Group())
-            alike = [each for each in groups if each.count == group.count]
-            if alike and group.count:
-                found += self._field_differences(key, group, alike)
-                if key in deleted and (key, ()) not in self.races:
-                    found.append(Difference("recreated", key))
-            elif not alike and (key, ()) not in self.races:
-                counts = (str(groups[0].count),), (str(group.count),)
-                is_missing = group.count < groups[0].count
-                found.append(Difference("missing" if is_missing else "extra", key, (), *counts))
-        return sorted(_without_history(found) if has_hidden_steps else found, key=prominence)
+            comparable = [other for other in expected_groups if other.count == group.count]
+            is_count_racy = (key, _OBJECT_COUNT) in self.races
+            if comparable and group.count:
+                differences += self._field_differences(key, group, comparable)
+                if key in unexpected_deletions and not is_count_racy:
+                    differences.append(Difference("recreated", key))
+            elif not comparable and not is_count_racy:
+                expected_count = expected_groups[0].count
+                differences.append(
+                    Difference(
+                        "missing" if group.count < expected_count else "extra",
+                        key,
+                        expected=(str(expected_count),),
+                        found=(str(group.count),),
+                    )
+                )
+        if has_hidden_steps:
+            differences = _without_cleared_conditions(differences)
+        return sorted(differences, key=prominence)
 
     def _field_differences(
         self, key: Key, group: _Group, references: list[_Group]
     ) -> Iterator[Difference]:
+        """Yield the fields in which a group differs from the equally large `references`."""
+        # If only one run had these objects, any of their fields may be random.
+        has_single_sample = len(references) == 1 and (key, _OBJECT_COUNT) in self.races
         for path in dict.fromkeys((*references[0].fields, *group.fields)):
             expected = references[0].fields.get(path, ())
             values = group.fields.get(path, ())
             if values == expected or (key, path) in self.races:
                 continue
             if not expected and path[0] == "status" and set(values) == {MASKED}:
-                continue  # such as the time of the last error
+                continue  # an extra time in the status, such as that of the last error
             if is_observed_generation(path) and values.count(CURRENT) >= expected.count(CURRENT):
-                continue  # no client would wait longer
-            lacking = Counter(expected)
-            surplus = Counter(values) - Counter(expected)
-            if (key, path) in self._random or (len(references) == 1 and (key, ()) in self.races):
-                for each in references[1:] or [_Group()]:  # keep what all have in common
-                    lacking &= Counter(each.fields.get(path, ()))
-                lacking -= Counter(values)
+                continue  # no client would wait longer than in an undisturbed run
+            if (key, path) in self._random or has_single_sample:
+                # Only the number of values is required, and those that all references share.
+                lacking = _common_values(references, path) - Counter(values)
                 if not lacking and len(values) == len(expected):
                     continue
-                lacking = lacking or Counter([MASK] * (len(expected) - len(values)))
+                if not lacking and len(values) < len(expected):
+                    lacking = Counter([MASK])  # stands for the missing random values
             else:
-                lacking -= Counter(values)
-            yield Difference("field", key, path, tuple(lacking), tuple(surplus), reference=expected)
+                lacking = Counter(expected) - Counter(values)
+            surplus = Counter(values) - Counter(expected)
+            yield Difference(
+                "field",
+                key,
+                path,
+                expected=tuple(lacking),
+                found=tuple(surplus),
+                reference=expected,
+            )
 
 
-def _without_history(found: Sequence[Difference]) -> list[Difference]:
-    """Drop the conditions that are False in one run and absent in the other.
+def _common_values(groups: Sequence[_Group], path: Path) -> Counter[str]:
+    """Return the values of a field that all groups have; none if there is only one group."""
+    first, *others = groups
+    if not others:
+        return Counter()
+    common = Counter(first.fields.get(path, ()))
+    for group in others:
+        common &= Counter(group.fields.get(path, ()))
+    return common
+
+
+def _without_cleared_conditions(differences: Sequence[Difference]) -> list[Difference]:
+    """Drop the differences within conditions that are False in one run and absent in the other.
 
     Such a condition can record that it was once True, which an operator that was down cannot know.
     """
-    conditions = [
-        (each.key, each.path[:-1])
-        for each in found
-        if each.path[-3::2] == ("conditions", "status")
-        and {*each.expected, *each.found} == {'"False"'}
-    ]
-    return [
-        each
-        for each in found
-        if not any((each.key, each.path[: len(path)]) == (key, path) for key, path in conditions)
-    ]
+    cleared = []
+    for difference in differences:
+        path = difference.path
+        is_condition_status = len(path) >= 3 and path[-3] == "conditions" and path[-1] == "status"
+        if is_condition_status and {*difference.expected, *difference.found} == {'"False"'}:
+            cleared.append((difference.key, path[:-1]))
+
+    def is_in_cleared_condition(difference: Difference) -> bool:
+        return any(
+            difference.key == key and difference.path[: len(prefix)] == prefix
+            for key, prefix in cleared
+        )
+
+    return [difference for difference in differences if not is_in_cleared_condition(difference)]
 
 
 def _is_random(race: Race, together: int) -> bool:
-    """Return whether every run has a value of its own."""
-    values = race.values[together - 1 :] if len(set(race.values[:together])) == 1 else race.values
-    return (
-        bool(race.path)
-        and len(set(values)) == len(values)
-        and len({len(each) for each in values}) == 1
-        and not all(_ENUMERATED.fullmatch(value) for each in values for value in each)
-    )
+    """Return whether every run has a value of its own for a field.
+
+    The first `together` runs count as one if they agree, since the value may depend on the time.
+    """
+    if race.path == _OBJECT_COUNT:
+        return False
+    variants = race.values
+    if len(set(variants[:together])) == 1:
+        variants = variants[together - 1 :]
+    are_distinct = len(set(variants)) == len(variants)
+    are_equally_long = len({len(values) for values in variants}) == 1
+    are_enumerated = all(_ENUMERATED.fullmatch(value) for values in variants for value in values)
+    return are_distinct and are_equally_long and not are_enumerated

@@ -1,4 +1,9 @@
-"""The result of an exploration, as plain data and as text."""
+"""The result of `pybernetes explore`, as plain data and as text.
+
+The explorer runs a scenario once for each plan, which is one injected fault, and compares the
+result with that of reference runs without faults. A plan whose result differs is a suspect, and is
+repeated to confirm that. A race is a disagreement between the reference runs themselves.
+"""
 
 from collections import Counter
 from enum import Enum
@@ -7,7 +12,7 @@ from textwrap import indent
 from pybernetes.primitives.dataclass import dataclass
 
 LISTED_MAX = 8
-"""The number of plans that one list of the text names, besides those with a difference or error."""
+"""How many plans without details a list in the text names. Those with details are all shown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +88,7 @@ class Progress:
     waiting: int = 0
     """The number of runs that wait for the operator to retry."""
     titles: tuple[str, ...] = ()
-    """Those of the findings so far."""
+    """The titles of the findings so far."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,23 +113,28 @@ class Report:
     def summary(self) -> str:
         """One line with the number of findings, of suspects, and of each outcome."""
         counts = Counter(each.outcome for each in self.results)
-        outcomes = ", ".join(f"{counts[each]} {each.value}" for each in Outcome if counts[each])
-        found = {0: "No findings", 1: "1 finding"}.get(
-            len(self.findings), f"{len(self.findings)} findings"
+        outcomes = ", ".join(
+            f"{counts[outcome]} {outcome.value}" for outcome in Outcome if counts[outcome]
         )
-        if suspects := sum(each.is_suspect for each in self.results):
-            found += f" and {suspects} suspect{'s' if suspects > 1 else ''}"
-        start = found if self.is_complete else f"Incomplete: {found.lower()}"
+        count = len(self.findings)
+        verdict = "1 finding" if count == 1 else f"{count or 'No'} findings"
+        if suspects := sum(result.is_suspect for result in self.results):
+            verdict += f" and {suspects} suspect{'s' if suspects > 1 else ''}"
+        start = verdict if self.is_complete else f"Incomplete: {verdict.lower()}"
         return f"{start} in {self.duration_s:.0f} s. Plans: {outcomes or 'none'}."
 
     @property
     def text(self) -> str:
         """The report as a user reads it."""
         blocks = [f"{number}. {each.text}" for number, each in enumerate(self.findings, 1)]
-        for kind, heading in _HEADINGS.items():
-            if results := [e for e in self.results if (e.outcome, e.is_suspect) == kind]:
-                blocks.append("\n    ".join((heading, *_listed(results))))
-        blocks += filter(None, ["\n".join(self.remarks)])
+        for category, heading in _HEADINGS.items():
+            results = [
+                result for result in self.results if (result.outcome, result.is_suspect) == category
+            ]
+            if results:
+                blocks.append("\n    ".join((heading, *_format_results(results))))
+        if remarks := "\n".join(self.remarks):
+            blocks.append(remarks)
         return "\n\n".join((*blocks, *self.notes, self.summary))
 
 
@@ -136,10 +146,10 @@ _HEADINGS = {
     (Outcome.NOT_RUN, False): "Not tested within the time limit:",
     (Outcome.ERROR, False): "Not judged, because the test bed failed:",
 }
-"""By outcome, and whether the plans are suspects."""
+"""The heading of each list of plans, by their outcome and whether they are suspects."""
 
 
-def _listed(results: list[Result]) -> list[str]:
+def _format_results(results: list[Result]) -> list[str]:
     names = [each.plan for each in results if not each.detail]
     if len(names) > LISTED_MAX:
         names[LISTED_MAX:] = [f"and {len(names) - LISTED_MAX} more"]

@@ -1,4 +1,10 @@
-"""The lines of a normal test that fails for the same reason as a plan."""
+"""Generates the source code of a pytest test that reproduces a finding of `pybernetes explore`.
+
+The input is a failed attempt: one run of a scenario with a planned fault, whose result differed
+from runs without faults. The test uses the `pyb` fixture to perform the same steps and inject the
+same fault, and then asserts what the first difference violates. The functions here return Python
+source, as lines or as single expressions.
+"""
 
 import json
 import math
@@ -13,6 +19,7 @@ from .states import MASK, Key, Path, is_observed_generation
 
 SETTLE = "pyb.settle()"
 _FUNCTIONS = ("fnmatch.fnmatch", "json.loads", "threading.Timer", "time.sleep")
+"""The functions whose module the test must import if it calls them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +27,7 @@ class Start:
     """How the test begins."""
 
     code: tuple[str, ...]
+    """The lines that set the cluster up."""
     operator: str
     """The call that starts the operator."""
     namespace: str
@@ -30,34 +38,48 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
     lines = [*start.code]
     if any("pods" in each.changed for each in attempt.activities):
         lines.insert(0, '# pods need @pytest.mark.pybernetes(runtime="fake"), or their images')
-    objects = _objects(difference.key, start.namespace)
+    objects = _objects_expression(difference.key, start.namespace)
     uids = f'{{each["metadata"]["uid"] for each in {objects}}}'
     plan = attempt.plan
     is_recreated = difference.type == "recreated"
     for number, activity in enumerate(attempt.activities):
-        step = activity.step.code.splitlines() if number else [f"operator = {start.operator}"]
+        is_startup = number == 0
+        step = [f"operator = {start.operator}"] if is_startup else activity.step.code.splitlines()
         if number == plan.first:
-            cause = plan.fault or (Fault("delay_watch") if attempt.has_webhooks else None)
-            fault = f"fault = {cause.line(start.namespace)}" if cause else "operator.kill()"
+            set_fault = _fault_statement(attempt, start.namespace)
             if plan.fault and plan.is_terminating:
+                # The stale view must be taken before the operator can finish the deletion.
                 hold = f"held = pyb.faults.delay_watch({json.dumps(plan.fault.resource)})"
-                step = [hold, *step, SETTLE, fault, "held.discard()"]
+                step = [hold, *step, SETTLE, set_fault, "held.discard()"]
             else:
-                lines.append(fault)
-        after = [f"uids = {uids}"] if number == attempt.previous and is_recreated else []
+                lines.append(set_fault)
+        save_uids = [f"uids = {uids}"] if number == attempt.previous and is_recreated else []
         if number == plan.last:
-            lines += _last_step(attempt, step, after, start.namespace)
+            lines += _last_step(attempt, step, save_uids, start.namespace)
         else:
-            lines += [*step, SETTLE, *_until_ready(activity), *after]
+            lines += [*step, SETTLE, *_wait_for_probes(activity), *save_uids]
     if is_recreated:
         lines.append(f"assert {uids} == uids")
     else:
         lines += _assertion(difference, start.namespace, math.ceil(attempt.waited_s) or 1)
-    used = (each for each in _FUNCTIONS if any(f"{each}(" in line for line in lines))
-    return [*(f"import {each.partition('.')[0]}" for each in used), *lines]
+    imports = []
+    for function in _FUNCTIONS:
+        if any(f"{function}(" in line for line in lines):
+            module, _, _ = function.partition(".")
+            imports.append(f"import {module}")
+    return imports + lines
 
 
-def _until_ready(activity: Activity) -> list[str]:
+def _fault_statement(attempt: Attempt, namespace: str) -> str:
+    """Return the statement that begins the fault. A plan without one is a downtime."""
+    if attempt.plan.fault:
+        return f"fault = {attempt.plan.fault.line(namespace)}"
+    if attempt.has_webhooks:  # it must keep serving them, and only misses its watch events
+        return f"fault = {Fault('delay_watch').line(namespace)}"
+    return "operator.kill()"
+
+
+def _wait_for_probes(activity: Activity) -> list[str]:
     """Return the lines that wait for the probe delays, which only an exploration skips."""
     pods = (each.new for each in activity.changes if each.key.resource == "pods" and each.new)
     delays = [
@@ -70,45 +92,54 @@ def _until_ready(activity: Activity) -> list[str]:
 
 
 def _last_step(
-    attempt: Attempt, step: list[str], after: list[str], namespace: str
+    attempt: Attempt, step: list[str], save_uids: list[str], namespace: str
 ) -> Iterator[str]:
-    """Yield the step at which a plan ends; `after` belongs where that step matched."""
+    """Yield the lines of the last step of a fault, and those that end the fault.
+
+    `save_uids` is placed where the objects were still right.
+    """
     kind = attempt.plan.kind
     restart = ["operator.restart()"]
-    is_deaf = kind == "downtime" and attempt.has_webhooks
-    restart = ["operator.kill()", "fault.discard()", *restart] if is_deaf else restart
-    held = "time.sleep(1)" if attempt.has_churned else SETTLE
-    if attempt.blocked_s:
-        action = "fault.remove" if kind == "late-watch" or is_deaf else "operator.restart"
+    only_holds_watches = kind == "downtime" and attempt.has_webhooks
+    if only_holds_watches:
+        restart = ["operator.kill()", "fault.discard()", *restart]
+    # An operator that keeps writing would never settle.
+    let_operator_act = "time.sleep(1)" if attempt.has_churned else SETTLE
+    if attempt.blocked_s:  # the step waits for the operator, so a timer must end the fault
+        action = (
+            "fault.remove" if kind == "late-watch" or only_holds_watches else "operator.restart"
+        )
         yield f"threading.Timer({math.ceil(attempt.blocked_s)}, {action}).start()"
     yield from step
     if kind == "stale-view":
-        yield from (SETTLE, *_until_ready(attempt.activities[attempt.plan.last]))
-        yield from (*after, *restart, held, "fault.remove()", SETTLE)
+        yield from (SETTLE, *_wait_for_probes(attempt.activities[attempt.plan.last]))
+        yield from (*save_uids, *restart, let_operator_act, "fault.remove()", SETTLE)
         return
     if not attempt.blocked_s:
         if kind == "late-watch":
-            yield from (held, "fault.remove()")
+            yield from (let_operator_act, "fault.remove()")
         elif kind == "downtime":
             yield from (SETTLE, *restart)
         else:
-            yield from ("fault.wait()", *(restart if attempt.has_restarted else ()))
+            yield "fault.wait()"
+            if attempt.has_restarted:
+                yield from restart
     if kind == "conflict":
-        yield from _other_write(attempt, namespace)
-    yield from (SETTLE, *after)
+        yield from _conflicting_write(attempt, namespace)
+    yield from (SETTLE, *save_uids)
 
 
-def _other_write(attempt: Attempt, namespace: str) -> Iterator[str]:
+def _conflicting_write(attempt: Attempt, namespace: str) -> Iterator[str]:
     """Yield the change by another client that belongs to a conflict."""
     fault = attempt.plan.fault
     assert fault is not None
     words = ["annotate", fault.resource.partition("/")[0], "--all", "conflict=true"]
     if fault.namespace not in ("", namespace):
-        words.append(_scope(fault.namespace))
-    yield f"pyb.kubectl({json.dumps(words)[1:-1]})"
+        words.append(_namespace_flag(fault.namespace))
+    yield f"pyb.kubectl({', '.join(map(json.dumps, words))})"
 
 
-def _scope(namespace: str) -> str:
+def _namespace_flag(namespace: str) -> str:
     return "-A" if "*" in namespace else f"-n={namespace}"
 
 
@@ -121,21 +152,24 @@ def literal(value: object, namespace: str) -> str:
     return text.replace(namespace, '" + pyb.namespace + "')
 
 
-def _objects(key: Key, namespace: str) -> str:
-    """Return an expression for the list of the objects that a masked key stands for."""
+def _objects_expression(key: Key, namespace: str) -> str:
+    """Return an expression for the list of objects that match a key, which may contain `*`."""
     resource = json.dumps(key.resource)
     name = json.dumps(key.name)
     if key.namespace in ("", namespace):
         listed = f"pyb.list({resource})"
     else:
-        scope = _scope(key.namespace)
+        scope = _namespace_flag(key.namespace)
         listed = f'json.loads(pyb.kubectl("get", {resource}, "{scope}", "-o=json"))["items"]'
-    found = 'o["metadata"]["name"]'
-    test = f"fnmatch.fnmatch({found}, {name})" if "*" in key.name else f"{found} == {name}"
+    actual_name = 'o["metadata"]["name"]'
+    test = (
+        f"fnmatch.fnmatch({actual_name}, {name})" if "*" in key.name else f"{actual_name} == {name}"
+    )
     return f"[o for o in {listed} if {test}]"
 
 
 def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[str]:
+    """Return the lines that fail if the difference is still there after `timeout_s`."""
     key = difference.key
     if difference.type == "invariant":
         return [f"# now check the invariant {difference.path[0]}"]
@@ -143,62 +177,72 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
         return []  # one of the lines before fails
     resource = json.dumps(key.resource)
     name = json.dumps(key.name)
-    condition = {"missing": '"create"', "extra": '"delete"'}.get(difference.type)
-    predicate = "" if condition else _predicate(difference)
+    awaited_event = {"missing": "create", "extra": "delete"}.get(difference.type)
+    predicate = "" if awaited_event else _predicate(difference)
     if "*" not in key.name and key.namespace in ("", namespace):
-        until = condition or f"lambda o: {predicate}"
+        until = f'"{awaited_event}"' if awaited_event else f"lambda o: {predicate}"
         return [f"pyb.wait({resource}, {name}, {until}, timeout_s={timeout_s})"]
-    if condition and "*" not in key.namespace + key.name:
-        flags = f'"--for={condition[1:]}, "-n={key.namespace}", "--timeout={timeout_s}s"'
+    if awaited_event and "*" not in key.namespace + key.name:
+        flags = f'"--for={awaited_event}", "-n={key.namespace}", "--timeout={timeout_s}s"'
         return [f'pyb.kubectl("wait", {resource}, {name}, {flags})']
-    quantifier = "any" if difference.expected else "all"
-    check = f"{quantifier}({predicate} for o in objects)"
+    if awaited_event:
+        check = f"len(objects) == {difference.expected[0]}"
+    else:
+        quantifier = "any" if difference.expected else "all"
+        check = f"{quantifier}({predicate} for o in objects)"
     return [
         f"time.sleep({timeout_s})  # the operator's retry delay",
-        f"objects = {_objects(key, namespace)}",
-        f"assert len(objects) == {difference.expected[0]}" if condition else f"assert {check}",
+        f"objects = {_objects_expression(key, namespace)}",
+        f"assert {check}",
     ]
 
 
 def _predicate(difference: Difference) -> str:
-    """Return a condition on the object `o` that the reference meets, and the run does not."""
-    values, is_list = _values(difference.path)
+    """Return a condition on the object `o` that holds without the fault, and fails with it."""
+    values, is_list = _value_expression(difference.path)
     if is_observed_generation(difference.path):
         return f'o["metadata"]["generation"] {"in" if is_list else "=="} {values}'
     for text in (*difference.expected, *difference.found):
-        if MASK not in text:
-            value = json.loads(text)
-            count = difference.reference.count(text)
-            if isinstance(value, str) and value.endswith("\n") and not is_list:
-                return f'({values} or "").splitlines().count({_literal(value[:-1])}) == {count}'
-            if isinstance(value, str) and value.endswith("\n"):
-                lines = f'"\\n".join(filter(None, {values})).splitlines()'
-                return f"{lines}.count({_literal(value[:-1])}) == {count}"
-            if is_list:
-                return f"{values}.count({_literal(value)}) == {count}"
-            if count or difference.expected:
-                return f"{values} {'==' if count else '!='} {_literal(value)}"
+        if MASK in text:  # a part of the value differs from run to run
+            continue
+        value = json.loads(text)
+        count = difference.reference.count(text)
+        is_line_of_text = isinstance(value, str) and value.endswith("\n")
+        if is_line_of_text:
+            whole_text = f'"\\n".join(filter(None, {values}))' if is_list else f'({values} or "")'
+            return f"{whole_text}.splitlines().count({_plain_literal(value[:-1])}) == {count}"
+        if is_list:
+            return f"{values}.count({_plain_literal(value)}) == {count}"
+        if count or difference.expected:
+            return f"{values} {'==' if count else '!='} {_plain_literal(value)}"
+    # No value can be quoted, so the condition is about the field's presence.
     if is_list:
         return f"any({values})" if difference.expected else f"not any({values})"
     return f"{values} is not None" if difference.expected else f"{values} is None"
 
 
-def _literal(value: object) -> str:
+def _plain_literal(value: object) -> str:
     return json.dumps(value, ensure_ascii=False) if isinstance(value, str) else repr(value)
 
 
-def _values(path: Path) -> tuple[str, bool]:
+def _value_expression(path: Path) -> tuple[str, bool]:
     """Return an expression for the value at a path, and whether it is a list of all such values."""
     value = "o"
     loops: list[str] = []
     for index, part in enumerate(path):
         if isinstance(part, str):
-            following = path[index + 1 : index + 2]
-            default = "" if not following else ", {}" if isinstance(following[0], str) else ", []"
-            value += f".get({_literal(part)}{default})"
-        else:
+            arguments = _plain_literal(part)
+            if index + 1 < len(path):
+                arguments += ", {}" if isinstance(path[index + 1], str) else ", []"
+            value += f".get({arguments})"
+        else:  # the items of a list: all, or those with a key and a value
             item = f"item{len(loops) or ''}"
-            test = f" if {item}.get({_literal(part[0])}) == {_literal(part[1])}" if part else ""
-            loops.append(f" for {item} in {value}{test}")
+            loop = f" for {item} in {value}"
+            if part:
+                item_key, item_value = part
+                loop += (
+                    f" if {item}.get({_plain_literal(item_key)}) == {_plain_literal(item_value)}"
+                )
+            loops.append(loop)
             value = item
     return (f"[{value}{''.join(loops)}]", True) if loops else (value, False)

@@ -1,8 +1,13 @@
-"""The requests that an operator made, and the RBAC rules that they needed."""
+"""The log of an operator's API requests, which the fault proxy keeps.
+
+Tests read it as `pyb.requests`, which also derives the RBAC rules that the requests needed. The
+explorer derives its fault plans from it.
+"""
 
 import re
 from collections import Counter, deque
 from collections.abc import Iterable
+from http import HTTPStatus
 from typing import Final
 
 from pybernetes.machinery.errors import qualified
@@ -36,8 +41,10 @@ REQUESTS_MAX: Final = 20_000
 COUNTERS_MAX: Final = 100_000
 """The combinations of verb and object whose occurrences are counted; then counting restarts."""
 SUMMARY_MAX: Final = 20
+"""How many distinct requests `summary` lists."""
 
 HEARTBEATS: Final = ("leases", "kopfpeerings", "clusterkopfpeerings")
+"""The resources that an idle operator keeps writing, for leader election."""
 ELECTION_S_MAX: Final = 300
 """The longest duration of a leader's Lease; OpenShift's operators use up to 270 s."""
 
@@ -72,8 +79,11 @@ class Request:
     generate_name: str = ""
     """The prefix, if the API server generated the name."""
     allows_stale: bool = False
-    """Whether this is an informer's first list, which may return old objects: one with
-    `resourceVersion=0`, or a streaming list, from which client-go falls back to that."""
+    """Whether this is an informer's first list, which may return old objects.
+
+    That is a list with `resourceVersion=0`, or a streaming list, from which client-go falls back to
+    such a list.
+    """
     is_conditional: bool = False
     """Whether this is an update or a patch that has a resourceVersion, and so can conflict."""
 
@@ -114,9 +124,15 @@ class RequestLog:
         self.revisions: dict[str, int] = {}
         """The highest resourceVersion seen, by API group: an aggregated API has its own."""
         self.claims: dict[tuple[str, str, str], Request] = {}
-        """The writes that would hold others up after the operator's end: for leader election, and
-        the creation of webhook configurations. `clear` keeps them."""
-        self._early: set[tuple[str, str]] = set()
+        """The writes that would block others after the operator's end; `clear` keeps them.
+
+        These are the writes for leader election and the creation of webhook configurations, by
+        resource, namespace and name.
+        """
+        self._early_claims: set[tuple[str, str]] = set()
+        """The namespace and name of the claims that a process made before its first list or
+        watch.
+        """
         self._counts: Counter[tuple[str, ...]] = Counter()
         self._verbs: dict[tuple[str, str], set[str]] = {}
 
@@ -127,31 +143,36 @@ class RequestLog:
         """
         if len(self._counts) >= COUNTERS_MAX:
             self._counts.clear()
-        names = (request.name, request.name[: -len(RANDOM)] + RANDOM)
-        keys = [(request.verb, request.target, request.namespace, name) for name in names]
-        self._counts.update(set(keys))
-        return self._counts[keys[0]], self._counts[keys[1]]
+        scope = (request.verb, request.target, request.namespace)
+        by_name = (*scope, request.name)
+        by_prefix = (*scope, request.name[: -len(RANDOM)] + RANDOM)
+        self._counts.update({by_name, by_prefix})  # a set, since the two can be equal
+        return self._counts[by_name], self._counts[by_prefix]
 
-    def saw(self, request: Request, revision: int) -> None:
+    def note_revision(self, request: Request, revision: int) -> None:
         """Note a resourceVersion in a response or a watch event."""
         if revision > self.revisions.get(request.group, 0):
             self.revisions[request.group] = revision
 
     def append(self, request: Request, *, is_starting: bool = False) -> None:
-        """Record a request with its outcome. `is_starting`: its process has listed nothing yet."""
+        """Record a request with its outcome.
+
+        `is_starting` says that the operator's process has not listed or watched anything yet.
+        """
         self.requests.append(request)
         self.total += 1
-        is_webhook = request.resource.endswith("webhookconfigurations") and request.code == 201
+        has_created = request.code == HTTPStatus.CREATED
+        is_webhook = has_created and request.resource.endswith("webhookconfigurations")
         is_claim = request.changed and (request.is_heartbeat or is_webhook)
         if is_claim and len(self.claims) < COUNTERS_MAX:
             self.claims[request.target, request.namespace, request.name] = request
             if is_starting:
-                self._early.add((request.namespace, request.name))
+                self._early_claims.add((request.namespace, request.name))
         if request.resource and request.verb and len(self._verbs) < COUNTERS_MAX:
             resource = "/".join(filter(None, (request.resource, request.subresource)))
             verbs = self._verbs.setdefault((request.group, resource), set())
             verbs.add(request.verb)
-            if request.code == 201 or request.subresource in STREAMS:  # 201: an apply that created
+            if has_created or request.subresource in STREAMS:  # an apply can create too
                 verbs.add("create")
 
     def is_leader_election(self, lease: Json, process_names: Iterable[str]) -> bool:
@@ -163,10 +184,11 @@ class RequestLog:
         spec = lease.get("spec") or {}
         holder = spec.get("holderIdentity") or ""
         names = "|".join(map(re.escape, filter(None, process_names)))
-        is_personal = re.fullmatch(rf"({names})([-_].*)?|.*_[-0-9a-f]{{36}}", holder)
+        # The holder is one of the process's names, or ends with a UUID.
+        names_process = re.fullmatch(rf"({names})([-_].*)?|.*_[-0-9a-f]{{36}}", holder)
         is_brief = (spec.get("leaseDurationSeconds") or 0) <= ELECTION_S_MAX
-        is_early = (metadata["namespace"], metadata["name"]) in self._early
-        return bool(holder) and (is_early or (is_brief and bool(is_personal)))
+        is_early = (metadata["namespace"], metadata["name"]) in self._early_claims
+        return bool(holder) and (is_early or (is_brief and bool(names_process)))
 
     def clear(self) -> None:
         """Forget all requests, and count occurrences from 1 again."""
@@ -185,10 +207,13 @@ class RequestLog:
 
 def summary(requests: Iterable[Request], *, with_names: bool = False) -> str:
     """Return the distinct verbs with their resources or objects, for an error message."""
-    found = {
-        f"{each.verb} {each.full_name if with_names else each.target}".rstrip(): None
-        for each in requests
-        if each.resource
-    }
-    more = ", ..." if len(found) > SUMMARY_MAX else ""
-    return ", ".join(list(found)[:SUMMARY_MAX]) + more or "none"
+    texts = (
+        f"{request.verb} {request.full_name if with_names else request.target}".rstrip()
+        for request in requests
+        if request.resource
+    )
+    distinct = list(dict.fromkeys(texts))
+    if not distinct:
+        return "none"
+    more = ", ..." if len(distinct) > SUMMARY_MAX else ""
+    return ", ".join(distinct[:SUMMARY_MAX]) + more

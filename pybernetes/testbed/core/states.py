@@ -1,4 +1,4 @@
-"""A cluster's objects in a form that can be compared between runs.
+"""Puts a cluster's objects into a form that `pybernetes explore` can compare between runs.
 
 An object becomes a set of fields, each with a sorted tuple of values, so the order of lists does
 not matter. What differs between any two runs, such as UIDs, times and addresses, is masked.
@@ -18,21 +18,26 @@ from pybernetes.primitives.dataclass import dataclass
 from .requests import HEARTBEATS
 
 Path = tuple[str | tuple[str, ...], ...]
-"""Keys, and for a list either `(key, value)`, which selects an item, or `()` for all items."""
+"""The path of a field.
+
+A string is a key of a map. In a list, `(key, value)` selects the item with that name or type, and
+`()` stands for all items.
+"""
 Fields = dict[Path, tuple[str, ...]]
-"""The values as JSON; a text of several lines has one value for each line."""
+"""The values of each field, as JSON texts. A string of several lines has one for each line."""
 
 MASK = "…"
 """Replaces the part of a value that differs by nature."""
 MASKED = f'"{MASK}"'
 """A value that is nothing but a time, a UID or an address."""
-CURRENT, OUTDATED = "current", "outdated"
-"""Replace an observedGeneration, since the number of generations differs between runs."""
+# An observedGeneration is replaced by one of these, since runs differ in their generations.
+CURRENT = "current"
+OUTDATED = "outdated"
 
 VOLATILE_RESOURCES = frozenset((*HEARTBEATS, "events", "ipaddresses", "controllerrevisions"))
-"""Resources that record history or liveness, or an allocation."""
+"""The resources that are never compared: they record history, liveness or an allocation."""
 
-_DERIVED = {
+_DERIVED_FROM = {
     "ReplicaSet": ("Deployment",),
     "Pod": ("ReplicaSet", "StatefulSet", "DaemonSet", "Job", "ReplicationController"),
     "Job": ("CronJob",),
@@ -41,21 +46,34 @@ _DERIVED = {
 """The kinds that a built-in controller derives from an owner, which is compared instead."""
 
 _GENERATIONS = "*:status.*bservedGeneration"
-"""Except for `is_observed_generation`, these may refer to other objects."""
+"""The ignore pattern for observed generations, which may be those of other objects.
+
+Only an object's own (see `is_observed_generation`) is compared. Here and below, `*` in place of a
+first letter matches both cases.
+"""
 _BUILT_IN_IGNORES = (
-    *(f"*:metadata.{each}" for each in ("resourceVersion", "managedFields", "generation", "uid")),
-    *(f"*:metadata.{each}" for each in ("creationTimestamp", "name", "namespace", "generateName")),
+    "*:metadata.resourceVersion",
+    "*:metadata.managedFields",
+    "*:metadata.generation",
+    "*:metadata.uid",
+    "*:metadata.creationTimestamp",
+    "*:metadata.name",
+    "*:metadata.namespace",
+    "*:metadata.generateName",
     "*:metadata.annotations.deployment.kubernetes.io/revision",
     "*:metadata.annotations.deprecated.daemonset.template.generation",
     "*:metadata.annotations.control-plane.alpha.kubernetes.io/leader",
     "*:metadata.annotations.*/last-*-configuration",  # copies of other fields, by kubectl and kopf
     _GENERATIONS,
     "*:status.*esourceVersion",
-    *(
-        f"{each}.apps:status"
-        for each in ("deployments", "replicasets", "statefulsets", "daemonsets")
-    ),
-    *(f"{each}:status" for each in ("pods", "nodes", "jobs.batch", "cronjobs.batch")),
+    "deployments.apps:status",
+    "replicasets.apps:status",
+    "statefulsets.apps:status",
+    "daemonsets.apps:status",
+    "pods:status",
+    "nodes:status",
+    "jobs.batch:status",
+    "cronjobs.batch:status",
     "horizontalpodautoscalers.autoscaling:status",
     "nodes:metadata.annotations.pybernetes.io/*",
     "nodes:spec.taints*.timeAdded",
@@ -68,22 +86,26 @@ _BUILT_IN_IGNORES = (
     "services:spec.*odePort",
 )
 
-_NATURAL = re.compile(
+_ALWAYS_DIFFERENT = re.compile(
     r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"  # a UID
-    r"|\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?"
-    r"|(?<![\d:])\d\d:\d\d:\d\d(?:\.\d+)?(?![\d:])"
+    r"|\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?"  # a timestamp
+    r"|(?<![\d:])\d\d:\d\d:\d\d(?:\.\d+)?(?![\d:])"  # a time of day
     r"|(?<!\d)20\d\d[01]\d[0-3]\d[-_Tt]?\d{4}(?:\d\d)?(?!\d)"  # a time as part of a name
     r"|(?<![\d.])1[6-9]\d{8}(?:\d{3}){0,3}(?:\.\d+)?(?!\d)"  # Unix time, in s to ns
     r"|(?<![\d.])127\.(?!0\.0\.)\d+\.\d+\.\d+"  # the address of a pod or a Service
-    r"|(?<=kube-api-access-)[a-z0-9]{5}"
+    r"|(?<=kube-api-access-)[a-z0-9]{5}"  # the suffix of a pod's token volume
 )
+"""Matches the parts of a text that differ between any two runs."""
 _ABNORMAL = re.compile(
     "Degraded|Error|Fail|Stalled|Progress|Pending|Reconciling|Updating|Upgrading"
 )
 """Conditions for which False means the same as absent: it only shows that they were once True."""
 _WORD = re.compile(r"[A-Za-z0-9]+")
-_IGNORE = re.compile(r"([\w.*-]+)(?:/([^:\s]+))?(?::(\S+))?")
+_IGNORE = re.compile(r"(?P<kind>[\w.*-]+)(?:/(?P<name>[^:\s]+))?(?::(?P<field>\S+))?")
 _ITEM_KEYS = ("name", "type")
+"""The fields that identify an item of a list."""
+_NO_MASK: Callable[[str], str] = str
+"""In place of `_mask`: returns a text unchanged."""
 CACHED_MAX = 4096
 RANDOM_LENGTH_MIN = 5
 """A shorter generated word is masked only in names, since values may contain it by chance."""
@@ -121,13 +143,13 @@ def is_derived(obj: Json) -> bool:
         return well_known.ENDPOINTS_MANAGED_BY in (metadata.get("labels") or ())
     if (obj["kind"], metadata.get("name")) == ("ConfigMap", "kube-root-ca.crt"):
         return True
-    owners = _DERIVED.get(obj["kind"], ())
+    owners = _DERIVED_FROM.get(obj["kind"], ())
     return any(each["kind"] in owners for each in metadata.get("ownerReferences") or ())
 
 
 def is_observed_generation(path: Path) -> bool:
     """Return whether a field is the observedGeneration of the status, or of a condition in it."""
-    names = [each for each in path if isinstance(each, str)]
+    names = [part for part in path if isinstance(part, str)]
     return names[:-1] in (["status"], ["status", "conditions"]) and path[-1] == "observedGeneration"
 
 
@@ -137,20 +159,22 @@ def words_of(text: str) -> list[str]:
 
 
 def masked_name(name: str, stable: frozenset[str]) -> str:
-    """Return a name as a shell pattern, in which `*` replaces the words that are not stable."""
-    return _WORD.sub(lambda word: word[0] if word[0] in stable else "*", _NATURAL.sub("*", name))
+    """Return a name as a shell pattern, in which `*` replaces each word not in `stable`."""
+    name = _ALWAYS_DIFFERENT.sub("*", name)
+    return _WORD.sub(lambda word: word.group() if word.group() in stable else "*", name)
 
 
 def _mask(random_words: frozenset[str], text: str) -> str:
-    text = _NATURAL.sub(MASK, text)
+    """Replace generated words, times, UIDs and addresses in a text by MASK."""
+    text = _ALWAYS_DIFFERENT.sub(MASK, text)
     if not any(word in text for word in random_words):
         return text
-    return _WORD.sub(lambda word: MASK if word[0] in random_words else word[0], text)
+    return _WORD.sub(lambda word: MASK if word.group() in random_words else word.group(), text)
 
 
 def format_path(path: Path) -> str:
     """Return a path as users write it: `spec.ports[name=http].port`."""
-    parts = (f".{each}" if isinstance(each, str) else f"[{'='.join(each)}]" for each in path)
+    parts = (f".{part}" if isinstance(part, str) else f"[{'='.join(part)}]" for part in path)
     return "".join(parts).removeprefix(".")
 
 
@@ -159,19 +183,23 @@ def _glob(pattern: str, suffix: str = "", flags: int = 0) -> re.Pattern[str]:
 
 
 class _Ignore:
+    """One parsed pattern of the form KIND[/NAME][:FIELD]."""
+
     def __init__(self, text: str) -> None:
-        if (found := _IGNORE.fullmatch(text)) is None:
+        if (match := _IGNORE.fullmatch(text)) is None:
             raise ValueError(
                 f"ignore: Invalid value: {text!r}: must be KIND[/NAME][:FIELD], such as"
                 " Secret/db:data.password or *:status.lastSeen"
             )
         self.text = text
-        self._kind = _glob(found[1], flags=re.IGNORECASE)
-        self._name = _glob(found[2] or "*")
-        self.field = _glob(found[3], r"(?:[.\[].*)?") if found[3] else None
+        self._kind = _glob(match["kind"], flags=re.IGNORECASE)
+        self._name = _glob(match["name"] or "*")
+        self.field = _glob(match["field"], suffix=r"(?:[.\[].*)?") if match["field"] else None
+        """Matches the ignored field and all below it; None if whole objects are ignored."""
 
     def selects(self, key: Key) -> bool:
-        names = (key.kind, key.resource, key.resource.partition(".")[0])
+        plural, _, _group = key.resource.partition(".")
+        names = (key.kind, key.resource, plural)
         return any(map(self._kind.fullmatch, names)) and bool(self._name.fullmatch(key.name))
 
 
@@ -179,8 +207,12 @@ class Ignores:
     """The objects and fields that are not compared. Raises ValueError for an invalid pattern."""
 
     def __init__(self, patterns: Sequence[str] = ()) -> None:
-        self._rules = [_Ignore(each) for each in (*patterns, *_BUILT_IN_IGNORES)]
+        self._rules = [_Ignore(text) for text in (*patterns, *_BUILT_IN_IGNORES)]
         self._cache: dict[tuple[int, object], tuple[Json, Fields]] = {}
+        """The results of `fields`, by `id`.
+
+        Each entry holds its object, so that no id is reused.
+        """
         self.unused = set(patterns)
         """The user's patterns that have not matched anything yet."""
 
@@ -203,62 +235,71 @@ class Ignores:
         words = None
         if random_words is not None:
             words = frozenset(each for each in random_words if len(each) >= RANDOM_LENGTH_MIN)
-        if (id(obj), words) not in self._cache:
+        cache_key = (id(obj), words)
+        if cache_key not in self._cache:
             if len(self._cache) >= CACHED_MAX:
                 self._cache.clear()
-            mask = str if words is None else partial(_mask, words)
-            self._cache[id(obj), words] = (obj, self._fields(key, obj, mask))
-        return self._cache[id(obj), words][1]
+            mask = _NO_MASK if words is None else partial(_mask, words)
+            self._cache[cache_key] = (obj, self._compute_fields(key, obj, mask))
+        _, fields = self._cache[cache_key]
+        return fields
 
-    def _fields(self, key: Key, obj: Json, mask: Callable[[str], str]) -> Fields:
+    def _compute_fields(self, key: Key, obj: Json, mask: Callable[[str], str]) -> Fields:
         rules = [(each.text, each.field) for each in self._rules if each.selects(key)]
         values: dict[Path, list[str]] = {}
-        metadata = {name: each for name, each in obj["metadata"].items() if name != "managedFields"}
+        metadata = {
+            name: value for name, value in obj["metadata"].items() if name != "managedFields"
+        }
         obj = obj | {"metadata": metadata}
         if key.resource == "secrets" and obj.get("data"):
-            obj["data"] = {name: _secret(each, mask) for name, each in obj["data"].items()}
+            obj["data"] = {
+                name: _comparable_secret_value(value, mask) for name, value in obj["data"].items()
+            }
         for path, value in _leaves(obj, (), mask):
             values.setdefault(path, []).append(value)
         kept = {}
-        for path, each in values.items():
+        for path, field_values in values.items():
             text = format_path(path)
             matching = {rule for rule, field in rules if field and field.fullmatch(text)}
             self.unused -= matching
             if not matching:
-                kept[path] = tuple(sorted(each))
+                kept[path] = tuple(sorted(field_values))
             elif matching == {_GENERATIONS} and is_observed_generation(path):
-                is_current = set(each) == {str(metadata.get("generation"))}
+                is_current = set(field_values) == {str(metadata.get("generation"))}
                 kept[path] = (CURRENT if is_current else OUTDATED,)
         return kept
 
 
-def _secret(encoded: str, mask: Callable[[str], str]) -> str:
+def _comparable_secret_value(encoded: str, mask: Callable[[str], str]) -> str:
     """Return a Secret's value decoded if base64 would hide something that has to be masked."""
     text = base64.b64decode(encoded).decode(errors="replace")
     return encoded if mask(text) == text else text
 
 
 def _is_cleared(condition: Any) -> bool:
+    """Return whether a condition names a problem or a transition, and is False."""
     is_false = isinstance(condition, dict) and condition.get("status") == "False"
     return is_false and bool(_ABNORMAL.search(str(condition.get("type"))))
 
 
 def _leaves(tree: Any, path: Path, mask: Callable[[str], str]) -> Iterator[tuple[Path, str]]:
+    """Yield the path and the masked JSON text of each scalar in a tree."""
     if isinstance(tree, dict):
         for name, value in tree.items():
             yield from _leaves(value, (*path, mask(name)), mask)
     elif isinstance(tree, list):
         for item in tree:
-            if path[-1:] == ("conditions",) and mask is not str and _is_cleared(item):
+            if path[-1:] == ("conditions",) and mask is not _NO_MASK and _is_cleared(item):
                 continue
-            names = [
+            selectors = [
                 (name, mask(item[name]))
                 for name in _ITEM_KEYS
                 if isinstance(item, dict) and isinstance(item.get(name), str)
             ]
-            yield from _leaves(item, (*path, names[0] if names else ()), mask)
+            yield from _leaves(item, (*path, selectors[0] if selectors else ()), mask)
     elif isinstance(tree, str):
-        for line in [f"{each}\n" for each in tree.splitlines()] if "\n" in tree else [tree]:
+        lines = [f"{line}\n" for line in tree.splitlines()] if "\n" in tree else [tree]
+        for line in lines:
             yield path, json.dumps(mask(line), ensure_ascii=False)
     elif tree is not None:
         yield path, mask(json.dumps(tree))

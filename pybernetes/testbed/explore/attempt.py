@@ -1,8 +1,20 @@
-"""Runs a scenario with one plan, and compares each step with the reference."""
+"""Runs a scenario with one fault plan, and compares each step with the runs without faults.
+
+The `Baseline` has what was learned from those undisturbed runs. For each step, the driver:
+
+1. begins the fault, if this is the plan's first step;
+2. performs the step;
+3. ends the fault, if this is the plan's last step: it restarts an operator that was down, delivers
+   watch events that were held back, or restarts the operator on a stale list;
+4. waits for the objects to match the baseline, giving the operator the time to retry.
+
+The attempt ends at the first step that still differs. A "control" plan has no fault. It only waits
+as long as a failing attempt would, to show what changes by the mere passing of time.
+"""
 
 import asyncio
 import time
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 
 from ..core.faults import Fault, SetFault
 from ..core.plans import Attempt, Plan
@@ -11,18 +23,18 @@ from ..core.states import State
 from ..operator import first_of
 from .failures import Stage
 from .references import Baseline
-from .run import MATCH_QUIET_S, REPEATS, Run, Setting, Stuck, running
+from .run import MATCH_QUIET_S, REPEATS, Run, SharedSetup, Stuck, open_run
 from .scenario import WEBHOOK_IS_DOWN
 from .tasks import Slots, in_background, slowdown
 
 OUTDATED_CHANGES_MAX = 20
-"""A watch catches up at the latest when an object has changed this often."""
+"""Held-back watch events are delivered at the latest when an object has changed this often."""
 BLOCKED_S = 2.0
 """A step that goes on for this long after its last write is waiting for the operator."""
 
 
-async def attempt(
-    setting: Setting,
+async def run_attempt(
+    shared: SharedSetup,
     baseline: Baseline,
     slots: Slots,
     plan: Plan,
@@ -30,9 +42,13 @@ async def attempt(
     *,
     is_patient: bool,
 ) -> Attempt:
-    """Run a plan until the first step that differs. Raises ClusterError if that is in doubt."""
-    async with slots.working(), running(setting, stage) as run:
-        driver = _Driver(setting, baseline, run, plan, is_patient, slots)
+    """Run a plan until the first step that differs.
+
+    `is_patient` gives the operator the longer time that confirms a finding. Raises ClusterError if
+    the cluster has stalled, which puts the result in doubt.
+    """
+    async with slots.hold(), open_run(shared, stage) as run:
+        driver = _Driver(shared, baseline, run, plan, is_patient=is_patient, slots=slots)
         async with in_background(driver.cause_conflict()):
             result = await driver.drive()
         if result.differences or plan.kind == "control":
@@ -41,9 +57,11 @@ async def attempt(
 
 
 class _Driver:
+    """Takes one run through the steps of its scenario, and applies one plan to it."""
+
     def __init__(
         self,
-        setting: Setting,
+        shared: SharedSetup,
         baseline: Baseline,
         run: Run,
         plan: Plan,
@@ -53,32 +71,43 @@ class _Driver:
         self._baseline = baseline
         self._run = run
         self._plan = plan
-        self._quiet_s = setting.options.quiet_s
+        self._quiet_s = shared.options.quiet_s
         self._is_patient = is_patient
         self._slots = slots
-        self._steps = len(baseline.activities[0])
-        changed = (n for n, each in enumerate(baseline.activities[0]) if each.changed)
-        self._final = max(changed, default=0)
+        activities = baseline.activities[0]
+        self._step_count = len(activities)
+        changing_steps = (number for number, activity in enumerate(activities) if activity.changed)
+        self._last_changing_step = max(changing_steps, default=0)
         self._trace: list[State] = []
-        self._step, self._previous = 0, -1
-        """The current step, and the last one that was compared."""
+        self._step = 0
+        self._last_matched_step = -1
         self._fault: SetFault | None = None
-        self._deafness: SetFault | None = None
-        """Holds back all watch events, in place of the kill that begins a downtime."""
-        self._revision = 0
-        """That of a stale view."""
-        self._is_down = self._has_fired = self._has_churned = False
-        self._waited_s = self._blocked_s = 0.0
+        self._all_watches_delay: SetFault | None = None
+        """For an operator with webhooks, this fault replaces the kill that begins a downtime."""
+        self._stale_revision = 0
+        """The revision at which the operator will see the objects in a stale view."""
+        self._is_down = False
+        self._went_as_planned = False
+        """Whether a downtime or a control, which no proxy fault tracks, went as planned."""
+        # These are explained in `Attempt`.
+        self._has_churned = False
+        self._waited_s = 0.0
+        self._blocked_s = 0.0
         run.on_settle = self._on_settle
 
     @property
-    def _is_fired(self) -> bool:
-        return self._has_fired or bool(self._fault and self._fault.hits)
+    def _has_fired(self) -> bool:
+        """Whether the plan has taken effect."""
+        return self._went_as_planned or bool(self._fault and self._fault.hits)
 
     @property
     def _patience_s(self) -> float:
-        """A difference before the fault is reported as a race, without a repetition."""
-        is_final = self._is_patient or not self._is_fired
+        """How long the operator gets to repair a difference.
+
+        A difference before the fault gets the full time at once, since it is reported as a race
+        without a repetition.
+        """
+        is_final = self._is_patient or not self._has_fired
         return self._baseline.confirmation_s if is_final else self._baseline.patience_s
 
     async def cause_conflict(self) -> None:
@@ -87,36 +116,39 @@ class _Driver:
             return
         proxy = self._run.operator.proxy
         has_fired = asyncio.Event()
-        proxy.faults.listeners.append(lambda: has_fired.set() if self._is_fired else None)
+        proxy.faults.listeners.append(lambda: has_fired.set() if self._has_fired else None)
         await has_fired.wait()
         self._run.note("another client has written that object")
         await self._run.observer.touch(next(each for each in proxy.requests if each.fault))
 
     async def drive(self) -> Attempt:
+        """Take steps until one differs, the scenario ends, or the fault can no longer fire."""
         run = self._run
         began = time.monotonic()
         differences: list[Difference] = []
         try:
-            while not differences and self._step < self._steps:
+            while not differences and self._step < self._step_count:
                 differences = await self._take_step()
-                is_over = self._plan.kind == "control" or not self._is_fired
-                if differences or (is_over and self._step == self._plan.last):
+                ends_with_plan = self._plan.kind == "control" or not self._has_fired
+                if differences or (ends_with_plan and self._step == self._plan.last):
                     break
                 run.end_step()
                 self._step += 1
         except Stuck as stuck:
             differences = [stuck.difference]
             was_down = run.restarts or not run.operator.is_running
-            needs_operator = self._is_holding or (was_down and WEBHOOK_IS_DOWN.search(str(stuck)))
+            needs_operator = self._is_holding_watch or (
+                was_down and WEBHOOK_IS_DOWN.search(str(stuck))
+            )
             if stuck.difference.type == "scenario" and needs_operator:
                 self._fault = None  # the plan does not apply
         return Attempt(
-            self._plan,
-            (*run.activities, run.activity())[: self._steps],
-            tuple(self._trace),
-            self._previous,
-            tuple(differences),
-            has_fired=self._is_fired,
+            plan=self._plan,
+            activities=(*run.activities, run.activity())[: self._step_count],
+            trace=tuple(self._trace),
+            previous=self._last_matched_step,
+            differences=tuple(differences),
+            has_fired=self._has_fired,
             has_restarted=run.restarts > 0,
             has_webhooks=run.operator.webhooks is not None,
             has_churned=self._has_churned,
@@ -126,48 +158,58 @@ class _Driver:
         )
 
     async def _take_step(self) -> list[Difference]:
+        """Perform the current step, and return how its result differs."""
         run = self._run
         plan = self._plan
         step = self._step
         if step == plan.first and plan.kind != "control":
-            await self._disturb()
-        await (self._perform() if step else run.start())
+            await self._begin_fault()
+        if step == 0:
+            await run.start()
+        else:
+            await self._perform_step()
         if self._is_down and step < plan.last:
-            await run.rest(MATCH_QUIET_S)
+            await run.wait_until_idle(MATCH_QUIET_S)
             return []
         if step == plan.last:
             return await self._end_plan()
-        return await self._compare(self._quiet_s if step == self._final else MATCH_QUIET_S)
+        return await self._compare_step(
+            self._quiet_s if step == self._last_changing_step else MATCH_QUIET_S
+        )
 
-    async def _disturb(self) -> None:
+    async def _begin_fault(self) -> None:
+        """Begin the plan's fault. A plan without a `fault` is a downtime."""
         run = self._run
         fault = self._plan.fault
         run.is_disturbed = True
-        if fault is None and run.operator.webhooks:  # which another replica would serve
-            self._deafness = run.operator.proxy.faults.add(Fault("delay_watch"))
+        if fault is None and run.operator.webhooks:
+            # In a real cluster, another replica would keep serving the webhooks.
+            self._all_watches_delay = run.operator.proxy.faults.add(Fault("delay_watch"))
             run.note("the operator gets no more watch events, but serves its webhooks")
             self._is_down = True
         elif fault is None:
             await run.kill()
             run.note("the operator is killed")
             self._is_down = True
-        elif self._plan.kind == "stale-view":  # an informer that starts earlier must not get it
-            self._revision = run.observer.revision
+        elif self._plan.kind == "stale-view":
+            # The fault is set only at the restart: an informer that starts earlier must not get it.
+            self._stale_revision = run.observer.revision
         else:
             self._fault = run.operator.proxy.faults.add(fault)
 
-    async def _perform(self) -> None:
+    async def _perform_step(self) -> None:
+        """Perform the scenario's next step. If it waits for the operator, end the fault early."""
         run = self._run
         began = time.monotonic()
         restarts = self._run.restarts
         run.step = self._baseline.activities[0][self._step].step
-        was_held = self._is_down or self._is_holding
+        was_held = self._is_down or self._is_holding_watch
         performing = asyncio.ensure_future(run.next_step())
         try:
             if was_held:
-                await first_of(asyncio.wait((performing,)), self._until_blocked())
+                await first_of(asyncio.wait((performing,)), self._wait_until_blocked())
                 if not performing.done():
-                    await self._release()
+                    await self._release_operator()
             has_step = await performing
         finally:
             if performing.cancel():
@@ -175,86 +217,99 @@ class _Driver:
         if not has_step:
             message = "the scenario ended earlier than in undisturbed runs"
             raise Stuck(Difference("scenario", message=message))
-        if run.restarts > restarts or was_held != (self._is_down or self._is_holding):
+        if run.restarts > restarts or was_held != (self._is_down or self._is_holding_watch):
             self._blocked_s = time.monotonic() - began
 
-    async def _until_blocked(self) -> None:
+    async def _wait_until_blocked(self) -> None:
         """Return when the current step has evidently come to wait for the operator."""
         observer = self._run.observer
-        seen = None
-        while seen != observer.changes.total() or not (seen or self._step > self._plan.first):
-            seen = observer.changes.total()
+        is_first_step_of_fault = self._step <= self._plan.first
+        while True:
+            change_count = observer.changes.total()
             await asyncio.sleep(BLOCKED_S * slowdown())
+            # In the fault's first step, there is nothing to wait for before the first change.
+            may_be_waiting = change_count > 0 or not is_first_step_of_fault
+            if may_be_waiting and observer.changes.total() == change_count:
+                return
 
     @property
-    def _is_holding(self) -> bool:
+    def _is_holding_watch(self) -> bool:
         fault = self._fault
         return self._plan.kind == "late-watch" and fault is not None and not fault.is_removed
 
-    async def _release(self) -> None:
+    async def _release_operator(self) -> None:
         """End a downtime, or deliver the events of a late watch."""
         run = self._run
         if self._is_down:
-            self._is_down, self._has_fired = False, self._step == self._plan.last
-            if self._deafness:
+            self._is_down = False
+            self._went_as_planned = self._step == self._plan.last
+            if self._all_watches_delay:
                 await run.kill()
-                run.operator.proxy.faults.remove(self._deafness)
+                run.operator.proxy.faults.remove(self._all_watches_delay)
             run.note("the operator starts again")
             await run.start()
-        elif self._fault is not None and self._is_holding:
-            await self._catch_up(self._fault)
+        elif self._fault is not None and self._is_holding_watch:
+            await self._deliver_late_events(self._fault)
 
-    async def _catch_up(self, fault: SetFault) -> None:
+    async def _deliver_late_events(self, fault: SetFault) -> None:
         """Let the operator act on its outdated cache, and then deliver the watch events.
 
-        It may rightly never rest: the garbage collector removes what it makes for a deleted owner.
+        A correct operator may never become idle meanwhile: the garbage collector keeps removing
+        what it creates for a deleted owner.
         """
         run = self._run
         changes = self._run.observer.changes
 
-        async def churns() -> None:
+        def is_churning() -> bool:
+            return max(changes.values(), default=0) >= OUTDATED_CHANGES_MAX
+
+        async def wait_for_churn() -> None:
             changes.clear()
-            while max(changes.values(), default=0) < OUTDATED_CHANGES_MAX:  # noqa: ASYNC110
+            while not is_churning():  # noqa: ASYNC110
                 await asyncio.sleep(MATCH_QUIET_S)
 
-        async def rests() -> None:
-            await run.rest(self._quiet_s)
-            await self._outlast(self._baseline.pause_s())
+        async def wait_for_quiet() -> None:
+            await run.wait_until_idle(self._quiet_s)
+            await self._outlast_pause(self._baseline.pause_s())
 
-        has_rested = False
-        with suppress(Stuck):  # what is still wrong afterwards is found then
-            await first_of(churns(), rests())
-            has_rested = max(changes.values(), default=0) < OUTDATED_CHANGES_MAX
-        self._has_churned = not has_rested
+        try:
+            await first_of(wait_for_churn(), wait_for_quiet())
+            self._has_churned = is_churning()
+        except Stuck:  # if anything is still wrong after the events, the comparison finds it
+            self._has_churned = True
         changes.clear()
         run.note(f"its watch of {fault.fault.resource} catches up")
         run.operator.proxy.faults.remove(fault)
 
     async def _on_settle(self) -> None:
-        """A scenario that settles within a step may go on to check the operator's work."""
-        await self._release()
-        await self._run.rest(self._quiet_s)
-        if self._is_fired:
-            await self._converge(MATCH_QUIET_S)
+        """End the fault when a scenario settles within a step: it may check the result next."""
+        await self._release_operator()
+        await self._run.wait_until_idle(self._quiet_s)
+        if self._has_fired:
+            await self._wait_for_match(MATCH_QUIET_S)
 
     async def _end_plan(self) -> list[Difference]:
+        """End the fault after its last step, and return how the result differs."""
         run = self._run
         plan = self._plan
         if plan.kind == "control":
-            return await self._outwait()
+            return await self._finish_control()
         if self._is_down:
-            await run.rest(MATCH_QUIET_S)  # the garbage collector, too, acts during a downtime
-        await self._release()
+            await run.wait_until_idle(
+                MATCH_QUIET_S
+            )  # the garbage collector, too, acts during a downtime
+        await self._release_operator()
         if plan.kind == "stale-view" and plan.fault:
-            if differences := await self._compare(MATCH_QUIET_S):
+            if differences := await self._compare_step(MATCH_QUIET_S):
                 return differences
             await self._restart_on_stale_view(plan.fault)
-        return await self._compare(self._quiet_s, self._baseline.pause_s())
+        return await self._compare_step(self._quiet_s, self._baseline.pause_s())
 
     async def _restart_on_stale_view(self, fault: Fault) -> None:
+        """Restart the operator, and answer its first list with objects as they once were."""
         run = self._run
         plan = self._plan
-        revision = self._revision
+        revision = self._stale_revision
         if plan.is_terminating:
             revision = run.activities[plan.first].terminating.get(fault.resource, 0)
         if revision:
@@ -262,72 +317,91 @@ class _Driver:
             self._fault = run.operator.proxy.faults.add(fault, revision)
             run.note(f"the operator restarts, and lists {fault.resource} as they were")
             await run.start()
-            await self._catch_up(self._fault)
+            await self._deliver_late_events(self._fault)
 
-    async def _outwait(self) -> list[Difference]:
-        """Record an undisturbed step after waiting as long as a run that differs."""
-        self._has_fired = not await self._converge(self._quiet_s)
-        if self._has_fired and self._is_patient:  # whatever differs afterwards is late
-            with self._slots.lent():
+    async def _finish_control(self) -> list[Difference]:
+        """Record a control's state after waiting as long as a run that differs would."""
+        differences = await self._wait_for_match(self._quiet_s)
+        self._went_as_planned = not differences
+        if not differences and self._is_patient:  # whatever differs after this is a late change
+            with self._slots.lend():
                 await asyncio.sleep(self._patience_s)
-        self._baseline.repeats_writes |= await self._run.rest(self._quiet_s) is not None
+        # The wait returns a write that the operator keeps repeating, if there is one.
+        self._baseline.repeats_writes |= await self._run.wait_until_idle(self._quiet_s) is not None
         self._trace.append(self._run.observer.state())
         return self._run.violations()
 
-    async def _outlast(self, pause_s: float) -> None:
-        if pause_s:  # on a busy machine, more runs would only delay those that have begun
-            with self._slots.lent() if pause_s > slowdown() else nullcontext():
-                await self._run.outlast(pause_s)
+    async def _outlast_pause(self, pause_s: float) -> None:
+        """Wait until nothing has changed for `pause_s`, letting another run work meanwhile."""
+        if not pause_s:
+            return
+        # On a busy machine, more runs would only delay those that have begun.
+        is_worth_lending = pause_s > slowdown()
+        with self._slots.lend() if is_worth_lending else nullcontext():
+            await self._run.outlast_pause(pause_s)
 
     def _differences(self) -> list[Difference]:
         state = self._run.observer.state()
-        is_hidden = self._plan.has_hidden_steps(self._step)
-        return self._baseline.reference.differences(state, self._step, self._previous, is_hidden)
+        has_hidden_steps = self._plan.has_hidden_steps(self._step)
+        return self._baseline.reference.differences(
+            state, self._step, self._last_matched_step, has_hidden_steps
+        )
 
-    async def _compare(self, quiet_s: float, pause_s: float = 0) -> list[Difference]:
-        """End a step. Objects can also match during a pause in the middle of it."""
+    async def _compare_step(self, quiet_s: float, pause_s: float = 0) -> list[Difference]:
+        """Wait for the current step to end, record its state, and return its differences.
+
+        The objects can also match while the operator merely pauses. So if it is known to pause,
+        they are compared again after that time.
+        """
         pause_s = pause_s or self._baseline.pause_s(self._step)
-        differences = await self._converge(MATCH_QUIET_S if pause_s else quiet_s)
+        differences = await self._wait_for_match(MATCH_QUIET_S if pause_s else quiet_s)
         if pause_s and not differences:
-            await self._outlast(pause_s)
-            differences = await self._converge(quiet_s)
-        if not differences and self._step not in self._baseline.transient:
-            differences = await self._run.until_asserted()
+            await self._outlast_pause(pause_s)
+            differences = await self._wait_for_match(quiet_s)
+        if not differences and self._step not in self._baseline.transient_steps:
+            differences = await self._run.wait_for_assertions()
         self._trace.append(self._run.observer.state())
         if not differences:
             self._run.observer.end_step()
-            self._previous = self._step
+            self._last_matched_step = self._step
         return differences
 
-    async def _converge(self, quiet_s: float) -> list[Difference]:
+    async def _wait_for_match(self, quiet_s: float) -> list[Difference]:
         """Return the differences that remain after the operator has had the time to retry.
 
         That time begins again with each sign of progress, and only once the operator is idle.
         """
         run = self._run
         baseline = self._baseline
-        seen: set[object] = set()
-        began = woke = deadline = time.monotonic()
+        situations_seen: set[object] = set()
+        began_at = woke_at = deadline = time.monotonic()
         while True:
-            is_last = bool(seen) and time.monotonic() >= deadline
-            repeated = await run.rest(self._quiet_s if is_last else quiet_s)
-            found = self._differences()
-            found += run.violations([*baseline.violations])
-            if repeated and not found and not baseline.repeats_writes:
-                found = [Difference("busy", path=REPEATS, message=f"writes never stop: {repeated}")]
+            is_last_look = bool(situations_seen) and time.monotonic() >= deadline
+            futile_write = await run.wait_until_idle(self._quiet_s if is_last_look else quiet_s)
+            differences = self._differences()
+            differences += run.violations([*baseline.violations])
+            if futile_write and not differences and not baseline.repeats_writes:
+                differences = [
+                    Difference("busy", path=REPEATS, message=f"writes never stop: {futile_write}")
+                ]
             now = time.monotonic()
-            if not found:
-                baseline.saw_retry(woke - began)
-            if not found or any(each.type == "recreated" for each in found):
-                return found
-            progress = (frozenset(each.symptom for each in found), run.restarts, self._is_fired)
-            if progress not in seen:
-                seen.add(progress)
-                began = now
+            if not differences:
+                baseline.note_retry(woke_at - began_at)
+            if not differences or any(each.type == "recreated" for each in differences):
+                return differences
+            # A situation that has not occurred before counts as progress.
+            situation = (
+                frozenset(each.symptom for each in differences),
+                run.restarts,
+                self._has_fired,
+            )
+            if situation not in situations_seen:
+                situations_seen.add(situation)
+                began_at = now
                 deadline = now + self._patience_s
-            elif is_last:
-                self._waited_s = deadline - began
-                return found
-            with self._slots.lent():
+            elif is_last_look:
+                self._waited_s = deadline - began_at
+                return differences
+            with self._slots.lend():
                 await run.wait_for_change(max(0, deadline - now))
-                woke = time.monotonic()
+                woke_at = time.monotonic()

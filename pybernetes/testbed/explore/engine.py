@@ -1,4 +1,7 @@
-"""`explore`: runs a scenario without faults, then once for each plan, and confirms what differs.
+"""The main loop of `pybernetes explore`, which finds the faults that an operator mishandles.
+
+It runs a scenario without faults, then once for each plan (a single fault), and confirms every
+result that differs:
 
 1. The setup (`installation.py`) installs everything in one cluster. All runs start from its
    snapshot.
@@ -28,11 +31,11 @@ from ..core.report import Progress, Report
 from ..core.reproduction import Start
 from ..operator import Command
 from ..snapshot import Snapshot
-from .attempt import attempt
-from .failures import FAILURES, Stage, persist
+from .attempt import run_attempt
+from .failures import FAILURES, Stage, run_with_retries
 from .installation import prepare
 from .references import Baseline, record_baseline
-from .run import Setting
+from .run import SharedSetup
 from .scenario import ExploreError, Options, Scenario
 from .tasks import Slots, task_group
 
@@ -58,77 +61,93 @@ async def explore(
     began = time.monotonic()
     stage = Stage()
     exploration = None
-    on_progress(Progress(0, 0, 0))
+    on_progress(Progress(done=0, total=0, findings=0))
     async with ClusterPool() as pool:
         try:
             async with asyncio.timeout(options.time_limit_s):
                 preparing = partial(prepare, pool, origin, scenario, command, options)
-                setting = await persist(preparing, stage)
+                shared = await run_with_retries(preparing, stage)
                 stage = Stage("startup", is_undisturbed=True)
-                baseline = await persist(partial(record_baseline, setting, stage), stage)
-                exploration = _Exploration(setting, baseline, on_progress)
+                baseline = await run_with_retries(partial(record_baseline, shared, stage), stage)
+                exploration = _Exploration(shared, baseline, on_progress)
                 await exploration.run()
-        except TimeoutError:  # `persist` has converted all others
+        except TimeoutError:  # the time limit; the runs' own timeouts have become ClusterErrors
             if exploration is None:
                 message = f"{stage}: the time limit of {options.time_limit_s:g} s has ended"
                 raise ExploreError(message) from None
     random_namespace = options.namespace if isinstance(origin, Snapshot) else ""
     report = exploration.report(time.monotonic() - began, random_namespace)
-    found = (replace(e, replay=replay((*e.plans, UNDISTURBED)[0])) for e in report.findings)
-    return replace(report, findings=tuple(found))
+    replayable = []
+    for finding in report.findings:
+        plan_name = finding.plans[0] if finding.plans else UNDISTURBED
+        replayable.append(replace(finding, replay=replay(plan_name)))
+    return replace(report, findings=tuple(replayable))
 
 
 class _Exploration:
+    """Runs all plans, once the baseline is known. `report` works even if `run` was cancelled."""
+
     def __init__(
-        self, setting: Setting, baseline: Baseline, on_progress: Callable[[Progress], None]
+        self, shared: SharedSetup, baseline: Baseline, on_progress: Callable[[Progress], None]
     ) -> None:
-        self._setting = setting
+        self._shared = shared
         self._baseline = baseline
         self._on_progress = on_progress
         self._plans, self._untried = baseline.plans()
         self._ledger = Ledger(self._plans, baseline.judge)
-        self._slots = Slots(setting.options.jobs, self._show)
+        self._slots = Slots(shared.options.jobs, self._report_progress)
         self._titles: tuple[str, ...] = ()
-        self._turns: list[tuple[Attempt, asyncio.Lock]] = []
+        self._suspect_locks: list[tuple[Attempt, asyncio.Lock]] = []
         """Suspects with the same cause share a lock: one repetition may confirm them all."""
         self._controls: dict[tuple[int, bool], asyncio.Task[Exception | None]] = {}
+        """The control runs, by step and by whether they are patient. Suspects share them."""
 
     async def run(self) -> None:
-        self._show()
+        self._report_progress()
         async with task_group() as self._tasks:
             for plan in self._plans:
                 await self._slots.live.acquire()
-                async with self._slots.working():  # queue behind the repetitions
-                    self._tasks.create_task(self._explore(plan))
-                await asyncio.sleep(0)
+                async with self._slots.hold():  # queue behind the repetitions
+                    self._tasks.create_task(self._explore_plan(plan))
+                await asyncio.sleep(0)  # lets the new task queue for a slot before the next plan
 
-    def _show(self) -> None:
-        done = self._ledger.done
-        total = len(self._plans)
-        titles = self._titles
-        self._on_progress(Progress(done, total, len(titles), self._slots.waiting, titles))
+    def _report_progress(self) -> None:
+        self._on_progress(
+            Progress(
+                done=self._ledger.done,
+                total=len(self._plans),
+                findings=len(self._titles),
+                waiting=self._slots.waiting,
+                titles=self._titles,
+            )
+        )
 
-    async def _explore(self, plan: Plan) -> None:
+    async def _explore_plan(self, plan: Plan) -> None:
+        """Take one plan to its verdict."""
         try:
             try:
-                await self._try(plan)
+                await self._run_until_fired(plan)
             finally:
                 self._slots.live.release()
             await self._confirm(plan)
-            if (suspect := self._ledger.suspect(plan)) and self._baseline.excuses(suspect):
-                await self._try(plan)  # it ended early, so its later steps are untested
+            suspect = self._ledger.suspect(plan)
+            if suspect and self._baseline.excuses(suspect):
+                await self._run_until_fired(plan)  # it ended early, so its later steps are untested
                 await self._confirm(plan)
             self._ledger.finish(plan)
         except FAILURES as error:
             self._ledger.finish(plan, str(error))
         confirmed = (group[0] for group in self._ledger.groups())
-        self._titles = tuple(findings.title(each.plan, each.differences[0]) for each in confirmed)
-        self._show()
+        self._titles = tuple(
+            findings.title(first.plan, first.differences[0]) for first in confirmed
+        )
+        self._report_progress()
 
-    async def _try(self, plan: Plan) -> None:
+    async def _run_until_fired(self, plan: Plan) -> None:
         """Run a plan until its fault fires."""
         for _ in range(ATTEMPTS):
-            self._ledger.record(tried := await self._attempt(plan))
+            tried = await self._run_once(plan)
+            self._ledger.record(tried)
             if tried.has_fired or tried.needs_operator:
                 return
             self._baseline.learn_from_unfired(tried)
@@ -138,49 +157,72 @@ class _Exploration:
         """Repeat a plan for as long as it is a suspect."""
         if (suspect := self._ledger.suspect(plan)) is None:
             return
-        alike = (lock for other, lock in self._turns if findings.is_same_cause(other, suspect))
-        self._turns.append((suspect, turn := next(alike, asyncio.Lock())))
-        async with turn:
+        alike = (
+            lock for other, lock in self._suspect_locks if findings.is_same_cause(other, suspect)
+        )
+        lock = next(alike, asyncio.Lock())
+        self._suspect_locks.append((suspect, lock))
+        async with lock:
             for _ in range(ATTEMPTS):
                 suspect = self._ledger.suspect(plan)
                 if suspect is None or self._baseline.excuses(suspect):
                     return
-                if (key := (suspect.step, suspect.waited_s > 0)) not in self._controls:
-                    self._controls[key] = self._tasks.create_task(self._control(*key))
-                repetition = await self._attempt(plan, is_patient=True)
+                has_waited = suspect.waited_s > 0
+                key = (suspect.step, has_waited)
+                if key not in self._controls:
+                    control = self._run_control(suspect.step, is_patient=has_waited)
+                    self._controls[key] = self._tasks.create_task(control)
+                repetition = await self._run_once(plan, is_patient=True)
                 if error := await self._controls[key]:
                     raise error
                 self._ledger.record_repetition(repetition)
 
-    async def _control(self, step: int, is_patient: bool) -> Exception | None:
+    async def _run_control(self, step: int, is_patient: bool) -> Exception | None:
         """Learn what an undisturbed run does if it waits as long after a step as a repetition."""
         try:
-            control = await self._attempt(Plan("control", step, step), is_patient=is_patient)
+            control = await self._run_once(Plan("control", step, step), is_patient=is_patient)
         except FAILURES as error:
             return error  # for the suspects; raising it would end all other plans
         self._baseline.learn_from_control(control)
         self._ledger.judge_again()
         return None
 
-    async def _attempt(self, plan: Plan, *, is_patient: bool = False) -> Attempt:
+    async def _run_once(self, plan: Plan, *, is_patient: bool = False) -> Attempt:
         stage = Stage(is_undisturbed=plan.kind == "control")
-        arguments = (self._setting, self._baseline, self._slots, plan, stage)
-        return await persist(partial(attempt, *arguments, is_patient=is_patient), stage)
+        arguments = (self._shared, self._baseline, self._slots, plan, stage)
+        return await run_with_retries(
+            partial(run_attempt, *arguments, is_patient=is_patient), stage
+        )
 
     def report(self, duration_s: float, random_namespace: str) -> Report:
         baseline = self._baseline
-        setting = self._setting
-        options = self._setting.options
-        call = options.call(setting.command, baseline.pause_s(), random_namespace)
-        start = Start(setting.scenario.code, call, options.namespace)
+        shared = self._shared
+        options = self._shared.options
+        call = options.operator_call_code(shared.command, baseline.pause_s(), random_namespace)
+        start = Start(shared.scenario.code, call, options.namespace)
         self._ledger.judge_again()
         groups = sorted(self._ledger.groups(), key=lambda each: [*KINDS].index(each[0].plan.kind))
-        found = (*baseline.own_findings(), *(findings.of_group(each, start) for each in groups))
-        unused = sorted(setting.ignores.unused)
-        notes = [*(f"The ignore pattern {e} matched nothing." for e in unused), *baseline.notes]
-        remarks = [*setting.scenario.notes, *baseline.blocked.values()]
-        remarks += deploy.notes if (deploy := setting.launch.deploy) else ()
-        (notes if options.faults else remarks).extend(f"Not tried: {e}." for e in self._untried)
-        if baseline.late:
-            notes.append(findings.late_note([*map(str, baseline.late.values())]))
-        return Report(found, self._ledger.results(), duration_s, tuple(notes), tuple(remarks))
+        all_findings = (
+            *baseline.findings_without_fault(),
+            *(findings.of_group(each, start) for each in groups),
+        )
+        unused = sorted(shared.ignores.unused)
+        notes = [f"The ignore pattern {pattern} matched nothing." for pattern in unused]
+        notes += baseline.notes
+        remarks = [*shared.scenario.notes, *baseline.blocked_pods.values()]
+        if shared.launch.deploy:
+            remarks += shared.launch.deploy.notes
+        untried = [f"Not tried: {reason}." for reason in self._untried]
+        if options.faults:  # the user has asked for these kinds of fault
+            notes += untried
+        else:
+            remarks += untried
+        if baseline.late_races:
+            notes.append(findings.late_note([*map(str, baseline.late_races.values())]))
+        return Report(
+            findings=all_findings,
+            results=self._ledger.results(),
+            duration_s=duration_s,
+            notes=tuple(notes),
+            remarks=tuple(remarks),
+        )

@@ -1,4 +1,8 @@
-"""Repeats work while the test bed fails, and says of every failure when it happened."""
+"""Retries a run of the explorer if the test bed itself fails, as it may on an overloaded machine.
+
+Such a failure says nothing about the operator under test. Every error is prefixed with the stage at
+which it happened, such as "step 2".
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -13,9 +17,9 @@ from .scenario import ExploreError
 R = TypeVar("R")
 
 RUNS_MAX = 3
-"""How often a run is made if the test bed fails."""
+"""How often a run is tried before a failure of the test bed is reported."""
 FAILURES = (ClusterError, ExploreError, ValueError)
-"""All that `persist` raises."""
+"""The errors that `run_with_retries` raises."""
 
 
 @dataclass(slots=True)
@@ -24,13 +28,14 @@ class Stage:
 
     name: str = "setup"
     is_undisturbed: bool = False
+    """Whether the run has no injected fault."""
 
     def __str__(self) -> str:
         return f"{self.name}, without any fault" if self.is_undisturbed else self.name
 
 
-async def persist(work: Callable[[], Awaitable[R]], stage: Stage) -> R:
-    """Return the result of some work that keeps `stage` up to date. Each error starts with that.
+async def run_with_retries(work: Callable[[], Awaitable[R]], stage: Stage) -> R:
+    """Return the result of `work`, which keeps `stage` up to date for error messages.
 
     The user's mistakes, ExploreError and ValueError, are raised at once. Anything else may be due
     to a slow or full machine, and becomes a ClusterError after RUNS_MAX failures.
@@ -40,7 +45,8 @@ async def persist(work: Callable[[], Awaitable[R]], stage: Stage) -> R:
         try:
             return await work()
         except Exception as error:
-            if (task := asyncio.current_task()) and task.cancelling():  # it failed to clean up
+            task = asyncio.current_task()
+            if task and task.cancelling():  # the clean-up after a cancellation has failed
                 raise asyncio.CancelledError from error
             if isinstance(error, ExploreError):
                 raise ExploreError(f"{stage}: {error}") from error.__cause__

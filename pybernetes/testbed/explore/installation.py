@@ -1,4 +1,8 @@
-"""Installs the operator and a scenario's setup in the cluster that all runs are copies of."""
+"""The first phase of `pybernetes explore`: prepares the snapshot from which all runs start.
+
+It installs the operator's manifests and the scenario's setup, such as CRDs, in one cluster, and
+takes a snapshot of that.
+"""
 
 import asyncio
 import os
@@ -19,7 +23,7 @@ from ..launch import Settings
 from ..operator import Command, check_command
 from ..snapshot import Snapshot, take
 from .observer import decode
-from .run import Setting, connect
+from .run import SharedSetup, connect
 from .scenario import ExploreError, Options, Scenario, Target
 from .tasks import slowdown
 
@@ -30,8 +34,11 @@ async def prepare(
     scenario: Scenario,
     command: Command,
     options: Options,
-) -> Setting:
-    """Check the input, and then do the setup. Raises ValueError and ExploreError."""
+) -> SharedSetup:
+    """Check the input, do the setup, and return what all runs share.
+
+    Raises ValueError and ExploreError.
+    """
     ignores = Ignores(options.ignore)
     _check_program(command, options)
     launch = await _launch_settings(options)
@@ -42,17 +49,20 @@ async def prepare(
     snapshot = await _set_up(pool, origin, scenario, options, launch)
     objects = (decode(each.key, each.value, snapshot.spec) for each in snapshot.records)
     start = dict(filter(None, objects))
-    return Setting(scenario, command, options, launch, pool, snapshot, start, ignores)
+    return SharedSetup(scenario, command, options, launch, pool, snapshot, start, ignores)
 
 
 def _check_program(command: Command, options: Options) -> None:
+    """Raise ExploreError if the operator's program does not exist, before any cluster starts."""
     check_command(command)
     program = os.fspath(command[0])
     cwd = Path(options.cwd or "").absolute()
     directories = os.get_exec_path({**os.environ, **(options.env or {})})
     path = os.pathsep.join(str(cwd / each) for each in directories)
-    is_known = "$(" not in program + path  # a variable gets its value in each run
-    if is_known and not shutil.which(str(cwd / program) if "/" in program else program, path=path):
+    if "$(" in program + path:  # a variable gets its value only in each run
+        return
+    location = str(cwd / program) if "/" in program else program
+    if not shutil.which(location, path=path):
         where = f"from {cwd}" if "/" in program else "on the PATH"
         raise ExploreError(f"cannot run {program}: there is no such executable file {where}")
 
@@ -67,13 +77,13 @@ async def _launch_settings(options: Options) -> Settings:
             read, options.deploy, deployment=options.deployment, namespace=options.namespace
         )
     return Settings(
-        project,
-        options.service_account,
-        options.env,
-        options.cwd,
-        options.webhook_service,
-        options.webhook_port,
-        options.host_network,
+        deploy=project,
+        service_account=options.service_account,
+        env=options.env,
+        cwd=options.cwd,
+        webhook_service=options.webhook_service,
+        webhook_port=options.webhook_port,
+        host_network=options.host_network,
     )
 
 
@@ -85,11 +95,8 @@ async def _set_up(
     launch: Settings,
 ) -> Snapshot:
     """Return the starting point of all runs."""
-    if (
-        isinstance(origin, Snapshot)
-        and not (scenario.setup or launch.deploy)
-        and origin.namespace == options.namespace
-    ):
+    needs_setup = scenario.setup or launch.deploy
+    if isinstance(origin, Snapshot) and not needs_setup and origin.namespace == options.namespace:
         return origin
     async with pool.fresh(origin) as spec, connect(spec) as connection:
         try:

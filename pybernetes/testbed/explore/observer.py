@@ -1,4 +1,9 @@
-"""Follows every change of a cluster through one watch of its store."""
+"""Follows every change in the cluster of one explorer run, through one etcd watch of its store.
+
+The explorer uses the changes to tell when a step of its scenario is over, and compares the
+resulting `State` between runs. The observer also notices if the cluster stalls, as on an overloaded
+machine, so that the operator is not blamed for that.
+"""
 
 import asyncio
 import time
@@ -34,25 +39,34 @@ from ..rewinding import is_housekeeping
 from .tasks import in_background
 
 PING_S = 3.0
-"""Longer than the interval of a node's heartbeats, which make pings unnecessary."""
+"""The silence after which the store is pinged. A node's heartbeats usually come sooner."""
 STALL_S = 7.0
-"""So long a silence can make correct clients fail, or lose their leadership."""
+"""The silence that counts as a stall: correct clients may then fail, or lose their leadership."""
 
 
 def decode(path: bytes, value: bytes, spec: ClusterSpec) -> tuple[Key, Json] | None:
-    """Return the object in a record of the store; None for other records and volatile objects."""
-    _, root, first, second, *_ = *path.decode(errors="replace").split("/"), "", "", ""
+    """Return the object in a record of the store; None if the record is never compared."""
+    # A key is /registry/PLURAL/... in the core group, and /registry/GROUP/PLURAL/... in others.
+    segments = path.decode(errors="replace").split("/")[1:]
+    root, first, second = [*segments, "", "", ""][:3]
     if root != "registry" or not value.startswith(b"{") or first in VOLATILE_RESOURCES:
         return None
     if is_housekeeping(path, value):
         return None
+    # Each run has a data directory of its own, which must not count as a difference.
     obj = orjson.loads(value.replace(f"{spec.data_dir}/".encode(), f"{MASK}/".encode()))
-    group = obj.get("apiVersion", "").rpartition("/")[0]
+    group, _, _version = obj.get("apiVersion", "").rpartition("/")
     plural = second if group else first
     if "kind" not in obj or plural in VOLATILE_RESOURCES:
         return None
-    names = (obj["metadata"].get(each, "") for each in ("namespace", "name"))
-    return Key(qualified(group, plural), obj["kind"], *names), obj
+    metadata = obj["metadata"]
+    key = Key(
+        resource=qualified(group, plural),
+        kind=obj["kind"],
+        namespace=metadata.get("namespace", ""),
+        name=metadata.get("name", ""),
+    )
+    return key, obj
 
 
 class Observer:
@@ -73,39 +87,46 @@ class Observer:
         """The revision up to which changes have been seen."""
         self._progress = asyncio.Event()
         self._changed: dict[Key, Json | None] = {}
+        """The objects that have been written; None for those that no longer exist."""
         self._existing = set(start)
+        """The objects that existed at the end of the previous step."""
         self._deleted: set[Key] = set()
         self._words: set[str] = set()
         self._derived: dict[Key, Json | None] = {}
+        """Like `_changed`, for the objects that built-in controllers derive from others."""
         self.changes: Counter[Key] = Counter()
         """How often each object has changed in a way that is not ignored; the caller clears it."""
         self.history: list[Change] = []
-        """Those changes; the caller clears it."""
+        """The changes that `changes` counts, in order; the caller clears it."""
         self.has_seen_kopf = False
+        """Whether an object has had kopf's annotation. kopf retries much later than others."""
         self.has_changed = asyncio.Event()
         """Set by each such change; the caller clears it."""
         self._heard_at = time.monotonic()
-        self._silence_s = 0.0
+        self._longest_silence_s = 0.0
 
-    def _end_silence(self) -> None:
+    def _note_response(self) -> None:
         before = self._heard_at
         self._heard_at = time.monotonic()
-        self._silence_s = max(self._silence_s, self._heard_at - before)
+        self._longest_silence_s = max(self._longest_silence_s, self._heard_at - before)
 
     async def ping(self) -> None:
         """Until cancelled, make sure that only a stalled cluster is silent."""
         while True:
-            if (left_s := self._heard_at + PING_S - time.monotonic()) > 0:
+            left_s = self._heard_at + PING_S - time.monotonic()
+            if left_s > 0:
                 await asyncio.sleep(left_s)
             else:
                 await self.current_revision()
-                self._end_silence()
+                self._note_response()
 
     def check_not_stalled(self) -> None:
         """Raise ClusterError if the machine may be to blame for what went wrong."""
-        self._end_silence()
-        if self._silence_s > STALL_S:
-            raise ClusterError(f"the cluster of a run did not respond for {self._silence_s:.0f} s")
+        self._note_response()
+        if self._longest_silence_s > STALL_S:
+            raise ClusterError(
+                f"the cluster of a run did not respond for {self._longest_silence_s:.0f} s"
+            )
 
     async def current_revision(self) -> int:
         """Return the store's revision."""
@@ -136,28 +157,30 @@ class Observer:
             await call.write(pb.WatchRequest(create_request=create))
             while (response := await call.read()) is not grpc.aio.EOF and not response.canceled:
                 for event in response.events:
-                    self._note(event)
+                    self._record_event(event)
                     self.revision = event.kv.mod_revision
                 self._progress.set()
-                self._end_silence()
+                self._note_response()
         except grpc.RpcError as error:
             raise ClusterError(f"the cluster of a run has failed: {error.details()}") from None
         finally:
             call.cancel()
         raise ClusterError("the cluster of a run has ended the watch of its store")
 
-    def _note(self, event: Any) -> None:
+    def _record_event(self, event: Any) -> None:
         is_deleted = event.type == kv_pb2.Event.DELETE
-        found = decode(event.kv.key, (event.prev_kv if is_deleted else event.kv).value, self._spec)
-        if found is None:
+        record = event.prev_kv if is_deleted else event.kv
+        decoded = decode(event.kv.key, record.value, self._spec)
+        if decoded is None:
             return
-        key = found[0]
-        obj = None if is_deleted else found[1]
+        key, last_version = decoded
+        obj = None if is_deleted else last_version
         self._words.update(words_of(f"{key.namespace} {key.name}"))
-        self.has_seen_kopf |= b"kopf" in event.kv.value and b"last-handled-conf" in event.kv.value
+        if b"kopf" in event.kv.value and b"last-handled-conf" in event.kv.value:
+            self.has_seen_kopf = True
         if self._ignores.hides(key):
             return
-        if key in self._derived or is_derived(found[1]):
+        if key in self._derived or is_derived(last_version):
             old = self._derived.get(key)
             self._derived[key] = obj
         else:
@@ -166,7 +189,12 @@ class Observer:
             if is_deleted and key in self._existing:
                 self._deleted.add(key)
         change = Change(
-            time.monotonic(), event.kv.mod_revision, key, old, obj, key in self._derived
+            time=time.monotonic(),
+            revision=event.kv.mod_revision,
+            key=key,
+            old=old,
+            new=obj,
+            is_derived=key in self._derived,
         )
         if not change.is_idle(self._ignores):
             self.history.append(change)
@@ -185,7 +213,7 @@ class Observer:
         return State(dict(self._changed), frozenset(self._deleted), frozenset(self._words))
 
     def objects(self) -> list[Json]:
-        """Return all objects except volatile ones, and changes of those that are ignored."""
+        """Return all objects except volatile ones. Ignored ones are as in the snapshot."""
         objects = {**self._start, **self._changed, **self._derived}
         return [each for each in objects.values() if each is not None]
 
@@ -196,7 +224,7 @@ class Observer:
 
 
 @asynccontextmanager
-async def observing(
+async def open_observer(
     spec: ClusterSpec, start: Mapping[Key, Json], ignores: Ignores
 ) -> AsyncIterator[Observer]:
     """Observe a cluster for the duration of a block."""

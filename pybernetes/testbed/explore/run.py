@@ -1,4 +1,9 @@
-"""One run of a scenario: a fresh cluster, the operator behind a proxy, and waiting for both."""
+"""One run of the explorer: a fresh cluster, the operator behind its fault proxy, and a scenario.
+
+A `Run` performs the scenario's steps, restarts the operator as a kubelet would, and can wait until
+the operator and the cluster are idle. It judges nothing: `references` drives the runs without
+faults, and `attempt` those with one.
+"""
 
 import asyncio
 import time
@@ -30,7 +35,7 @@ from ..launch import Settings, launch
 from ..operator import Command, Operator, OperatorError, OperatorExited, first_of
 from ..snapshot import Snapshot
 from .failures import Stage
-from .observer import Observer, observing
+from .observer import Observer, open_observer
 from .scenario import REQUEST_S, AssertedStep, ExploreError, Options, Scenario, Target
 from .tasks import in_background, slowdown
 
@@ -49,13 +54,13 @@ MATCH_QUIET_S = 0.15
 ASSERTION_S = 0.5
 """How often a step's assertions are checked; they can be commands, for which there is no event."""
 ASSERTION = ("assertion",)
-"""The path of the difference that they do not hold."""
+"""The `path` that marks a Difference as a failed assertion of a step."""
 REPEATS = ("repeats",)
-"""The path of the difference that the operator repeats a write without effect."""
+"""The `path` that marks a Difference as a write that is repeated without effect."""
 
 
 @dataclass(frozen=True, slots=True)
-class Setting:
+class SharedSetup:
     """What all runs of an exploration share."""
 
     scenario: Scenario
@@ -70,7 +75,7 @@ class Setting:
 
 
 class Stuck(Exception):
-    """A run cannot go on."""
+    """A run cannot go on: the operator crashes or stays busy, or the scenario fails."""
 
     def __init__(self, difference: Difference) -> None:
         super().__init__(difference.message)
@@ -78,11 +83,11 @@ class Stuck(Exception):
 
 
 class Run:
-    """Performs a scenario step by step. Create it with `running`."""
+    """Performs a scenario step by step. Create it with `open_run`."""
 
     def __init__(
         self,
-        setting: Setting,
+        shared: SharedSetup,
         spec: ClusterSpec,
         connection: Connection,
         components: Components,
@@ -90,17 +95,20 @@ class Run:
         operator: Operator,
         stage: Stage,
     ) -> None:
-        self._options = setting.options
-        self._ignores = setting.ignores
+        self._options = shared.options
+        self._ignores = shared.ignores
         self._stage = stage
         self._connection = connection
         self._components = components
         self.observer = observer
         self.operator = operator
-        self.on_settle: Callable[[], Awaitable[object]] = lambda: self.rest(self._options.quiet_s)
+        self.on_settle: Callable[[], Awaitable[object]] = lambda: self.wait_until_idle(
+            self._options.quiet_s
+        )
         """What a scenario's own `settle` does."""
+        # The lambda looks `on_settle` up at each call, since the run's driver may replace it.
         target = Target(spec, connection, self._options.namespace, lambda: self.on_settle())
-        self.steps = setting.scenario.steps(target)
+        self.steps = shared.scenario.steps(target)
         self.activities: list[Activity] = []
         """One for each step that has ended."""
         self.step = STARTUP
@@ -108,8 +116,10 @@ class Run:
         self.is_disturbed = False
         """Whether a fault has been set. From then on, the operator is restarted if it ends."""
         self._is_up = asyncio.Event()
-        self._is_wanted = False
+        """Clear until the operator has started, and while `supervise` is restarting it."""
+        self._should_run = False
         self._crash = ""
+        """The error with which the operator has ended for good; "" if it has not."""
         self._step_began = 0.0
         self._notes: list[tuple[float, str]] = []
 
@@ -118,7 +128,7 @@ class Run:
         return self._options.settle_s * slowdown()
 
     def note(self, text: str) -> None:
-        """Add a line to the timeline."""
+        """Add a line to the timeline that a finding shows."""
         self._notes.append((time.monotonic(), text))
 
     async def start(self) -> None:
@@ -128,12 +138,12 @@ class Run:
         except OperatorError as error:
             if not (self.is_disturbed and isinstance(error, OperatorExited)):
                 raise Stuck(Difference("crash", message=str(error))) from None
-        self._is_wanted = True
+        self._should_run = True
         self._is_up.set()
 
     async def kill(self) -> None:
         """Kill the operator, and leave it down."""
-        self._is_wanted = False
+        self._should_run = False
         await self.operator.kill()
 
     async def supervise(self) -> None:
@@ -141,7 +151,7 @@ class Run:
         while not self._crash:
             await self.operator.ended()
             await asyncio.sleep(LIVENESS_S)
-            if not self._is_wanted or self.operator.is_running:
+            if not self._should_run or self.operator.is_running:
                 continue
             self._is_up.clear()
             try:
@@ -185,41 +195,48 @@ class Run:
         self.observer.changes.clear()
         self.observer.history.clear()
 
-    async def unmet(self) -> list[Difference]:
+    async def check_assertions(self) -> list[Difference]:
         """Return the failure of the current step's assertions, if any. Raises Stuck."""
-        self._check()
+        self._raise_if_stuck()
         message = await self.step.unmet() if isinstance(self.step, AssertedStep) else ""
         return [Difference("scenario", path=ASSERTION, message=message)] if message else []
 
-    async def until_asserted(self) -> list[Difference]:
-        """Like `unmet`, but give the assertions their time."""
+    async def wait_for_assertions(self) -> list[Difference]:
+        """Like `check_assertions`, but give the assertions their time."""
         step = self.step
         began = time.monotonic()
         timeout_s = step.timeout_s if isinstance(step, AssertedStep) else 0
-        while (unmet := await self.unmet()) and time.monotonic() < began + timeout_s * slowdown():  # noqa: ASYNC110
+        while True:
+            failures = await self.check_assertions()
+            if not failures or time.monotonic() >= began + timeout_s * slowdown():
+                return failures
             await asyncio.sleep(ASSERTION_S)
-        return unmet
 
-    def progress(self) -> list[float]:
+    def progress_times(self) -> list[float]:
         """Return the times at which the current step has made progress."""
-        return history.progress(self.observer.history, self._ignores)
+        return history.progress_times(self.observer.history, self._ignores)
 
-    async def outlast(self, pause_s: float) -> bool:
-        """After `rest`, wait until there has been no progress for `pause_s`. Raises Stuck.
+    async def outlast_pause(self, pause_s: float) -> bool:
+        """After `wait_until_idle`, wait until there has been no progress for `pause_s`. Raises Stuck.
 
-        Returns False if there is no end to it.
+        Returns False if the progress does not stop within the time that a step has to settle.
         """
-        seen = self.progress()
+        known_progress = self.progress_times()
         deadline = time.monotonic() + pause_s
         limit = deadline + self._options.settle_s
-        while (left_s := deadline - time.monotonic()) > 0 and deadline <= limit:
+        while deadline <= limit:
+            left_s = deadline - time.monotonic()
+            if left_s <= 0:
+                return True
             await self.wait_for_change(left_s)
-            await self.rest(MATCH_QUIET_S)
-            if seen != (seen := self.progress()):
+            await self.wait_until_idle(MATCH_QUIET_S)
+            progress = self.progress_times()
+            if progress != known_progress:
+                known_progress = progress
                 deadline = time.monotonic() + pause_s
-        return deadline <= limit
+        return False
 
-    async def rest(self, quiet_s: float) -> Request | None:
+    async def wait_until_idle(self, quiet_s: float) -> Request | None:
         """Wait until no object has changed for `quiet_s`, and the operator is idle or only polls.
 
         Returns a write that it keeps repeating without effect, if there is one. Raises Stuck.
@@ -232,18 +249,25 @@ class Run:
                     await self._settle_cluster()
                     self.observer.has_changed.clear()
                     since = time.monotonic()
-                    await first_of(self._idle(quiet_s, since), self.observer.has_changed.wait())
+                    await first_of(
+                        self._wait_for_operator(quiet_s, since), self.observer.has_changed.wait()
+                    )
                     await self.observer.catch_up()
-                    self._check()
-                    is_alive = self.operator.is_running or not self._is_wanted
-                    if is_alive and self._is_up.is_set() and not self.observer.has_changed.is_set():
+                    self._raise_if_stuck()
+                    is_as_wanted = self.operator.is_running or not self._should_run
+                    if (
+                        is_as_wanted
+                        and self._is_up.is_set()
+                        and not self.observer.has_changed.is_set()
+                    ):
                         return self._futile_write(since)
         except TimeoutError:
-            why = self.operator.why_busy((began + time.monotonic()) / 2)
+            halfway = (began + time.monotonic()) / 2
+            why = self.operator.why_busy(since=halfway)
             message = f"the operator is not idle after {self._options.settle_s:g} s. {why}"
             raise Stuck(Difference("busy", message=message)) from None
 
-    def _check(self) -> None:
+    def _raise_if_stuck(self) -> None:
         if self._crash:
             raise Stuck(Difference("crash", message=self._crash))
         for key, count in self.observer.changes.most_common(1):
@@ -258,47 +282,58 @@ class Run:
             raise Stuck(Difference("busy", message=str(error))) from None
         await self.observer.catch_up()
 
-    async def _idle(self, quiet_s: float, since: float) -> None:
-        async def sleeps() -> None:
+    async def _wait_for_operator(self, quiet_s: float, since: float) -> None:
+        """Wait until the operator is idle, or only repeats requests that it has made `since`."""
+
+        async def wait_until_asleep() -> None:
             self.operator.quiet_s = quiet_s
             with suppress(OperatorExited):
                 await self.operator.idle()
             if not self.operator.is_running:
                 await asyncio.sleep(LIVENESS_S)  # until `supervise` has noticed
 
-        async def polls() -> None:
+        async def wait_until_polling() -> None:
             await asyncio.sleep(quiet_s)
-            while not self._repeated(since):  # noqa: ASYNC110
+            while not self._repeated_requests(since):  # noqa: ASYNC110
                 await asyncio.sleep(quiet_s / POLLS)
 
-        await first_of(sleeps(), polls())
+        await first_of(wait_until_asleep(), wait_until_polling())
 
     def _futile_write(self, since: float) -> Request | None:
         """Return a repeated write, unless the operator is renewing a time or an ignored field."""
-        if any(e.changed and is_compared_write(e) for e in self.operator.requests_since(since)):
+        requests = self.operator.requests_since(since)
+        if any(request.changed and is_compared_write(request) for request in requests):
             return None
-        return next(filter(is_compared_write, self._repeated(since)), None)
+        return next(filter(is_compared_write, self._repeated_requests(since)), None)
 
-    def _repeated(self, since: float) -> list[Request]:
+    def _repeated_requests(self, since: float) -> list[Request]:
         """Return the requests that the operator has made again and again since a time."""
-        requests = [each for each in self.operator.requests_since(since) if not each.is_heartbeat]
-        by_text = {str(each): each for each in requests if each.resource not in ("", "events")}
+        requests = [
+            request for request in self.operator.requests_since(since) if not request.is_heartbeat
+        ]
+        by_text = {
+            str(request): request for request in requests if request.resource not in ("", "events")
+        }
         counts = Counter(map(str, requests))
-        return [each for text, each in by_text.items() if counts[text] >= POLLS]
+        return [request for text, request in by_text.items() if counts[text] >= POLLS]
 
     async def wait_for_change(self, timeout_s: float) -> None:
-        """Wait at most `timeout_s` for an object to change after `rest`, or the operator to end."""
+        """Wait at most `timeout_s` for an object to change after `wait_until_idle`, or the operator to end."""
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self.observer.has_changed.wait()
 
     def violations(self, skipped: Sequence[object] = ()) -> list[Difference]:
-        """Return the violations of the user's invariants. Raises ExploreError if one is broken."""
-        found = []
+        """Return the violations of the user's invariants, except those with a `skipped` symptom.
+
+        Raises ExploreError if an invariant's own code fails.
+        """
+        violations = []
         for invariant in self._options.invariants:
             name = getattr(invariant, "__name__", repr(invariant))
             try:
-                problem = "it returned False" if invariant(self.observer.objects()) is False else ""
+                verdict = invariant(self.observer.objects())
+                problem = "it returned False" if verdict is False else ""
             except (AssertionError, LookupError) as error:
                 problem = f"{type(error).__name__}: {error}"
             except Exception as error:
@@ -306,8 +341,8 @@ class Run:
             message = f"invariant {name} is violated: {problem}"
             if problem:
                 path = (name, str(self._options.invariants.index(invariant)))
-                found.append(Difference("invariant", path=path, message=message))
-        return [each for each in found if each.symptom not in skipped]
+                violations.append(Difference("invariant", path=path, message=message))
+        return [each for each in violations if each.symptom not in skipped]
 
 
 def connect(spec: ClusterSpec) -> AbstractAsyncContextManager[Connection]:
@@ -316,28 +351,28 @@ def connect(spec: ClusterSpec) -> AbstractAsyncContextManager[Connection]:
 
 
 @asynccontextmanager
-async def running(setting: Setting, stage: Stage) -> AsyncIterator[Run]:
+async def open_run(shared: SharedSetup, stage: Stage) -> AsyncIterator[Run]:
     """Yield a run whose operator has not started yet; afterwards nothing of it is left."""
     stage.name = "startup"
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context
-        spec = await enter(setting.pool.fresh(setting.snapshot))
+        spec = await enter(shared.pool.fresh(shared.snapshot))
         connection = await enter(connect(spec))
         operator = await enter(
             launch(
-                setting.command,
-                setting.launch,
+                shared.command,
+                shared.launch,
                 connection,
                 kubeconfig=spec.kubeconfig,
                 ca_dir=spec.pki,
-                namespace=setting.options.namespace,
+                namespace=shared.options.namespace,
             )
         )
-        components = await setting.pool.components(spec)
+        components = await shared.pool.components(spec)
         if operator.webhooks:
             await components.settle(ignore_blocked=True)
-        observer = await enter(observing(spec, setting.start, setting.ignores))
-        run = Run(setting, spec, connection, components, observer, operator, stage)
+        observer = await enter(open_observer(spec, shared.start, shared.ignores))
+        run = Run(shared, spec, connection, components, observer, operator, stage)
         await enter(aclosing(run.steps))
         await enter(in_background(run.supervise()))
         yield run

@@ -1,4 +1,9 @@
-"""The input of an exploration: a scenario and its options."""
+"""The input of `pybernetes explore`: a scenario and its options.
+
+A scenario is a series of steps, such as "create the custom resource" and "delete it". The explorer
+runs it a few times without faults (the reference runs), and then once for each plan, which is one
+injected fault. Every run has a cluster of its own.
+"""
 
 import math
 import re
@@ -21,10 +26,11 @@ REQUEST_S = 60.0
 REFERENCES = 3
 REFERENCES_MAX = 16
 JOBS_MAX = 48
-"""Each run needs two of the host's networks."""
+"""The most runs at a time; each needs two of the host's networks."""
 RETRY_S = 5.0
 KOPF_RETRY_S = 60.0
 WEBHOOK_IS_DOWN = re.compile("failed calling webhook|conversion webhook for .* failed")
+"""Matches the API server's errors for an unreachable webhook, as Kubernetes words them."""
 
 
 class ExploreError(Exception):
@@ -48,7 +54,7 @@ class AssertedStep(Step):
     """A step that is not over before its assertions have held."""
 
     unmet: Callable[[], Awaitable[str]]
-    """Checks them once, and returns what is wrong, or ""."""
+    """Checks the assertions once, and returns what is wrong, or ""."""
     timeout_s: float
 
 
@@ -95,6 +101,7 @@ class Options:
     settle_s: float = SETTLE_S
     """The longest time that the operator may take to connect, or stay busy after a step."""
     references: int = REFERENCES
+    """The number of reference runs."""
     jobs: int | None = None
     """The number of runs that work at once. None uses all cores; with 1, only one exists."""
     faults: Sequence[str] = ()
@@ -115,13 +122,12 @@ class Options:
                 raise ValueError(f"{name}: Invalid value: {value!r}: must be a positive number")
         if self.quiet_s * 2 > self.settle_s:
             raise ValueError("the quiet time must be at most half of the time for a step to settle")
-        for name, least, most in (("references", 2, REFERENCES_MAX), ("jobs", 1, JOBS_MAX)):
-            if (value := getattr(self, name)) not in range(least, most + 1) and (
-                name != "jobs" or value is not None
-            ):
-                raise ValueError(f"{name}: Invalid value: {value!r}: must be {least} to {most}")
+        _check_count("references", self.references, least=2, most=REFERENCES_MAX)
+        if self.jobs is not None:
+            _check_count("jobs", self.jobs, least=1, most=JOBS_MAX)
         for name in ("faults", "ignore", "invariants", "plans"):
-            if isinstance(value := getattr(self, name), str) or not isinstance(value, Sequence):
+            value = getattr(self, name)
+            if isinstance(value, str) or not isinstance(value, Sequence):
                 raise ValueError(f"{name}: Invalid value: {value!r}: must be a list")
         if unknown := [each for each in self.faults if each not in KINDS]:
             raise ValueError(
@@ -131,12 +137,17 @@ class Options:
             raise ValueError("invariants: each must be a function of the list of all objects")
         if self.deployment and not self.deploy:
             raise ValueError("deployment: needs deploy")
-        found = re.fullmatch(r"([0-9]{1,4})/([0-9]{1,4})", str(self.shard))
-        if not found or not 0 < int(found[1]) <= int(found[2]):
+        shard = re.fullmatch(r"(?P<number>[0-9]{1,4})/(?P<total>[0-9]{1,4})", str(self.shard))
+        if not shard or not 0 < int(shard["number"]) <= int(shard["total"]):
             raise ValueError(f"shard: Invalid value: {self.shard!r}: must be like 1/4, up to 4/4")
 
-    def call(self, command: Sequence[object], pause_s: float, random_namespace: str) -> str:
-        """Return the call that starts the operator in a normal test."""
+    def operator_call_code(
+        self, command: Sequence[object], pause_s: float, random_namespace: str
+    ) -> str:
+        """Return the source code of the call that starts the operator in a normal test.
+
+        `pause_s` is the operator's longest pause. `random_namespace` becomes `pyb.namespace`.
+        """
         quiet_s = max(self.quiet_s, math.ceil(pause_s))
         values = {
             "deploy": str(self.deploy or ""),
@@ -147,7 +158,15 @@ class Options:
             "webhook_port": self.webhook_port,
             "env": {name: str(value) for name, value in (self.env or {}).items()},
             "cwd": str(self.cwd or ""),
-            "quiet_s": quiet_s > QUIET_S and quiet_s,
+            "quiet_s": quiet_s if quiet_s > QUIET_S else None,
         }
-        given = (f", {name}={literal(v, random_namespace)}" for name, v in values.items() if v)
-        return f"pyb.operator({literal([*map(str, command)], random_namespace)}{''.join(given)})"
+        arguments = [literal(list(map(str, command)), random_namespace)]
+        for name, value in values.items():
+            if value:
+                arguments.append(f"{name}={literal(value, random_namespace)}")
+        return f"pyb.operator({', '.join(arguments)})"
+
+
+def _check_count(name: str, value: int, *, least: int, most: int) -> None:
+    if value not in range(least, most + 1):
+        raise ValueError(f"{name}: Invalid value: {value!r}: must be {least} to {most}")

@@ -1,4 +1,8 @@
-"""Concurrency for the explorer: tasks whose errors are not grouped, and the share of the cores."""
+"""Concurrency helpers of the explorer, which runs many copies of a cluster and an operator.
+
+`Slots` limits those runs by the machine's cores and memory, and `slowdown` stretches timeouts when
+the machine is overloaded.
+"""
 
 import asyncio
 import os
@@ -13,9 +17,9 @@ from pybernetes.tasks import TaskGroup
 from .scenario import JOBS_MAX
 
 RUNS_PER_CORE = 2
-"""A run spends about half of its time making sure that nothing more happens."""
+"""How many runs work on each core. A run spends about half its time waiting for quiet."""
 LIVE_PER_CORE = 12
-"""The limit for all runs, including those that wait."""
+"""How many runs may exist for each core, including those that only wait."""
 SLOWDOWN_MAX = 10.0
 RUN_BYTES = 400 << 20
 """The memory to allow for a cluster and an operator."""
@@ -42,7 +46,11 @@ async def in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
 
 
 class Slots:
-    """Limits the runs that work, and those that exist. With `jobs=1` only one exists at a time."""
+    """Limits how many runs work at a time, and how many exist.
+
+    A run that only waits for its operator to retry lends its slot to another. With `jobs=1` nothing
+    is lent, so only one run exists at a time. `on_change` is called when a run begins to wait.
+    """
 
     def __init__(self, jobs: int | None, on_change: Callable[[], None]) -> None:
         cores = usable_cpus()
@@ -50,15 +58,18 @@ class Slots:
         live = min(max(working, cores * LIVE_PER_CORE), JOBS_MAX, _free_bytes() // RUN_BYTES)
         self.is_exclusive = jobs == 1
         self._free = working
+        """The number of free slots; negative after runs have taken back the slots that they
+        lent.
+        """
         self._freed = asyncio.Event()
         self._queue = asyncio.Lock()
         self.live = asyncio.Semaphore(max(1, live))
-        """Held during the first run of a plan."""
+        """Limits the runs that exist. It is held during the first run of each fault plan."""
         self.waiting = 0
         self._on_change = on_change
 
     @asynccontextmanager
-    async def working(self) -> AsyncIterator[None]:
+    async def hold(self) -> AsyncIterator[None]:
         """Hold a slot for a block."""
         async with self._queue:
             while self._free <= 0:
@@ -72,9 +83,10 @@ class Slots:
             self._freed.set()
 
     @contextmanager
-    def lent(self) -> Iterator[None]:
-        """Let another run start while this one waits; afterwards, new runs wait for both."""
-        self._free += not self.is_exclusive
+    def lend(self) -> Iterator[None]:
+        """Lend this run's slot for a block. It is taken back at once, even if it is in use."""
+        lent_count = 0 if self.is_exclusive else 1
+        self._free += lent_count
         self._freed.set()
         self.waiting += 1
         self._on_change()
@@ -82,7 +94,7 @@ class Slots:
             yield
         finally:
             self.waiting -= 1
-            self._free -= not self.is_exclusive
+            self._free -= lent_count
 
 
 def slowdown() -> float:
@@ -91,8 +103,10 @@ def slowdown() -> float:
 
 
 def _free_bytes() -> int:
-    lines = meminfo().splitlines()
-    free = next(int(each.split()[1]) << 10 for each in lines if each.startswith("MemAvailable"))
+    """Return the available memory, capped by the limit of this cgroup."""
+    available = next(line for line in meminfo().splitlines() if line.startswith("MemAvailable"))
+    free_kib = int(available.split()[1])
+    free = free_kib * 1024
     limit = Path("/sys/fs/cgroup/memory.max")
     text = limit.read_text().strip() if limit.exists() else ""
     return min(free, int(text)) if text.isdecimal() else free

@@ -1,1 +1,4 @@
-"""A kuttl test case as a scenario. docs/kuttl.md says what is supported."""
+"""Runs a test case of kuttl, a declarative test tool, as a scenario of `pybernetes explore`.
+
+docs/kuttl.md says what is supported.
+"""

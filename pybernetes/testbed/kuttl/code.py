@@ -1,4 +1,7 @@
-"""The lines that perform a test case's steps in a normal test."""
+"""Translates the steps of a kuttl test case into Python source that uses the `pyb` fixture.
+
+`pybernetes explore` prints this code with a finding, as a normal test that reproduces it.
+"""
 
 import json
 import re
@@ -8,68 +11,96 @@ from pathlib import Path
 from ..core.kuttl import Command, Reference
 from .reader import Case, Document
 
-VARIABLES = {"NAMESPACE": "pyb.namespace", "KUBECONFIG": "str(pyb.kubeconfig)"}
+_VARIABLE_MARK = "\0"
+"""Encloses a variable's name while a command is split into words."""
 
 
 def setup_code(case: Case) -> Iterator[str]:
     """Yield the lines that come before the operator starts."""
     if any(each.step.commands for each in case.steps):
         yield "import os, subprocess"
-        yield f"env = dict(os.environ, {', '.join(map('='.join, VARIABLES.items()))})"
+        yield "env = dict(os.environ, NAMESPACE=pyb.namespace, KUBECONFIG=str(pyb.kubeconfig))"
     for path in dict.fromkeys(each.path for each in case.manifests):
-        yield f"pyb.apply({_quoted(path)}, force=True)"
+        yield f"pyb.apply({_string_literals(path)}, force=True)"
 
 
 def code_of(case: Case) -> Iterator[str]:
-    """Yield the lines of each step."""
+    """Yield the source of each step, as one text."""
+    # kuttl patches an object that exists, so the code depends on what earlier steps have applied.
     applied: set[tuple[str, str, str]] = set()
     for step in case.steps:
         lines = []
-        for each in step.step.delete:
-            which = each.name or ",".join(map("=".join, each.labels.items()))
-            which = each.name or (f"-l={which}" if which else "--all")
-            lines.append(_kubectl("delete", each, which, "--ignore-not-found"))
-            applied -= {k for k in applied if k[0] == each.kind and each.name in ("", k[1])}
-        lines += (_command(each, case.directory) for each in step.step.commands)
+        for deleted in step.step.delete:
+            lines.append(
+                _kubectl_code("delete", deleted, _selection(deleted), "--ignore-not-found")
+            )
+            applied -= {
+                (kind, name, namespace)
+                for kind, name, namespace in applied
+                if kind == deleted.kind and deleted.name in ("", name)
+            }
+        lines += (_command_code(command, case.directory) for command in step.step.commands)
         for document in step.applies:
-            key = (document.reference.kind, document.reference.name, document.reference.namespace)
-            lines.append(_apply(document, exists=bool(key[1]) and key in applied))
+            reference = document.reference
+            key = (reference.kind, reference.name, reference.namespace)
+            lines.append(_apply_code(document, exists=bool(reference.name) and key in applied))
             applied.add(key)
-        lines += (f"# kuttl now checks {_quoted(each)}" for each in step.assertion_files)
+        lines += (f"# kuttl now checks {_string_literals(each)}" for each in step.assertion_files)
         yield "\n".join(lines)
 
 
-def _quoted(*texts: object) -> str:
+def _selection(reference: Reference) -> str:
+    """Return the argument with which kubectl selects the objects of a reference."""
+    if reference.name:
+        return reference.name
+    selector = ",".join(map("=".join, reference.labels.items()))
+    return f"-l={selector}" if selector else "--all"
+
+
+def _string_literals(*texts: object) -> str:
     return ", ".join(json.dumps(str(each), ensure_ascii=False) for each in texts)
 
 
-def _kubectl(verb: str, reference: Reference, *arguments: str) -> str:
+def _kubectl_code(verb: str, reference: Reference, *arguments: str) -> str:
     namespace = [f"-n={reference.namespace}"] if reference.namespace else []
-    return f"pyb.kubectl({_quoted(verb, reference.kind, *arguments, *namespace)})"
+    return f"pyb.kubectl({_string_literals(verb, reference.kind, *arguments, *namespace)})"
 
 
-def _apply(document: Document, *, exists: bool) -> str:
+def _apply_code(document: Document, *, exists: bool) -> str:
     reference = document.reference
     tree = document.tree
     if not exists:
-        return f"pyb.apply({_quoted(document.path) if document.is_alone else tree}, force=True)"
+        manifest = _string_literals(document.path) if document.is_alone else tree
+        return f"pyb.apply({manifest}, force=True)"
     if reference.namespace:
-        return _kubectl("patch", reference, reference.name, "--type=merge", "-p", json.dumps(tree))
-    return f"pyb.patch({_quoted(reference.kind, reference.name)}, {tree})"
+        return _kubectl_code(
+            "patch", reference, reference.name, "--type=merge", "-p", json.dumps(tree)
+        )
+    return f"pyb.patch({_string_literals(reference.kind, reference.name)}, {tree})"
 
 
-def _command(command: Command, directory: Path) -> str:
-    """Variables are looked up by the test, so that the report shows none of their values."""
-    words = command.arguments(
-        {name: f"\0{name}\0" for name in re.findall(r"\w+", f"NAMESPACE {command.command}")}
-    )
-    arguments = ", ".join(map(_word, words))
+def _command_code(command: Command, directory: Path) -> str:
+    """Return the call that runs a command.
+
+    Variables are looked up by the test, so that the report shows none of their values.
+    """
+    possible_names = ["NAMESPACE", *re.findall(r"\w+", command.command)]
+    marks = {name: f"{_VARIABLE_MARK}{name}{_VARIABLE_MARK}" for name in possible_names}
+    words = command.arguments(marks)
+    arguments = ", ".join(map(_word_code, words))
     check = not command.ignore_failure
-    return f"subprocess.run([{arguments}], cwd={_quoted(directory)}, env=env, check={check})"
-
-
-def _word(marked: str) -> str:
-    parts = [(index % 2, _quoted(part)) for index, part in enumerate(marked.split("\0")) if part]
     return (
-        " + ".join(f'env.get({part}, "")' if is_name else part for is_name, part in parts) or '""'
+        f"subprocess.run([{arguments}], cwd={_string_literals(directory)}, env=env, check={check})"
     )
+
+
+def _word_code(marked: str) -> str:
+    """Return the expression for one word of a command, in which variables are marked."""
+    terms = []
+    for index, part in enumerate(marked.split(_VARIABLE_MARK)):
+        is_variable = index % 2 == 1
+        if part:
+            terms.append(
+                f'env.get({_string_literals(part)}, "")' if is_variable else _string_literals(part)
+            )
+    return " + ".join(terms) or '""'

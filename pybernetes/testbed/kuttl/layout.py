@@ -1,4 +1,8 @@
-"""Tells a kuttl test case from a plain scenario. Every exploration imports it, so it is light."""
+"""Recognizes a kuttl test case by its files, such as `00-install.yaml` and `00-assert.yaml`.
+
+`pybernetes explore` also accepts a plain directory of manifests, and must tell the two apart. Every
+exploration imports this module, so it imports nothing slow.
+"""
 
 import re
 from collections import Counter
@@ -11,11 +15,13 @@ from .. import manifests
 SUITE = "kuttl-test.yaml"
 GROUP = "kuttl.dev/"
 NAME = re.compile(r"((?P<index>[0-9]+)-)?(?P<word>[^-.]+)(-[^.]+)?((\.gotmpl)?\.yaml)?")
+"""Matches the name of a step's file or directory. `index` is the number of the step."""
 
 
 def role_of(path: Path) -> str:
-    """Return `apply`, `assert` or `error`."""
-    word = match["word"].lower() if (match := NAME.fullmatch(path.name)) else ""
+    """Return what kuttl does with a file, by its name: `apply`, `assert` or `error`."""
+    match = NAME.fullmatch(path.name)
+    word = match["word"].lower() if match else ""
     return {"assert": "assert", "errors": "error"}.get(word, "apply")
 
 
@@ -25,22 +31,26 @@ def objects_in(path: Path) -> list[Json]:
 
 
 def has_group(path: Path, group: str) -> bool:
-    """Whether a manifest has an object of an API group, which is given with its slash."""
-    if not path.is_file() or group.encode() not in path.read_bytes().replace(b"\0", b""):  # UTF-16
+    """Return whether a manifest has an object of an API group, which is given with its slash."""
+    if not path.is_file():
+        return False
+    # This spares most files the parser. Without its NUL bytes, UTF-16 text matches too.
+    if group.encode() not in path.read_bytes().replace(b"\0", b""):
         return False
     try:
-        return any(each["apiVersion"].startswith(group) for each in objects_in(path))
+        return any(obj["apiVersion"].startswith(group) for obj in objects_in(path))
     except ValueError:
         return True  # it is reported together with the other problems
 
 
 def is_case(directory: Path) -> bool:
-    """Whether a directory has an assert file, an errors file or an object of kuttl.dev."""
+    """Return whether a directory has an assert file, an errors file or an object of kuttl.dev."""
     files = [*directory.glob("[0-9]*-*.yaml"), *directory.glob("[0-9]*-*/[!0-9]*.yaml")]
-    numbers = {each: str(each.relative_to(directory)).partition("-")[0] for each in files}
-    counts = Counter(numbers.values())
-    # On its own, 2-errors-page.yaml is a plain step.
-    return any(
-        role_of(each) != "apply" and ("errors-" not in each.name or counts[numbers[each]] > 1)
-        for each in files
-    ) or any(has_group(each, GROUP) for each in files)
+    step_of = {file: str(file.relative_to(directory)).split("-")[0] for file in files}
+    files_per_step = Counter(step_of.values())
+    for file in files:
+        # On its own, a file such as 2-errors-page.yaml is a plain step.
+        is_plain_step = "errors-" in file.name and files_per_step[step_of[file]] == 1
+        if role_of(file) != "apply" and not is_plain_step:
+            return True
+    return any(has_group(file, GROUP) for file in files)

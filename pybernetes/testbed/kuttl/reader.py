@@ -1,4 +1,10 @@
-"""Reads a test case and its suite, and names everything in them that will not be run."""
+"""Reads a kuttl test case, and the kuttl-test.yaml of its suite, for `pybernetes explore`.
+
+A case is a directory of numbered files, and the files with one number form a step. A file's role
+says whether its objects are applied ("apply"), must exist ("assert") or must not ("error"). Nothing
+is skipped silently: what is merely ignored becomes a note, and what cannot be run a problem. All
+problems are reported together.
+"""
 
 import os
 import re
@@ -40,7 +46,7 @@ class Document:
 
 @dataclass(slots=True)
 class CaseStep:
-    """The files that have the same number."""
+    """One step of a test case, read from the files that have the same number."""
 
     name: str
     step: TestStep = field(default_factory=TestStep)
@@ -48,6 +54,7 @@ class CaseStep:
     checks: TestAssert = field(default_factory=TestAssert)
     checks_path: Path | None = None
     programs: dict[Expression, Program] = field(default_factory=dict)
+    """The compiled CEL expressions of `checks`."""
     applies: list[Document] = field(default_factory=list)
     asserts: list[Document] = field(default_factory=list)
     errors: list[Document] = field(default_factory=list)
@@ -55,8 +62,9 @@ class CaseStep:
     @property
     def assertion_files(self) -> list[Path]:
         """The files that assert something."""
-        paths = {each.path for each in self.asserts + self.errors}
-        if self.checks_path and self.checks != TestAssert(timeout=self.checks.timeout):
+        paths = {document.path for document in self.asserts + self.errors}
+        only_sets_timeout = self.checks == TestAssert(timeout=self.checks.timeout)
+        if self.checks_path and not only_sets_timeout:
             paths.add(self.checks_path)
         return sorted(paths)
 
@@ -66,10 +74,14 @@ class _TestFile(msgspec.Struct, rename="camel"):
 
 
 class Case:
-    """A directory of numbered files."""
+    """A kuttl test case, with its steps and the settings of its suite."""
 
     def __init__(self, directory: Path, setup: Path, *, is_deployed: bool = False) -> None:
-        """Read it. Raises one ValueError with all problems, and OSError."""
+        """Read the case in a directory. Raises one ValueError with all problems, and OSError.
+
+        The suite's commands are not run. They must be replaced by the manifests in `setup`, or by
+        `--deploy` (`is_deployed`).
+        """
         self.directory = directory
         self.suite = TestSuite()
         self.suite_path = _suite_above(directory)
@@ -78,11 +90,13 @@ class Case:
         self.notes: list[str] = []
         self._problems: list[str] = []
         if self.suite_path:
-            with self._reading(self.suite_path):
+            with self._collect_problems(self.suite_path):
                 self._read_suite(self.suite_path, is_set_up=is_deployed or setup.is_dir())
         else:
             self.notes.append(f"no {SUITE} found; the default timeout is {kuttl.TIMEOUT_S} s")
-        self.steps = [self._step(files) for _, files in sorted(self._files(setup).items())]
+        self.steps = [
+            self._read_step(files) for _, files in sorted(self._files_by_step(setup).items())
+        ]
         if not self.steps:
             self._problems.append("no steps; a step is a file such as 00-create.yaml")
         if self._problems:
@@ -90,7 +104,8 @@ class Case:
             raise ValueError("\n  ".join(lines))
 
     @contextmanager
-    def _reading(self, source: object) -> Iterator[None]:
+    def _collect_problems(self, source: object) -> Iterator[None]:
+        """Record an error in the block as a problem of `source`, and go on after the block."""
         try:
             yield
         except OSError as error:
@@ -99,7 +114,8 @@ class Case:
             self._problems.append(f"{source}: {str(error).removeprefix(f'{source}: ')}")
 
     def _parse(self, path: Path, tree: Json, kind: type[T]) -> T:
-        tree = without_nulls(tree | dict.fromkeys(("apiVersion", "kind", "metadata")))
+        """Convert an object of kuttl.dev, and add a note about its fields that are not used."""
+        tree = without_nulls(tree | {"apiVersion": None, "kind": None, "metadata": None})
         parsed = msgspec.convert(tree, kind)
         if unused := ", ".join(kuttl.unused_fields(tree, msgspec.to_builtins(parsed))):
             self.notes.append(f"{path}: not used: {unused}")
@@ -117,29 +133,34 @@ class Case:
             )
         for key, names in (("crdDir", [suite.crd_dir]), ("manifestDirs", suite.manifest_dirs)):
             for name in filter(None, names):
-                with self._reading(f"{path}: {key}: {name}"):
-                    root = _of_suite(path, name)
-                    below = (each for each in root.rglob("*") if each.suffix in manifests.SUFFIXES)
-                    for file in sorted(below) if root.is_dir() else [root]:
+                with self._collect_problems(f"{path}: {key}: {name}"):
+                    root = _resolve_suite_path(path, name)
+                    below = (file for file in root.rglob("*") if file.suffix in manifests.SUFFIXES)
+                    files = sorted(below) if root.is_dir() else [root]
+                    for file in files:
                         self._read_manifest(file, only_crds=key == "crdDir")
 
     def _read_manifest(self, path: Path, *, only_crds: bool) -> None:
-        for tree in (trees := objects_in(path)):
+        trees = objects_in(path)
+        for tree in trees:
             if only_crds and tree["kind"] != "CustomResourceDefinition":
                 self.notes.append(f"{path}: {tree['kind']}: ignored, as by kuttl: not a CRD")
             else:
                 self.manifests.append(_document(path, tree, "apply", is_alone=len(trees) == 1))
 
-    def _files(self, setup: Path) -> dict[int, list[Path]]:
+    def _files_by_step(self, setup: Path) -> dict[int, list[Path]]:
         steps: dict[int, list[Path]] = {}
         others = []
         for path in sorted(self.directory.iterdir()):
             patterns = (".*", setup.name, SUITE, *self.suite.ignore_files)
             if any(fnmatchcase(path.name, each) for each in patterns):
                 continue
-            if not (match := NAME.fullmatch(path.name)) or not match["index"]:
+            match = NAME.fullmatch(path.name)
+            if not match or not match["index"]:
                 others.append(path.name)
-            elif files := sorted(path.iterdir()) if path.is_dir() else [path]:
+                continue
+            files = sorted(path.iterdir()) if path.is_dir() else [path]
+            if files:
                 steps.setdefault(int(match["index"]), []).extend(files)
         if others:
             self.notes.append(
@@ -148,34 +169,41 @@ class Case:
             )
         return steps
 
-    def _step(self, files: list[Path]) -> CaseStep:
-        first = min(files, key=lambda each: role_of(each) != "apply")
-        step = CaseStep(str(first.relative_to(self.directory)))
+    def _read_step(self, files: list[Path]) -> CaseStep:
+        """Read a step's files, and those that its TestStep names."""
+        namesake = min(files, key=lambda each: role_of(each) != "apply")
+        step = CaseStep(str(namesake.relative_to(self.directory)))
         for path in files:
-            with self._reading(path):
+            with self._collect_problems(path):
                 if not NAME.fullmatch(path.name) or path.is_dir():
                     raise ValueError("a step's directory can have only files like name.yaml")
                 if path.name.endswith(".gotmpl.yaml"):
                     raise ValueError("templates are not supported")
-                self._load(step, path, role_of(path))
+                self._read_file(step, path, role_of(path))
         spec = step.step
         unsupported = [key for key in ("kubeconfig", "context") if getattr(spec, key)]
         unsupported += [
-            f"commands[{n}].background" for n, each in enumerate(spec.commands) if each.background
+            f"commands[{index}].background"
+            for index, each in enumerate(spec.commands)
+            if each.background
         ]
-        self._problems += [f"{step.step_path}: {each}: not supported" for each in unsupported]
+        self._problems += [f"{step.step_path}: {key}: not supported" for key in unsupported]
         for role, names in (("apply", spec.apply), ("assert", spec.assert_), ("error", spec.error)):
             for name in names:
-                with self._reading(f"{step.step_path}: {role}: {name}"):
-                    root = self.directory / _local(kuttl.expand(name, os.environ))
-                    for path in sorted(root.glob("*.yaml")) if root.is_dir() else [root]:
-                        self._load(step, path, role)
+                with self._collect_problems(f"{step.step_path}: {role}: {name}"):
+                    root = self.directory / _require_local_path(kuttl.expand(name, os.environ))
+                    paths = sorted(root.glob("*.yaml")) if root.is_dir() else [root]
+                    for path in paths:
+                        self._read_file(step, path, role)
         return step
 
-    def _load(self, step: CaseStep, path: Path, role: str) -> None:
+    def _read_file(self, step: CaseStep, path: Path, role: str) -> None:
+        """Add the objects of one file to a step."""
         trees = objects_in(path)
         headers = [
-            t for t in trees if t["kind"] == "TestFile" and t["apiVersion"].startswith(GROUP)
+            tree
+            for tree in trees
+            if tree["kind"] == "TestFile" and tree["apiVersion"].startswith(GROUP)
         ]
         for tree in headers:
             selector = self._parse(path, tree, _TestFile).test_run_selector
@@ -183,8 +211,10 @@ class Case:
                 self.notes.append(f"{path}: ignored, as by kuttl without --test-run-labels")
                 return
         documents = {"apply": step.applies, "assert": step.asserts, "error": step.errors}[role]
-        for tree in (each for each in trees if each not in headers):
-            with self._reading(f"{path}: {tree['kind']}"):
+        for tree in trees:
+            if tree in headers:
+                continue
+            with self._collect_problems(f"{path}: {tree['kind']}"):
                 if tree["apiVersion"].startswith(GROUP):
                     self._configure(step, path, tree, role)
                 elif tree["kind"] in ("TestStep", "TestAssert"):
@@ -193,6 +223,7 @@ class Case:
                     documents.append(_document(path, tree, role, is_alone=len(trees) == 1))
 
     def _configure(self, step: CaseStep, path: Path, tree: Json, role: str) -> None:
+        """Store a step's TestStep or TestAssert. Raises ValueError for any other kuttl object."""
         if (tree["kind"], role) == ("TestStep", "apply"):
             if step.step_path:
                 raise ValueError(f"the step already has one, in {step.step_path.name}")
@@ -212,7 +243,8 @@ class Case:
 
 
 def _document(path: Path, tree: Json, role: str, *, is_alone: bool) -> Document:
-    if not isinstance(metadata := without_nulls(tree.get("metadata") or {}), dict):
+    metadata = without_nulls(tree.get("metadata") or {})
+    if not isinstance(metadata, dict):
         raise ValueError("metadata: must be a map")
     if role == "apply" and not (metadata.get("name") or metadata.get("generateName")):
         raise ValueError("metadata.name: Required value")
@@ -220,7 +252,7 @@ def _document(path: Path, tree: Json, role: str, *, is_alone: bool) -> Document:
     return Document(path, tree, msgspec.convert(fields, Reference), is_alone)
 
 
-def _local(name: str) -> str:
+def _require_local_path(name: str) -> str:
     if re.match(r"\w+://", name):
         raise ValueError("URLs are not supported; download the file")
     if not name:
@@ -239,23 +271,26 @@ def _suite_above(directory: Path) -> Path | None:
 
 
 def _suite_in(path: Path) -> Json:
-    if not (suites := [each for each in objects_in(path) if each["kind"] == "TestSuite"]):
+    suites = [tree for tree in objects_in(path) if tree["kind"] == "TestSuite"]
+    if not suites:
         raise ValueError(f"{path}: has no TestSuite")
     return suites[-1]
 
 
-def _of_suite(suite: Path, name: str) -> Path:
-    """Resolve a path: kuttl runs either beside the suite, or elsewhere with --config."""
-    return path if (path := suite.parent / _local(name)).exists() else Path(name)
+def _resolve_suite_path(suite: Path, name: str) -> Path:
+    """Resolve a path in a suite. kuttl runs either beside the suite, or elsewhere with --config."""
+    beside_suite = suite.parent / _require_local_path(name)
+    return beside_suite if beside_suite.exists() else Path(name)
 
 
 def cases_in(directory: Path) -> list[Path]:
     """Return the test cases in a directory, and in the `testDirs` of its kuttl-test.yaml."""
     roots = {directory}
-    if (path := directory / SUITE).is_file():
+    path = directory / SUITE
+    if path.is_file():
         try:
             suite = msgspec.convert(without_nulls(_suite_in(path)), TestSuite)
         except msgspec.ValidationError as error:
             raise ValueError(f"{path}: {error}") from None
-        roots.update(_of_suite(path, each) for each in suite.test_dirs)
-    return sorted(each for root in roots for each in root.glob("*/") if is_case(each))
+        roots.update(_resolve_suite_path(path, name) for name in suite.test_dirs)
+    return sorted(child for root in roots for child in root.glob("*/") if is_case(child))

@@ -1,4 +1,9 @@
-"""Performs the steps of a test case, and checks their assertions."""
+"""Performs the steps of a kuttl test case for `pybernetes explore`, and checks their assertions.
+
+As in kuttl, a step deletes objects, runs commands, and applies its files, in that order. `target`
+is the cluster of one run. An injected fault may be keeping the operator down, so before a step
+gives up waiting, it calls `target.settle`, which ends the fault.
+"""
 
 import asyncio
 import os
@@ -18,7 +23,7 @@ from ..core.report import Step
 from ..explore.scenario import WEBHOOK_IS_DOWN, AssertedStep, ExploreError, Target
 from ..explore.tasks import slowdown
 from ..process import Process
-from ..writes import blaming, send
+from ..writes import attribute_errors_to, write_with_retry
 from .code import code_of
 from .reader import Case, CaseStep, Document
 
@@ -28,11 +33,13 @@ OVERRIDES = ("HELM_KUBE", "HELM_NAMESPACE")
 """The prefixes of variables that would lead a command to another cluster."""
 
 Waiter = Callable[[Callable[[], Awaitable[None]]], Awaitable[None]]
+"""Calls a function that waits, and raises TimeoutError if that takes too long."""
 
 
 async def set_up(case: Case, then: Callable[[Target], Awaitable[None]], target: Target) -> None:
-    """Install the suite's manifests. Raises ExploreError."""
-    if (namespace := case.suite.namespace) not in ("", target.namespace):
+    """Install the suite's manifests, and call `then` for the rest. Raises ExploreError."""
+    namespace = case.suite.namespace
+    if namespace not in ("", target.namespace):
         raise ExploreError(f"{case.suite_path}: namespace: pass --namespace {namespace}")
     for document in case.manifests:
         await _apply(document, target, "default")
@@ -53,13 +60,16 @@ async def steps(case: Case, target: Target) -> AsyncGenerator[Step, None]:
                 yield Step(step.name, code)
 
 
-async def _locate(reference: Reference, target: Target, default: str) -> tuple[Resource, str]:
+async def _locate(
+    reference: Reference, target: Target, default_namespace: str
+) -> tuple[Resource, str]:
+    """Return the resource and the namespace of a reference."""
     resource = await target.connection.resources.resolve(reference.kind, reference.api_version)
-    return resource, (reference.namespace or default) if resource.namespaced else ""
+    return resource, (reference.namespace or default_namespace) if resource.namespaced else ""
 
 
-async def _apply(document: Document, target: Target, default: str) -> None:
-    """Create an object, or else send it as a merge patch."""
+async def _apply(document: Document, target: Target, default_namespace: str) -> None:
+    """Send an object as a merge patch, or create it if it does not exist."""
     client = target.connection.client
     tree = document.tree
     reference = document.reference
@@ -75,12 +85,14 @@ async def _apply(document: Document, target: Target, default: str) -> None:
         except AlreadyExists:  # a controller was faster
             return await client.patch_raw(resource, reference.name, tree, namespace)
 
-    with blaming(document.path, reference.kind, reference.api_version):
-        resource, namespace = await _locate(reference, target, default)
-        await send(write, target)
+    with attribute_errors_to(document.path, reference.kind, reference.api_version):
+        resource, namespace = await _locate(reference, target, default_namespace)
+        await write_with_retry(write, target)
 
 
 class _Run:
+    """One run of a test case in one cluster."""
+
     def __init__(self, case: Case, target: Target, directory: Path) -> None:
         self._cwd = case.directory
         self._target = target
@@ -98,7 +110,7 @@ class _Run:
     async def perform(self, step: CaseStep, timeout_s: float) -> None:
         await self._delete(step, timeout_s)
         for index, command in enumerate(step.step.commands):
-            await self._command(command, f"{step.step_path}: commands[{index}]")
+            await self._run_step_command(command, f"{step.step_path}: commands[{index}]")
         for document in step.applies:
             await _apply(document, self._target, self._target.namespace)
 
@@ -111,53 +123,65 @@ class _Run:
             return [*await self._client.list_raw(resource, namespace, label_selector=selector)]
         return []
 
-    async def _patiently(self, timeout_s: float, wait: Callable[[], Awaitable[None]]) -> None:
+    async def _wait_patiently(self, timeout_s: float, wait: Callable[[], Awaitable[None]]) -> None:
         """Raise TimeoutError only if the operator, which may be down or slow, has had its time."""
         try:
-            await _within(timeout_s, wait)
+            await _wait_with_timeout(timeout_s, wait)
         except TimeoutError:
             await self._target.settle()
-            await _within(timeout_s, wait)
+            await _wait_with_timeout(timeout_s, wait)
 
     async def _delete(self, step: CaseStep, timeout_s: float) -> None:
         source = f"{step.step_path}: delete"
         target = self._target
-        found = []
+        doomed = []
         for reference in step.step.delete:
-            with blaming(source, reference.kind, reference.api_version):
+            with attribute_errors_to(source, reference.kind, reference.api_version):
                 resource, namespace = await _locate(reference, target, target.namespace)
-                found += [(resource, namespace, o["metadata"]) for o in await self._find(reference)]
-        for resource, namespace, metadata in found:
+                for obj in await self._find(reference):
+                    doomed.append((resource, namespace, obj["metadata"]))
+        for resource, namespace, metadata in doomed:
             delete = partial(self._client.delete_raw, resource, metadata["name"], namespace)
-            with blaming(source, resource.kind, resource.api_version), suppress(NotFound):
-                await send(delete, target)
-        for resource, namespace, metadata in found:
+            with (
+                attribute_errors_to(source, resource.kind, resource.api_version),
+                suppress(NotFound),
+            ):
+                await write_with_retry(delete, target)
+        for resource, namespace, metadata in doomed:
             try:
-                await self._patiently(timeout_s, partial(self._gone, resource, namespace, metadata))
+                await self._wait_patiently(
+                    timeout_s, partial(self._wait_until_gone, resource, namespace, metadata)
+                )
             except TimeoutError:
                 message = f"{resource.kind} {metadata['name']} is still being deleted"
                 raise ExploreError(f"{source}: {message}") from None
 
-    async def _gone(self, resource: Resource, namespace: str, metadata: Json) -> None:
-        """Differs: kuttl waits for the name to be free, and so races with a controller."""
+    async def _wait_until_gone(self, resource: Resource, namespace: str, metadata: Json) -> None:
+        """Wait until the object with this UID no longer exists.
+
+        Differs: kuttl waits for the name to be free, and so races with a controller.
+        """
         client = self._client
-        name = f"metadata.name={metadata['name']}"
+        selector = f"metadata.name={metadata['name']}"
         with suppress(NotFound):  # the CRD was deleted too
             while True:
-                items, since = await client.list_raw_at(resource, namespace, field_selector=name)
+                items, since = await client.list_raw_at(
+                    resource, namespace, field_selector=selector
+                )
                 if all(each["metadata"]["uid"] != metadata["uid"] for each in items):
                     return
                 events = client.watch_raw(
-                    resource, namespace, resource_version=since, field_selector=name
+                    resource, namespace, resource_version=since, field_selector=selector
                 )
                 async with aclosing(events):
                     async for event in events:
                         if event.type == "DELETED":
                             return
 
-    async def _command(self, command: Command, source: str) -> None:
+    async def _run_step_command(self, command: Command, source: str) -> None:
+        """Run a command of a step, and once more if the operator's webhook was down."""
         # With ignoreFailure, the timeout is a normal way to end.
-        wait = _within if command.ignore_failure else self._patiently
+        wait = _wait_with_timeout if command.ignore_failure else self._wait_patiently
         waiter = partial(wait, command.timeout or self.timeout_s)
         failure, output = await self._execute(command, source, waiter)
         if failure and WEBHOOK_IS_DOWN.search(output):
@@ -167,7 +191,10 @@ class _Run:
             raise ExploreError(failure)
 
     async def _execute(self, command: Check, source: str, wait: Waiter) -> tuple[str, str]:
-        """Return the failure or "", and the output. Raises ExploreError if it cannot start."""
+        """Run a command; return a failure message or "", and its output.
+
+        Raises ExploreError if it cannot start.
+        """
         output = bytearray()
 
         def keep(chunk: bytes) -> None:
@@ -189,29 +216,36 @@ class _Run:
                 process.kill()
                 await process.ended()
         text = output.decode(errors="replace")
+        if not failure:
+            return "", text
         shown = [] if command.skip_log_output else text.splitlines()[-SHOWN_LINES:]
-        return failure and "\n  ".join((f"{source} {failure}", *shown)), text
+        return "\n  ".join((f"{source} {failure}", *shown)), text
 
     async def unmet(self, step: CaseStep, timeout_s: float) -> str:
-        """Return the first assertion that does not hold. Commands cost most, and come last."""
+        """Describe the first assertion that fails, or return "".
+
+        Commands are slow, and come last.
+        """
         try:
             for documents, is_error in ((step.asserts, False), (step.errors, True)):
                 for each in documents:
                     tree = each.tree
-                    found = await self._read(each.path, each.reference)
-                    if problem := violation(each.reference, tree, found, is_error=is_error):
+                    actual = await self._read(each.path, each.reference)
+                    if problem := violation(each.reference, tree, actual, is_error=is_error):
                         return f"{each.path}: {problem}"
             path = step.checks_path
             objects = {}
             for reference in step.checks.resource_refs:
-                if not (found := await self._read(path, reference)):
+                if not (actual := await self._read(path, reference)):
                     return f"{path}: resourceRefs: {reference.kind} {reference.name} is missing"
-                objects[reference.ref] = found[0]
-            if problem := step.checks.untrue(step.programs, objects):
+                objects[reference.ref] = actual[0]
+            if problem := step.checks.describe_failures(step.programs, objects):
                 return f"{path}: {problem}"
             for index, command in enumerate(step.checks.commands):
                 source = f"{path}: commands[{index}]"
-                failure, _ = await self._execute(command, source, partial(_within, timeout_s))
+                failure, _ = await self._execute(
+                    command, source, partial(_wait_with_timeout, timeout_s)
+                )
                 if failure:
                     return failure
         except ExploreError as error:
@@ -219,10 +253,11 @@ class _Run:
         return ""
 
     async def _read(self, path: Path | None, reference: Reference) -> list[Json]:
-        with blaming(path, reference.kind, reference.api_version):
+        with attribute_errors_to(path, reference.kind, reference.api_version):
             return await self._find(reference)
 
 
-async def _within(timeout_s: float, wait: Callable[[], Awaitable[None]]) -> None:
+async def _wait_with_timeout(timeout_s: float, wait: Callable[[], Awaitable[None]]) -> None:
+    """Call `wait` with a timeout that grows with the machine's load; none unless it is positive."""
     async with asyncio.timeout(timeout_s * slowdown() if timeout_s > 0 else None):
         await wait()

@@ -1,4 +1,8 @@
-"""Tells when an operator has stopped making requests."""
+"""Tells when an operator has stopped making requests.
+
+The fault proxy counts each request and each pending watch event as work, so that a test can wait
+until the operator is idle.
+"""
 
 import asyncio
 import time
@@ -7,10 +11,10 @@ from contextlib import contextmanager
 
 
 class Activity:
-    """Counts the work in progress, and remembers when the last ended."""
+    """Counts the work in progress, and remembers when the last piece of it ended."""
 
     def __init__(self) -> None:
-        self._open = 0
+        self._in_progress = 0
         self._is_free = asyncio.Event()
         self._is_free.set()
         self._ended_at = 0.0
@@ -21,20 +25,23 @@ class Activity:
         if not counts:
             yield
             return
-        self._open += 1
+        self._in_progress += 1
         self._is_free.clear()
         try:
             yield
         finally:
-            self._open -= 1
+            self._in_progress -= 1
             self._ended_at = time.monotonic()
-            if not self._open:
+            if not self._in_progress:
                 self._is_free.set()
 
-    async def quiet(self, quiet_s: float) -> None:
-        """Wait until there has been no work for `quiet_s` seconds, counted from now at least."""
+    async def wait_until_quiet(self, quiet_s: float) -> None:
+        """Wait until there has been no work for `quiet_s` seconds.
+
+        Earlier silence does not count.
+        """
         wait_s = quiet_s
-        while wait_s > 0 or self._open:
+        while wait_s > 0 or self._in_progress:
             await asyncio.sleep(wait_s)
             await self._is_free.wait()
             wait_s = self._ended_at + quiet_s - time.monotonic()

@@ -1,4 +1,9 @@
-"""One request's way through the proxy."""
+"""One request's way through the fault proxy, from an operator under test to the API server.
+
+A `Call` first asks which fault, if any, hits its request. Some faults act before the request is
+forwarded (delay, kill_before, fail), `stale_list` rewrites it, and some act once the API server has
+responded (kill_after, lose_response). Faults on watch events are left to `WatchRelay`.
+"""
 
 import asyncio
 import time
@@ -33,21 +38,22 @@ from .watches import WatchRelay
 BODY_BYTES_MAX: Final = 32 << 20
 """The largest request, and the largest response that is read whole; others are streamed."""
 MESSAGE_CHARS_MAX: Final = 500
-_REPLACED: Final = ("resourceVersion", "limit", "watch", "sendInitialEvents")
-"""The parameters of a stale list that are not passed on: the watch cache returns no pages."""
+_DROPPED_PARAMETERS: Final = ("resourceVersion", "limit", "watch", "sendInitialEvents")
+"""The prefixes of the query parameters that a stale list drops; the watch cache has no pages."""
 _METADATA: Final = "as=PartialObjectMetadata"
-_NOTHING: Final = Content()
+_NO_CONTENT: Final = Content()
 
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """What the requests of one process share."""
+    """What all requests of one operator process share. A restart begins a new session."""
 
     upstream: Upstream
     faults: Faults
     log: RequestLog
     activity: Activity
     kill: Callable[[], None]
+    """Kills the operator, and ends this session."""
     ended: asyncio.Event
     """Set when the process has been killed: nothing more is sent on its behalf."""
     has_listed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -65,25 +71,27 @@ async def refuse(reply: Reply, status: Json) -> None:
 class Call:
     """Forwards a request, applies the fault that hits it, and records it exactly once."""
 
-    def __init__(self, session: Session, asked: http.Request, body: bytes, reply: Reply) -> None:
+    def __init__(self, session: Session, incoming: http.Request, body: bytes, reply: Reply) -> None:
         self._session = session
-        self._asked = asked
+        self._incoming = incoming
         self._body = body
         self._reply = reply
         now = time.monotonic()
-        request = messages.describe(asked.method, asked.path, Query(asked.query), body)
-        self._occurrences = session.log.count(request)
+        request = messages.describe(incoming.method, incoming.path, Query(incoming.query), body)
+        self._occurrence_by_name, self._occurrence_by_prefix = session.log.count(request)
         self._hit = session.faults.pick(request, now)
         self._action = self._hit.fault.action if self._hit else ""
         self.request = replace(request, time=now, fault=self._action)
-        self._is_socket_watch = request.verb == "watch" and asked.upgrade == "websocket"
+        self._is_websocket_watch = request.verb == "watch" and incoming.upgrade == "websocket"
         self._revision_before = 0
+        """The highest resourceVersion seen before the request was sent, which reveals a no-op."""
         self._is_recorded = False
         self._initial_events: list[bytes] = []
         self._in_flight = ExitStack()
+        """Keeps the operator from counting as idle until it is closed."""
 
     async def run(self) -> bool:
-        """Return whether the client got a complete response; if not, it must be cut off."""
+        """Serve the request. Return False if the client must be cut off without a full response."""
         try:
             if self._hit and self._action == "delay":
                 await self._delay(self._hit)
@@ -113,6 +121,7 @@ class Call:
             self._in_flight.close()
 
     async def _delay(self, hit: SetFault) -> None:
+        """Hold the request until its delay is over, its fault is removed, or the operator ends."""
         session = self._session
         seconds = hit.fault.seconds
         changed = asyncio.Event()
@@ -128,66 +137,90 @@ class Call:
             session.faults.listeners.remove(changed.set)
 
     def _target_and_fields(self, verb: str) -> tuple[str, list[tuple[str, str]]]:
-        asked = self._asked
-        target = http.split_target(asked.target).decode("latin-1")
-        lines = ((name, value) for name in asked.headers for value in asked.headers.all(name))
+        """Return the request target and the headers to send upstream.
+
+        `verb` is the request's own, except that a stale streaming list is sent as a list and then
+        as a watch.
+        """
+        incoming = self._incoming
+        target = http.split_target(incoming.target).decode("latin-1")
+        lines = ((name, value) for name in incoming.headers for value in incoming.headers.all(name))
         fields = end_to_end(lines)
         if self._hit and self._action == "stale_list":
-            query = [pair for pair in asked.query if not pair[0].startswith(_REPLACED)]
-            query += [("resourceVersion", str(self._hit.revision))]
-            query += [("watch", "true") if verb == "watch" else ("resourceVersionMatch", "Exact")]
-            target = f"{target.partition('?')[0]}?{urlencode(query)}"
-            if self.request.verb == "watch":  # clients that prefer protobuf accept JSON too
-                form = f";{_METADATA}{'List' if verb == 'list' else ''};g=meta.k8s.io;v=v1"
-                accept = "application/json" + (form if _METADATA in asked.header("accept") else "")
-                fields = [*(e for e in fields if e[0].lower() != "accept"), ("Accept", accept)]
-        if asked.upgrade and not self._is_socket_watch:
-            fields += [("Connection", "Upgrade"), ("Upgrade", asked.header("upgrade"))]
+            path, _, _ = target.partition("?")
+            target = f"{path}?{self._stale_query(verb, self._hit.revision)}"
+            if self.request.verb == "watch":
+                fields = [(name, value) for name, value in fields if name.lower() != "accept"]
+                fields.append(("Accept", self._json_media_type(verb)))
+        if incoming.upgrade and not self._is_websocket_watch:
+            fields += [("Connection", "Upgrade"), ("Upgrade", incoming.header("upgrade"))]
         return target, fields
+
+    def _stale_query(self, verb: str, revision: int) -> str:
+        """Return the request's query, changed to list at an old revision or to watch from it."""
+        query = [
+            (name, value)
+            for name, value in self._incoming.query
+            if not name.startswith(_DROPPED_PARAMETERS)
+        ]
+        query.append(("resourceVersion", str(revision)))
+        query.append(("watch", "true") if verb == "watch" else ("resourceVersionMatch", "Exact"))
+        return urlencode(query)
+
+    def _json_media_type(self, verb: str) -> str:
+        """Return the JSON form of what the client accepts; protobuf clients accept JSON too."""
+        if _METADATA not in self._incoming.header("accept"):
+            return "application/json"
+        suffix = "List" if verb == "list" else ""
+        return f"application/json;{_METADATA}{suffix};g=meta.k8s.io;v=v1"
 
     async def _list_stale(self) -> None:
         """Read the objects of a stale streaming list. Raises Unavailable."""
-        sending = self._session.upstream.send("GET", *self._target_and_fields("list"), b"")
-        async with sending as answer:
-            body = b"".join([chunk async for chunk in answer.exchange.body()])
-        if answer.head.status != 200:
+        target, fields = self._target_and_fields("list")
+        async with self._session.upstream.send("GET", target, fields, b"") as response:
+            body = b"".join([chunk async for chunk in response.exchange.body()])
+        if response.head.status != 200:
             raise Unavailable(messages.content_of(body).message)
         self._initial_events = messages.initial_events(body)
 
     async def _forward(self) -> bool:
+        """Send the request upstream, and relay the response. The result is that of `run`."""
         if (self._action, self.request.verb) == ("stale_list", "watch"):
             await self._list_stale()
         session = self._session
         target, fields = self._target_and_fields(self.request.verb)
         self._revision_before = session.log.revisions.get(self.request.group, 0)
-        async with session.upstream.send(self._asked.method, target, fields, self._body) as answer:
-            head = answer.head
+        async with session.upstream.send(
+            self._incoming.method, target, fields, self._body
+        ) as response:
+            head = response.head
             body = None
             is_watch = self.request.verb == "watch" and head.status == 200
             if not is_watch and head.size is not None and head.size <= BODY_BYTES_MAX:
-                body = b"".join([chunk async for chunk in answer.exchange.body()])
-            self._record(head.status, self._content(head.status, body))
+                body = b"".join([chunk async for chunk in response.exchange.body()])
+            self._record(head.status, self._parse_response(head.status, body))
             if self._action == "kill_after" and not session.ended.is_set():
                 session.kill()
             if self._action == "lose_response" or session.ended.is_set():
                 return False
-            if body is not None and self._asked.method != "HEAD":
+            if body is not None and self._incoming.method != "HEAD":
                 await self._reply.respond(head.status, end_to_end(head.fields), body)
                 return True
             self._in_flight.close()  # an idle operator has open streams
             if is_watch:
-                await self._relay_watch(answer)
+                await self._relay_watch(response)
             elif head.status == SWITCHING_PROTOCOLS:
-                await self._relay_upgraded(answer)
+                await self._relay_upgraded(response)
             else:
-                await self._relay_body(answer)
+                await self._relay_body(response)
             return True
 
-    def _content(self, code: int, body: bytes | None) -> Content:
+    def _parse_response(self, code: int, body: bytes | None) -> Content:
         is_object = self.request.resource and self.request.subresource not in ("log", "proxy")
-        return messages.content_of(body) if body and (is_object or code >= 400) else _NOTHING
+        return messages.content_of(body) if body and (is_object or code >= 400) else _NO_CONTENT
 
-    def _record(self, code: int = 0, content: Content = _NOTHING) -> None:
+    def _record(self, code: int = 0, content: Content = _NO_CONTENT) -> None:
+        """Add the request to the log, unless it is there already. Code 0 means no response."""
         if self._is_recorded:
             return
         self._is_recorded = True
@@ -196,47 +229,51 @@ class Call:
         if is_ok and content.generate_name and content.name:
             request = replace(request, name=content.name, generate_name=content.generate_name)
         is_change = messages.has_changed(request.verb, content, self._revision_before)
-        self._session.log.saw(request, content.revision)
+        self._session.log.note_revision(request, content.revision)
         if request.verb in ("list", "watch") and not request.is_heartbeat:
             self._session.has_listed.set()
         self._session.log.append(
             replace(
                 request,
-                occurrence=self._occurrences[bool(request.generate_name)],
+                occurrence=self._occurrence_by_prefix
+                if request.generate_name
+                else self._occurrence_by_name,
                 code=code,
                 message="" if is_ok else content.message[:MESSAGE_CHARS_MAX],
                 changed=request.is_write and is_ok and is_change,
             ),
             is_starting=not self._session.has_listed.is_set(),
         )
-        if self._hit and self._action != "delay":
+        if self._hit and self._action != "delay":  # a delay was counted when it began
             self._session.faults.hit(self._hit)
 
-    async def _relay_body(self, answer: Response) -> None:
-        head = answer.head
+    async def _relay_body(self, response: Response) -> None:
+        head = response.head
         if self.request.subresource == "log":
             self._reply.allow_pauses()
         self._reply.start(head.status, end_to_end(head.fields), head.size)
-        async with aclosing(answer.exchange.body()) as chunks:
+        async with aclosing(response.exchange.body()) as chunks:
             async for chunk in chunks:
                 await self._reply.write(chunk)
         self._reply.end()
 
-    async def _relay_watch(self, answer: Response) -> None:
+    async def _relay_watch(self, response: Response) -> None:
         session = self._session
-        fields = end_to_end(answer.head.fields)
-        is_protobuf = any(n.lower() == "content-type" and "protobuf" in v for n, v in fields)
+        fields = end_to_end(response.head.fields)
+        is_protobuf = any(
+            name.lower() == "content-type" and "protobuf" in value for name, value in fields
+        )
         relay = WatchRelay(
             self.request, session.faults, session.log, session.activity, is_protobuf=is_protobuf
         )
-        chunks = answer.exchange.body()
-        if not self._is_socket_watch:
-            self._reply.start(answer.head.status, fields)
+        chunks = response.exchange.body()
+        if not self._is_websocket_watch:
+            self._reply.start(response.head.status, fields)
             await relay.run(self._initial_events, chunks, self._reply.write)
             self._reply.end()
             return
-        opening = HttpOpening(self._asked, self._reply, is_secure=True)
-        offered = self._asked.header("sec-websocket-protocol").replace(",", " ").split()
+        opening = HttpOpening(self._incoming, self._reply, is_secure=True)
+        offered = self._incoming.header("sec-websocket-protocol").replace(",", " ").split()
         socket = opening.websocket(offered)
 
         async def send(event: bytes) -> None:
@@ -246,10 +283,10 @@ class Call:
             await sockets.run_send_only(socket, relay.run(self._initial_events, chunks, send))
         await opening.close()
 
-    async def _relay_upgraded(self, answer: Response) -> None:
+    async def _relay_upgraded(self, response: Response) -> None:
         """Copy bytes in both directions, until either side closes."""
-        client = self._reply.upgrade(end_to_end(answer.head.fields))
+        client = self._reply.upgrade(end_to_end(response.head.fields))
         self._reply.keep_handler()  # what a client sends just before it closes must arrive
-        await client.write(answer.exchange.rest)
-        await pipes.relay(client, answer.connection)
-        await answer.connection.finish()
+        await client.write(response.exchange.rest)
+        await pipes.relay(client, response.connection)
+        await response.connection.finish()

@@ -1,4 +1,8 @@
-"""Reads the little that the proxy must know from requests, responses and watch events."""
+"""Parses the little that the fault proxy must know from requests, responses and watch events.
+
+Bodies can be JSON, YAML or Kubernetes' protobuf. This module also builds the few watch events that
+the proxy makes up itself.
+"""
 
 from contextlib import suppress
 from typing import Final
@@ -20,7 +24,22 @@ from ..core.requests import RANDOM, STREAMS, WRITE_VERBS, Request
 _REVIEWS: Final = ("authentication.k8s.io", "authorization.k8s.io")
 """The API groups in which a create only asks a question."""
 _STORE_NOTHING: Final = (*STREAMS, "proxy", "token")
+"""The subresources whose writes store no object."""
 _EXPIRED: Final = "too old resource version: injected fault"
+
+# Field numbers of Kubernetes' protobuf messages, which are read without a schema.
+_METADATA_FIELD: Final = 1  # the same in every kind
+_META_NAME: Final = 1
+_META_GENERATE_NAME: Final = 2
+_META_RESOURCE_VERSION: Final = 6
+_META_DELETION_TIMESTAMP: Final = 9
+_META_FINALIZERS: Final = 14
+_LIST_META_RESOURCE_VERSION: Final = 2
+_STATUS_MESSAGE: Final = 3
+_DELETE_OPTIONS_DRY_RUN: Final = 5
+_WATCH_EVENT_TYPE: Final = 1
+_WATCH_EVENT_OBJECT: Final = 2
+_RAW_EXTENSION_BYTES: Final = 1
 
 
 class _Metadata(msgspec.Struct, rename="camel"):
@@ -56,28 +75,29 @@ class Content:
 
 
 def describe(method: str, path: str, query: Query, body: bytes) -> Request:
-    """Return a request as it arrives; a name that is yet to be generated is a pattern."""
+    """Return the log entry for an arriving request. A name yet to be generated is a pattern."""
     parsed = paths.parse(path)
     if parsed is None:
         return Request(method.lower(), name=path)
     verb = paths.verb_of(method, parsed, query)
     content = content_of(body) if verb == "create" and not parsed.name else Content()
-    generated = content.generate_name and content.generate_name + RANDOM
+    name_pattern = content.generate_name + RANDOM if content.generate_name else ""
     stores = parsed.group not in _REVIEWS and parsed.subresource not in _STORE_NOTHING
     is_dry_run = "dryRun" in query or (method == "DELETE" and _asks_for_dry_run(body))
     version = query.text("resourceVersion")
-    is_streamed = verb == "watch" and query.text("sendInitialEvents").lower() == "true"
+    is_streaming_list = verb == "watch" and query.text("sendInitialEvents").lower() == "true"
+    is_cached_list = verb == "list" and version == "0"
     may_have_version = verb == "update" or (verb == "patch" and b"resourceVersion" in body)
     return Request(
-        verb,
-        parsed.group,
-        parsed.resource,
-        parsed.subresource,
-        parsed.namespace,
-        parsed.name or content.name or generated,
+        verb=verb,
+        group=parsed.group,
+        resource=parsed.resource,
+        subresource=parsed.subresource,
+        namespace=parsed.namespace,
+        name=parsed.name or content.name or name_pattern,
         is_write=verb in WRITE_VERBS and stores and not is_dry_run,
         generate_name=content.generate_name,
-        allows_stale=version in ("", "0") if is_streamed else (verb, version) == ("list", "0"),
+        allows_stale=is_cached_list or (is_streaming_list and version in ("", "0")),
         is_conditional=may_have_version and content_of(body).revision > 0,
     )
 
@@ -85,13 +105,13 @@ def describe(method: str, path: str, query: Query, body: bytes) -> Request:
 def _asks_for_dry_run(delete_options: bytes) -> bool:
     with suppress(ValueError, IndexError, AttributeError):
         if delete_options.startswith(wire.PREFIX):
-            return 5 in parts(wire.unwrap(delete_options).raw)  # the number of the field dryRun
+            return _DELETE_OPTIONS_DRY_RUN in parts(wire.unwrap(delete_options).raw)
         return bool(orjson.loads(delete_options).get("dryRun"))
     return False
 
 
 def content_of(body: bytes) -> Content:
-    """Read a body in JSON, protobuf or YAML. A malformed one is the API server's to refuse."""
+    """Parse a body. A malformed one counts as empty, and is left to the API server to refuse."""
     with suppress(ValueError, IndexError, RecursionError, msgspec.MsgspecError):
         if body.startswith(wire.PREFIX):
             return _content(_from_protobuf(body))
@@ -102,19 +122,26 @@ def content_of(body: bytes) -> Content:
 
 
 def _from_protobuf(body: bytes) -> _Object:
-    """Read by field number, which needs no schema: metadata is field 1 of every kind."""
     envelope = wire.unwrap(body)
     message = parts(envelope.raw)
-    metadata = parts(_field(message, 1))
+    metadata = parts(_bytes_field(message, _METADATA_FIELD))
     if envelope.kind == "Status":
-        return _Object(envelope.kind, message=_field(message, 3).decode())
+        return _Object(envelope.kind, message=_bytes_field(message, _STATUS_MESSAGE).decode())
     if envelope.kind.endswith("List"):
-        return _Object(metadata=_Metadata(resource_version=_field(metadata, 2).decode()))
-    name, prefix, version = (_field(metadata, number).decode() for number in (1, 2, 6))
-    return _Object(metadata=_Metadata(name, prefix, version, metadata.get(9), metadata.get(14)))
+        version = _bytes_field(metadata, _LIST_META_RESOURCE_VERSION).decode()
+        return _Object(metadata=_Metadata(resource_version=version))
+    return _Object(
+        metadata=_Metadata(
+            name=_bytes_field(metadata, _META_NAME).decode(),
+            generate_name=_bytes_field(metadata, _META_GENERATE_NAME).decode(),
+            resource_version=_bytes_field(metadata, _META_RESOURCE_VERSION).decode(),
+            deletion_timestamp=metadata.get(_META_DELETION_TIMESTAMP),
+            finalizers=metadata.get(_META_FINALIZERS),
+        )
+    )
 
 
-def _field(message: dict[int, int | bytes], number: int) -> bytes:
+def _bytes_field(message: dict[int, int | bytes], number: int) -> bytes:
     value = message.get(number)
     return value if isinstance(value, bytes) else b""
 
@@ -123,16 +150,17 @@ def _content(obj: _Object) -> Content:
     metadata = obj.metadata or _Metadata()
     name = metadata.name or ""
     version = metadata.resource_version or ""
+    # The API server shortens a long prefix, to leave room for the suffix.
     prefix = names.generated(metadata.generate_name or "", RANDOM).removesuffix(RANDOM)
     # A StatefulSet's pods have a generateName too, but are named by the controller.
     is_generated = not name or name[: -len(RANDOM)] == prefix
     return Content(
-        name,
-        prefix if is_generated else "",
-        int(version) if version.isdecimal() else 0,
-        bool(metadata.deletion_timestamp),
-        bool(metadata.finalizers),
-        str(obj.message or "") if obj.kind == "Status" else "",
+        name=name,
+        generate_name=prefix if is_generated else "",
+        revision=int(version) if version.isdecimal() else 0,
+        is_terminating=bool(metadata.deletion_timestamp),
+        has_finalizers=bool(metadata.finalizers),
+        message=str(obj.message or "") if obj.kind == "Status" else "",
     )
 
 
@@ -145,7 +173,8 @@ def has_changed(verb: str, response: Content, revision_before: int) -> bool:
     is_deleted = not response.has_finalizers and (response.is_terminating or verb == "delete")
     if is_deleted or verb in ("create", "deletecollection"):
         return True
-    return not 0 < response.revision <= revision_before
+    is_no_op = 0 < response.revision <= revision_before
+    return not is_no_op
 
 
 def take_events(buffer: bytearray, *, is_protobuf: bool) -> list[bytes]:
@@ -154,8 +183,8 @@ def take_events(buffer: bytearray, *, is_protobuf: bool) -> list[bytes]:
     start = 0
     while True:
         if is_protobuf:
-            body = start + wire.FRAME_HEAD_BYTES
-            end = body + int.from_bytes(buffer[start:body], "big")
+            body_start = start + wire.FRAME_HEAD_BYTES
+            end = body_start + int.from_bytes(buffer[start:body_start], "big")
         else:
             end = buffer.find(b"\n", start) + 1
         if not start < end <= len(buffer):
@@ -166,24 +195,26 @@ def take_events(buffer: bytearray, *, is_protobuf: bool) -> list[bytes]:
 
 
 def read_event(event: bytes, *, is_protobuf: bool) -> tuple[str, int]:
-    """Return the type and the resourceVersion of a watch event."""
+    """Return the type and the resourceVersion of a watch event; "" and 0 if it is malformed."""
     with suppress(ValueError, IndexError, msgspec.MsgspecError):
         if is_protobuf:
             message = parts(event[wire.FRAME_HEAD_BYTES :])
-            body = _field(parts(_field(message, 2)), 1)
-            return _field(message, 1).decode(), content_of(body).revision
+            raw_extension = parts(_bytes_field(message, _WATCH_EVENT_OBJECT))
+            body = _bytes_field(raw_extension, _RAW_EXTENSION_BYTES)
+            return _bytes_field(message, _WATCH_EVENT_TYPE).decode(), content_of(body).revision
         decoded = msgspec.json.decode(event, type=_Event)
         return decoded.type, _content(decoded.object).revision
     return "", 0
 
 
-def initial_events(listed: bytes) -> list[bytes]:
+def initial_events(list_body: bytes) -> list[bytes]:
     """Return a list in JSON as the events with which a streaming list begins."""
-    tree = orjson.loads(listed)
-    names = {"apiVersion": tree["apiVersion"], "kind": tree["kind"].removesuffix("List")}
-    end = tree["metadata"] | {"annotations": {well_known.INITIAL_EVENTS_END: "true"}}
-    events = [*(("ADDED", each) for each in tree["items"] or ()), ("BOOKMARK", {"metadata": end})]
-    return [orjson.dumps({"type": kind, "object": names | obj}) + b"\n" for kind, obj in events]
+    tree = orjson.loads(list_body)
+    type_meta = {"apiVersion": tree["apiVersion"], "kind": tree["kind"].removesuffix("List")}
+    end_marker = tree["metadata"] | {"annotations": {well_known.INITIAL_EVENTS_END: "true"}}
+    events = [("ADDED", item) for item in tree["items"] or ()]
+    events.append(("BOOKMARK", {"metadata": end_marker}))
+    return [orjson.dumps({"type": kind, "object": type_meta | obj}) + b"\n" for kind, obj in events]
 
 
 def expired_event(*, is_protobuf: bool) -> bytes:

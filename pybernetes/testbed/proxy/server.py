@@ -1,4 +1,9 @@
-"""The fault proxy's listener, its credentials, and the API for setting faults."""
+"""The fault proxy: an HTTPS server between an operator under test and the API server.
+
+The operator gets a kubeconfig that points here. Each request becomes a `Call`, which is logged, may
+be hit by a fault, and is forwarded with the real credentials. Each process of the operator has a
+session with a token of its own, so that nothing is forwarded for one that has been killed.
+"""
 
 import asyncio
 import base64
@@ -32,28 +37,29 @@ from .upstream import Upstream
 
 HOST: Final = "127.0.0.1"
 CALLS_MAX: Final = 10_000
-"""Requests in progress, including held ones and watches; further ones get 503."""
+"""The most requests in progress, including held ones and watches; further ones get 503."""
 NO_GRPC: Final = (
     "the fault proxy forwards only Kubernetes' REST API, not gRPC; "
     "give a program that uses pybernetes.client the cluster's own kubeconfig"
 )
 _FAILED_PRECONDITION: Final = "9"
+"""A gRPC status code."""
 _NAME: Final = "fault-proxy"
-_NAMES: Final = (HOST, "localhost", "kubernetes.default.svc")
+_CERTIFICATE_NAMES: Final = (HOST, "localhost", "kubernetes.default.svc")
 
 
 @cache
 def _certificate() -> tuple[ssl.SSLContext, bytes]:
     """Return the TLS context of this process's proxies, and its CA. No key stays on disk."""
     with temporary_directory(prefix=f"{_NAME}-") as directory:
-        files = issue(make_ca(directory), _NAME, (), _NAMES, directory)
+        files = issue(make_ca(directory), _NAME, (), _CERTIFICATE_NAMES, directory)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(files.cert, files.key)
         return context, files.ca.read_bytes()
 
 
 class FaultProxy:
-    """A proxy to the cluster of a kubeconfig, whose user the requests are made as.
+    """A proxy to the cluster of the kubeconfig `upstream`, with the credentials in that file.
 
     It serves inside `async with`, which may be entered and left by different tasks. Proxies that
     are given the same `faults` and `log` act as one. Entering raises KubeconfigError, OSError.
@@ -94,7 +100,7 @@ class FaultProxy:
 
         Leader election does not count, nor does what a fault holds back until it is removed.
         """
-        await self._activity.quiet(quiet_s)
+        await self._activity.wait_until_quiet(quiet_s)
 
     def disconnect(self) -> None:
         """Cut off the current process for good; the next one reads a new token from `kubeconfig`.
@@ -114,8 +120,14 @@ class FaultProxy:
         self.disconnect()
 
     def _start_session(self) -> None:
+        """Make a new token, and write the operator's kubeconfig with it."""
         self._session = Session(
-            self._upstream, self.faults, self.log, self._activity, self._kill, asyncio.Event()
+            upstream=self._upstream,
+            faults=self.faults,
+            log=self.log,
+            activity=self._activity,
+            kill=self._kill,
+            ended=asyncio.Event(),
         )
         self._token = secrets.token_hex(16)
         self.is_connected.clear()
@@ -163,6 +175,7 @@ class FaultProxy:
     async def _serve(
         self, context: ssl.SSLContext, port: "asyncio.Future[int]", stop: asyncio.Event
     ) -> None:
+        """Listen on a free port, which becomes the result of `port`, until `stop` is set."""
         async with TaskGroup() as self._tasks:
             front = Front(self._handle, self._tasks, SystemClock(), context=context)
             try:
@@ -180,31 +193,32 @@ class FaultProxy:
                 for task in self._calls:
                     task.cancel()
 
-    async def _handle(self, asked: http.Request, reply: Reply) -> None:
+    async def _handle(self, incoming: http.Request, reply: Reply) -> None:
         session = self._session
-        scheme, _, token = asked.header("authorization").encode().partition(b" ")
+        scheme, _, token = incoming.header("authorization").encode().partition(b" ")
         is_bearer = scheme.lower() == b"bearer"  # in a pod, the Python client sends lower case
         if not (is_bearer and secrets.compare_digest(token, self._token.encode())):
             return await refuse(reply, Unauthorized("Unauthorized").to_status())
-        asked.peer.authenticated()
+        incoming.peer.authenticated()
         self.is_connected.set()
-        if asked.header("content-type").encode().startswith(GRPC):
-            return await self._refuse_grpc(asked, reply)
+        if incoming.header("content-type").encode().startswith(GRPC):
+            return await self._refuse_grpc(incoming, reply)
         if len(self._calls) >= CALLS_MAX:
             raise HttpError(503, "the fault proxy has too many requests in progress")
-        body = await asked.read(BODY_BYTES_MAX)
+        body = await incoming.read(BODY_BYTES_MAX)
         if not session.ended.is_set():
-            call = Call(session, asked, body, reply)
+            call = Call(session, incoming, body, reply)
             task = self._tasks.create_task(call.run())
             self._calls[task] = call
             task.add_done_callback(self._calls.pop)
             # A write outlives its client, so that its outcome is recorded.
-            if await (asyncio.shield(task) if call.request.is_write else task):
+            is_complete = await (asyncio.shield(task) if call.request.is_write else task)
+            if is_complete:
                 return None
         raise asyncio.CancelledError  # closes the connection, or resets the HTTP/2 stream
 
-    async def _refuse_grpc(self, asked: http.Request, reply: Reply) -> None:
+    async def _refuse_grpc(self, incoming: http.Request, reply: Reply) -> None:
         now = time.monotonic()
-        self.log.append(Request("post", name=asked.path, code=501, message=NO_GRPC, time=now))
+        self.log.append(Request("post", name=incoming.path, code=501, message=NO_GRPC, time=now))
         status = (("grpc-status", _FAILED_PRECONDITION), ("grpc-message", NO_GRPC))
         await reply.respond(200, (("content-type", GRPC.decode()), *status))

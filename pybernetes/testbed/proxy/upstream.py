@@ -1,4 +1,4 @@
-"""The proxy's HTTP/1.1 connections to the API server."""
+"""The pool of HTTP/1.1 connections over which the fault proxy reaches the API server."""
 
 import asyncio
 import ssl
@@ -18,7 +18,7 @@ from pybernetes.transport.pipes import StreamPipe
 
 CONNECT_S: Final = 30.0
 HEAD_S: Final = 300.0
-"""Longer than the API server's own timeout for a request."""
+"""The timeout for a response's head; longer than the API server's own for a request."""
 IDLE_S: Final = 5.0
 """How long a connection is kept for reuse: shorter than any idle timeout of the API server."""
 IDLE_MAX: Final = 16
@@ -93,23 +93,24 @@ class Upstream:
             fields.append(("Authorization", self._access.token.header()))
         if body or method not in ("GET", "HEAD"):
             fields.append(("Content-Length", str(len(body))))
-        connection = await self._connection()
+        connection = await self._take_connection()
         exchange = Exchange(connection, method)
-        is_kept = False
+        is_reusable = False
         try:
             async with asyncio.timeout(HEAD_S):
                 await exchange.send_request(target, fields, body)
                 head = await exchange.head()
             yield Response(head, exchange, connection)
-            is_kept = exchange.is_reusable and head.status != SWITCHING_PROTOCOLS
+            is_reusable = exchange.is_reusable and head.status != SWITCHING_PROTOCOLS
         finally:
-            if is_kept and len(self._idle) < IDLE_MAX:
+            if is_reusable and len(self._idle) < IDLE_MAX:
                 connection.idle_since = time.monotonic()
                 self._idle.append(connection)
             else:
                 connection.close()
 
-    async def _connection(self) -> Connection:
+    async def _take_connection(self) -> Connection:
+        """Return an idle connection that is still usable, or else a new one."""
         while self._idle:
             connection = self._idle.pop()
             is_open = not connection.reader.at_eof() and not connection.writer.is_closing()

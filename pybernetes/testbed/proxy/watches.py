@@ -1,4 +1,8 @@
-"""Relays the events of one watch: late, or not to the end, if a fault says so."""
+"""Relays one watch through the fault proxy, which may delay its events or end it early.
+
+One task reads the API server's events into a queue. Another sends each to the operator when it is
+due, which is at once unless a fault holds it back.
+"""
 
 import asyncio
 import math
@@ -6,7 +10,7 @@ import time
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.tasks import TaskGroup
@@ -18,7 +22,15 @@ from . import messages
 from .activity import Activity
 
 HELD_BYTES_MAX: Final = 64 << 20
-"""Beyond this the watch ends, as the API server ends that of a client that falls behind."""
+"""The most bytes held back. Then the watch ends, as the API server ends a slow client's."""
+
+
+class _QueuedEvent(NamedTuple):
+    arrived_at: float | None
+    """None for the initial events of a streaming list, which are never delayed."""
+    data: bytes
+    is_work: bool
+    """Whether it may give the operator work, so that the operator does not count as idle."""
 
 
 class WatchRelay:
@@ -38,14 +50,14 @@ class WatchRelay:
         self._log = log
         self._activity = activity
         self._is_protobuf = is_protobuf
-        self._events: deque[tuple[float | None, bytes, bool]] = deque()
-        """The time of arrival, the event, and whether it may give the operator work."""
+        self._events: deque[_QueuedEvent] = deque()
         self._held_bytes = 0
-        self._is_complete = False
+        self._has_upstream_ended = False
         self._is_listing = request.allows_stale and request.fault != "stale_list"
         """Whether the events are still those of a streaming list, which no watch fault delays."""
-        self._ending: SetFault | None = None
-        self._earlier = set(faults.all)
+        self._ending_fault: SetFault | None = None
+        self._earlier_faults = set(faults.all)
+        """The faults that were set before this watch opened."""
         self._wake = asyncio.Event()
 
     async def run(
@@ -67,17 +79,21 @@ class WatchRelay:
                 reading.cancel()
         finally:
             self._faults.listeners.remove(self._on_faults_changed)
-        if self._ending is not None:
+        if self._ending_fault is not None:
             with self._activity.busy():
-                if self._ending.fault.action == "expire_watch":
+                if self._ending_fault.fault.action == "expire_watch":
                     await send(messages.expired_event(is_protobuf=self._is_protobuf))
 
     def _on_faults_changed(self) -> None:
-        """A fault ends the watches that are open when it is set; if there is none, the next."""
-        for each in self._faults.selecting(self._request, "end_watch", "expire_watch"):
-            if self._ending is None and (not each.hits or each not in self._earlier):
-                self._ending = each
-                self._faults.hit(each)
+        """Wake the sender, and look for a fault that ends this watch.
+
+        Such a fault ends the watches that are open when it is set; if there is none, the next one.
+        """
+        for fault in self._faults.selecting(self._request, "end_watch", "expire_watch"):
+            is_used_up = fault.hits and fault in self._earlier_faults
+            if self._ending_fault is None and not is_used_up:
+                self._ending_fault = fault
+                self._faults.hit(fault)
         self._wake.set()
 
     async def _read(self, chunks: AsyncGenerator[bytes, None]) -> None:
@@ -91,25 +107,27 @@ class WatchRelay:
                         if self._held_bytes > HELD_BYTES_MAX:
                             return
                         for event in messages.take_events(buffer, is_protobuf=self._is_protobuf):
-                            self._receive(event)
+                            self._enqueue(event)
         finally:
-            self._is_complete = True
+            self._has_upstream_ended = True
             self._wake.set()
 
-    def _receive(self, event: bytes) -> None:
+    def _enqueue(self, event: bytes) -> None:
         kind, revision = messages.read_event(event, is_protobuf=self._is_protobuf)
-        self._log.saw(self._request, revision)
+        self._log.note_revision(self._request, revision)
         is_work = kind != "BOOKMARK" and not self._request.is_heartbeat
         arrived_at = None if self._is_listing else time.monotonic()
-        self._is_listing &= kind != "BOOKMARK"
-        if kind != "BOOKMARK" and arrived_at:
-            for each in self._faults.selecting(self._request, "delay_watch"):
-                self._faults.hit(each)
-        self._events.append((arrived_at, event, is_work))
+        if kind == "BOOKMARK":  # the first one ends the initial events
+            self._is_listing = False
+        elif arrived_at:
+            for fault in self._faults.selecting(self._request, "delay_watch"):
+                self._faults.hit(fault)
+        self._events.append(_QueuedEvent(arrived_at, event, is_work))
         self._wake.set()
 
     async def _deliver(self, send: Callable[[bytes], Awaitable[None]]) -> None:
-        while self._ending is None and (self._events or not self._is_complete):
+        """Send each event when it is due, until a fault or the API server ends the watch."""
+        while self._ending_fault is None and (self._events or not self._has_upstream_ended):
             self._wake.clear()
             if not self._events:
                 await self._wake.wait()
@@ -117,6 +135,8 @@ class WatchRelay:
             arrived_at, event, is_work = self._events[0]
             due_at = self._faults.event_time(self._request, arrived_at) if arrived_at else 0
             wait_s = due_at - time.monotonic()
+            # An infinite wait lasts until the fault is removed, and must not keep a test from
+            # settling.
             with self._activity.busy(counts=is_work and wait_s < math.inf):
                 if wait_s <= 0:
                     self._events.popleft()

@@ -25,7 +25,7 @@ def deployed(text: str = MANIFESTS, choice: str = "") -> Deploy:
 def inputs(found: References, text: str = MANIFESTS, **env: str) -> containers.Inputs:
     deploy = deployed(text)
     ours = {"tls.crt": b"ours"}
-    return containers.inputs(deploy.pod, deploy.container, found, env, ours, deploy.serving)
+    return containers.resolve_inputs(deploy.pod, deploy.container, found, env, ours, deploy.serving)
 
 
 def test_everything_is_installed_except_the_pod_and_its_webhooks() -> None:
@@ -137,7 +137,7 @@ def test_without_namespaces_paths_move_and_leader_election_is_off() -> None:
 )
 def test_the_command_replaces_the_program(container: str, command: str, expected: str) -> None:
     original = Container(command=tuple(container.split()))
-    found = containers.inputs(Pod(), original, References(), {}, {}, ())
+    found = containers.resolve_inputs(Pod(), original, References(), {}, {}, ())
     assert containers.command_with(command.split(), found.arguments) == expected.split()
 
 

@@ -4,7 +4,7 @@ from pybernetes.client.resources import UnknownResource
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery.errors import Forbidden, Timeout
 from pybernetes.testbed.explore.scenario import ExploreError
-from pybernetes.testbed.writes import blaming
+from pybernetes.testbed.writes import attribute_errors_to
 
 
 @pytest.mark.parametrize(
@@ -18,6 +18,6 @@ from pybernetes.testbed.writes import blaming
 def test_a_failed_write_names_its_file(error, kind, cause):
     with (
         pytest.raises(kind, match=f"^a.yaml: {cause}"),
-        blaming("a.yaml", "Table", "example.com/v1"),
+        attribute_errors_to("a.yaml", "Table", "example.com/v1"),
     ):
         raise error

@@ -18,7 +18,7 @@ def changes(statuses: dict[float, Any]) -> list[Change]:
 def test_a_new_timestamp_is_no_progress_and_ends_no_pause() -> None:
     phases = {0: "New", 1: "Busy", 3: "Busy", 5: "Ready", 9: "Ready"}
     made = changes({t: {"phase": p, "at": f"2026-01-02T03:04:0{t}Z"} for t, p in phases.items()})
-    times = history.progress(made, Ignores())
+    times = history.progress_times(made, Ignores())
     assert (times, history.pauses([0, *times], 1)) == ([1, 5], [4])
 
 
@@ -26,9 +26,9 @@ def test_a_counter_is_periodic_but_a_burst_is_not() -> None:
     burst = {n / 10: {"ready": n, "last checks": 0} for n in range(9)}
     made = changes(burst | {5.0 * n: {"ready": 8, "last checks": n} for n in range(1, 6)})
     ignores = Ignores()
-    assert history.periodic(made, ignores, 1) == ["Widget:status.last*checks"]
+    assert history.periodic_fields(made, ignores, 1) == ["Widget:status.last*checks"]
     ignores.add("Widget:status.last*checks")
-    assert history.progress(made, ignores)[-1] == 0.8
+    assert history.progress_times(made, ignores)[-1] == 0.8
 
 
 def waiting(reason):

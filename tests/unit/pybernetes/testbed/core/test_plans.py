@@ -5,7 +5,7 @@ import pytest
 
 from pybernetes.machinery.resource import Json
 from pybernetes.testbed.core.history import Change
-from pybernetes.testbed.core.plans import Activity, named, plans_of, shard_of
+from pybernetes.testbed.core.plans import Activity, plans_of, select_by_name, shard_of
 from pybernetes.testbed.core.report import Step
 from pybernetes.testbed.core.requests import Request
 from pybernetes.testbed.core.states import Key
@@ -44,7 +44,7 @@ def test_only_writes_with_an_effect_in_every_run_get_plans_whatever_their_order(
         "kill after create secrets ns/a in step 1",
         "kill after patch secrets ns/b in step 1",
     ]
-    (plan,) = named(plans_of((one, other), STABLE), ["kill after patch *"])
+    (plan,) = select_by_name(plans_of((one, other), STABLE), ["kill after patch *"])
     assert "occurrence=2" in str(plan.fault)
 
 
@@ -122,11 +122,11 @@ def test_a_plan_keeps_its_name_and_shard_whatever_the_order_and_the_conflicts(se
     shards = [{str(each): shard_of(each, 3, "default") for each in plans} for plans in (one, other)]
     assert shards[0] == shards[1]
     assert set(shards[0].values()) == {1, 2, 3}
-    assert all(named(other, [str(each)]) == [each] for each in other)
+    assert all(select_by_name(other, [str(each)]) == [each] for each in other)
 
 
 def test_a_name_that_matches_no_plan_is_refused_with_similar_ones() -> None:
     plans = plans_of([recreation()], STABLE)
-    assert len(named(plans, ["kill * in step 1", "undisturbed runs"])) == 2
+    assert len(select_by_name(plans, ["kill * in step 1", "undisturbed runs"])) == 2
     with pytest.raises(ValueError, match="most similar are:\n  downtime during step 3"):
-        named(plans, ["downtime in step 3"])
+        select_by_name(plans, ["downtime in step 3"])

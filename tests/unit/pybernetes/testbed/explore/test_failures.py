@@ -8,7 +8,7 @@ import pytest
 from pybernetes.client.settle import NotSettledError
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery.errors import Forbidden, Timeout, Unavailable
-from pybernetes.testbed.explore.failures import FAILURES, RUNS_MAX, Stage, persist
+from pybernetes.testbed.explore.failures import FAILURES, RUNS_MAX, Stage, run_with_retries
 from pybernetes.testbed.explore.scenario import ExploreError
 
 NONE = grpc.aio.Metadata()
@@ -42,7 +42,7 @@ async def test_every_failure_names_its_step_and_cause(seed):
         raise error
 
     with pytest.raises(FAILURES) as raised:
-        await persist(work, stage)
+        await run_with_retries(work, stage)
     if isinstance(failures[-1][1], ExploreError | ValueError):
         assert raised.type is type(failures[-1][1])
         del failures[:-1]
@@ -65,5 +65,5 @@ async def test_a_failure_during_the_clean_up_does_not_defeat_the_time_limit(erro
 
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0):
-            await persist(work, Stage())
+            await run_with_retries(work, Stage())
     assert runs == [error]
