@@ -21,37 +21,38 @@ async def scale(cluster: Cluster, params: Scale) -> Json:
 
 async def restart(cluster: Cluster, ref: Ref) -> Json:
     """Replace a workload's pods with a rollout."""
-    path, workload = await _workload(cluster, ref)
+    path, workload = await _read_workload(cluster, ref)
     await cluster.patch(path, rollouts.restart(workload, timestamps.format(cluster.clock.now())))
     return {}
 
 
 async def revisions(cluster: Cluster, ref: Ref) -> Json:
     """Return a workload's rollout history."""
-    _, workload = await _workload(cluster, ref)
-    return {"revisions": rollouts.to_json(workload, await _history(cluster, ref, workload))}
+    _, workload = await _read_workload(cluster, ref)
+    return {"revisions": rollouts.to_json(workload, await _read_history(cluster, ref, workload))}
 
 
 async def rollback(cluster: Cluster, params: Rollback) -> Json:
     """Return a workload's pod template to an earlier revision."""
-    path, workload = await _workload(cluster, params)
-    history = await _history(cluster, params, workload)
+    path, workload = await _read_workload(cluster, params)
+    history = await _read_history(cluster, params, workload)
     content_type, patch = rollouts.rollback(workload, history, params.revision)
     await cluster.patch(path, patch, content_type=content_type)
     return {}
 
 
-async def _workload(cluster: Cluster, ref: Ref) -> tuple[str, Json]:
+async def _read_workload(cluster: Cluster, ref: Ref) -> tuple[str, Json]:
+    """Return the API path and the object of a workload. Raises BadRequest if it has no rollouts."""
     kind, path = await cluster.locate(ref)
     if kind.name not in rollouts.HISTORY:
         raise BadRequest(f"{kind.name} have no rollouts")
     return path, await cluster.rest.get(path)
 
 
-async def _history(cluster: Cluster, ref: Ref, workload: Json) -> dict[int, Json]:
+async def _read_history(cluster: Cluster, ref: Ref, workload: Json) -> dict[int, Json]:
     query = {"labelSelector": str(labels.from_label_selector(workload["spec"]["selector"]))}
     response = await cluster.rest.get(path_of(rollouts.HISTORY[ref.resource], ref.namespace), query)
-    return rollouts.numbered(workload, response["items"])
+    return rollouts.history_of(workload, response["items"])
 
 
 async def cordon(cluster: Cluster, params: Cordon) -> Json:

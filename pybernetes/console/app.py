@@ -1,4 +1,4 @@
-"""Runs the console until SIGINT or SIGTERM."""
+"""The main program of `pybernetes console`: serves the web console until SIGINT or SIGTERM."""
 
 import asyncio
 import errno
@@ -58,6 +58,7 @@ def run(options: Options, echo: Callable[[str], None]) -> None:
 
 
 def _listen(ports: tuple[int, ...]) -> socket.socket:
+    """Listen on the first of the ports that is free. Raises ConsoleError."""
     try:
         return socket.create_server((ADDRESS, ports[0]))
     except OSError as error:
@@ -74,17 +75,20 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
     main = asyncio.current_task()
     assert main is not None
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+        if signal.getsignal(number) is not signal.SIG_IGN:  # nohup, for one, ignores SIGHUP
             loop.add_signal_handler(number, main.cancel)
-    origin = f"http://{ADDRESS}:{listener.getsockname()[1]}"
+    _, port = listener.getsockname()
+    origin = f"http://{ADDRESS}:{port}"
     sessions = Sessions(lambda: secrets.token_urlsafe(TOKEN_BYTES))
     credentials = options.credentials
-    async with (
-        connection_to(credentials, FIELD_MANAGER)
-        if isinstance(credentials, Access)
-        else open_connection(credentials, context=options.context, field_manager=FIELD_MANAGER)
-    ) as clients:
-        user = await _user(clients)
+    if isinstance(credentials, Access):
+        connecting = connection_to(credentials, FIELD_MANAGER)
+    else:
+        connecting = open_connection(
+            credentials, context=options.context, field_manager=FIELD_MANAGER
+        )
+    async with connecting as clients:
+        user = await _read_user_name(clients)
         async with TaskGroup() as tasks:
             cluster = Cluster(clients, user, options.components, tasks, options.hint)
 
@@ -105,20 +109,26 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
 def _offer_links(
     new_link: Callable[[], str], options: Options, echo: Callable[[str], None]
 ) -> None:
+    """Print a login link, open it in a browser, and print another at each press of Enter."""
     loop = asyncio.get_running_loop()
     link = new_link()
     echo(f"Log in with this link. It works once, within {LOGIN_LIFETIME_S // 60} minutes:")
     echo(f"  {link}")
-    if terminal.on_enter(lambda: loop.call_soon_threadsafe(lambda: echo(f"  {new_link()}"))):
+
+    def print_new_link() -> None:
+        echo(f"  {new_link()}")
+
+    if terminal.on_enter(lambda: loop.call_soon_threadsafe(print_new_link)):
         echo("Press Enter for a new link, or Ctrl-C to stop.")
-    if options.opens_browser and (program := terminal.browser(os.environ)):
+    program = terminal.browser(os.environ) if options.opens_browser else None
+    if program:
         try:
             terminal.open_link(program, link)
         except OSError as error:
             echo(f"Cannot start {program}: {error.strerror}")
 
 
-async def _user(clients: Connection) -> str:
+async def _read_user_name(clients: Connection) -> str:
     """Return the user's name, which also checks the server and the credentials."""
     review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
     path = "/apis/authentication.k8s.io/v1/selfsubjectreviews"

@@ -15,6 +15,7 @@ class Changes:
     def notify(self) -> None:
         """Record a change."""
         self.version += 1
+        # This wakes all current waiters, even though the event is cleared again at once.
         self._next.set()
         self._next.clear()
 

@@ -1,7 +1,9 @@
-"""The table of all views and calls; static/protocol.d.ts describes their values.
+"""The table of everything that the web console's page can request over its WebSocket.
 
-Either gets the Cluster and its validated parameters, and raises an ApiError to fail. A view yields
-its whole value whenever that may have changed: `page.py` paces it and drops repeated values.
+The page opens a channel by name. A call returns one result. A view yields its whole value whenever
+that may have changed; `page.py` paces it and drops repeated values. Both get the `Cluster` and
+their validated parameters, and raise an ApiError to fail. static/protocol.d.ts describes the
+values.
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping

@@ -1,4 +1,9 @@
-"""The context of every view and call: the user's clients, and the state that pages share."""
+"""What every handler of the web console works with: the user's clients, and shared caches.
+
+All open pages share one `Cluster`. It has the discovered kinds, the API server's availability
+(`connection`), the watches behind lists and details (`mirrors`), and the model behind the health
+and map views (`live`).
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -34,7 +39,11 @@ class Cluster:
         tasks: asyncio.TaskGroup,
         hint: Callable[[str], str] = str,
     ) -> None:
-        """`tasks` is for work that outlives a channel. A task that fails ends the console."""
+        """Create the shared state.
+
+        `tasks` is for work that outlives a page's request; a task that fails ends the console.
+        `hint` makes the `pybernetes` commands in a message select this cluster.
+        """
         self.rest = clients.rest
         self.server = clients.access.url
         self.namespace = clients.access.namespace

@@ -1,4 +1,8 @@
-"""Tracks API server availability, probing it only while a page is open."""
+"""Tracks whether the web console can reach the API server, and retries reads after an outage.
+
+The API server is probed only while a page is open. When an outage begins, running reads are
+aborted, since a stream from a dead server could stay silent forever.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
@@ -23,7 +27,7 @@ PROBE_RETRY_S = 0.5
 PROBE_TIMEOUT_S = 4.0
 RETRY_S = 0.1
 FAILURES_MAX = 5
-"""Consecutive failures of one read while the API server is ready."""
+"""How often one read may fail in a row, while the API server is ready, before it gives up."""
 
 REJECTED = "it rejects the credentials; if they have expired, renew them and restart the console"
 
@@ -41,34 +45,36 @@ class ConnectionState:
     def __init__(self, rest: Rest, hint: Callable[[str], str]) -> None:
         self.connected = True
         self.message = ""
+        """Why the API server is unavailable; "" while it is available."""
         self._rest = rest
         self._hint = hint
         self._changes = Changes()
         self._pages = 0
-        self._is_wanted = asyncio.Event()
+        self._has_pages = asyncio.Event()
         self._guarded: set[asyncio.Timeout] = set()
+        """A timeout without a deadline for each running `guard`; expiring it aborts that block."""
 
     async def run(self) -> None:
         """Probe until cancelled."""
         while True:
-            await self._is_wanted.wait()
+            await self._has_pages.wait()
             await self._probe()
             await asyncio.sleep(PROBE_INTERVAL_S if self.connected else PROBE_RETRY_S)
 
     async def states(self) -> AsyncGenerator[tuple[bool, str], None]:
         """Yield `connected` and `message`, now and after every change."""
         self._pages += 1
-        self._is_wanted.set()
+        self._has_pages.set()
         try:
             async for _ in self._changes:
                 yield self.connected, self.message
         finally:
             self._pages -= 1
             if not self._pages:
-                self._is_wanted.clear()
+                self._has_pages.clear()
 
     async def _probe(self) -> None:
-        problem = await self._problem()
+        problem = await self._check_readyz()
         if problem == self.message:
             return
         if problem and self.connected:
@@ -98,7 +104,7 @@ class ConnectionState:
 
     @asynccontextmanager
     async def guard(self) -> AsyncIterator[None]:
-        """Raise Unavailable in a block when an outage begins: a stream could stay silent."""
+        """Abort a block with Unavailable if an outage begins while it runs."""
         try:
             async with asyncio.timeout(None) as timeout:
                 self._guarded.add(timeout)
@@ -109,7 +115,8 @@ class ConnectionState:
         except TimeoutError:
             raise Unavailable("the connection to the API server was lost") from None
 
-    async def _problem(self) -> str:
+    async def _check_readyz(self) -> str:
+        """Request /readyz, and return what is wrong; "" if the API server is available."""
         try:
             with suppress(Forbidden):
                 await self._rest.request("GET", "/readyz", timeout_s=PROBE_TIMEOUT_S)

@@ -1,4 +1,8 @@
-"""Drains a node. Closing the channel stops the evictions, and leaves the node cordoned."""
+"""The web console's `kubectl drain`, which reports its progress to the page.
+
+If the page closes the request, the evictions stop and the node stays cordoned. A mirror is a local
+copy of some objects, here the node's pods, that a watch keeps current.
+"""
 
 from collections.abc import AsyncGenerator
 from functools import partial
@@ -24,12 +28,14 @@ async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
     kind = await cluster.kind("pods")
     selection = Selection(kind, fields=(("spec.nodeName", params.name),))
     with cluster.mirrors.private(selection, Objects()) as before:
-        # Differs: kubectl leaves the node cordoned when it refuses to drain it.
+        # This raises if the drain needs `force`, before anything has changed. Differs: kubectl
+        # leaves the node cordoned when it refuses to drain it.
         evictions.choose((await before.current()).objects.values(), force=params.force)
     await cluster.patch(path, {"spec": {"unschedulable": True}})
     with cluster.mirrors.private(selection, Objects()) as mirror:
         pods = evictions.choose((await mirror.current()).objects.values(), force=params.force)
         remaining = {pod["metadata"]["uid"]: pod for pod in pods}
+        # The pods that still need an eviction, by UID, each with the reason of its last refusal.
         blocked = dict.fromkeys(remaining, "")
         retry_at_s = 0.0
         yield {"total": len(pods), "remaining": len(pods), "blocked": []}
@@ -39,9 +45,8 @@ async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
                     evict = partial(_evict, cluster, kind.resource, remaining[uid])
                     blocked[uid] = await cluster.connection.retrying(evict)
                 retry_at_s = cluster.clock.monotonic_s() + RETRY_S
-            existing_uids = {
-                item["metadata"]["uid"] for item in (await mirror.current()).objects.values()
-            }
+            existing = (await mirror.current()).objects.values()
+            existing_uids = {pod["metadata"]["uid"] for pod in existing}
             version = mirror.changes.version
             remaining = {uid: pod for uid, pod in remaining.items() if uid in existing_uids}
             blocked = {
@@ -60,11 +65,11 @@ async def _evict(cluster: Cluster, pods: Resource, pod: Json) -> str:
     except NotFound:
         return ""
     except (TooManyRequests, Conflict) as error:
-        return evictions.blocked(pod, error)
+        return evictions.describe_refusal(pod, error)
     except ApiError as error:
         causes = error.details.get("causes") or ()
-        if any(each.get("reason") == "NamespaceTerminating" for each in causes):
-            return evictions.blocked(pod, error)
-        error.message = evictions.blocked(pod, error)
+        if any(cause.get("reason") == "NamespaceTerminating" for cause in causes):
+            return evictions.describe_refusal(pod, error)
+        error.message = evictions.describe_refusal(pod, error)
         raise
     return ""

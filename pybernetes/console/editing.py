@@ -1,4 +1,4 @@
-"""The `source` and `save` calls. Large YAML is slow to process, so they use a thread."""
+"""The handlers of the web console's YAML editor. Large YAML is slow, so it runs in a thread."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from .core import edits
 from .core.params import Ref, Save
 
 ATTEMPTS_MAX = 10
-"""A patch applies to one resourceVersion, so a concurrent status update forces a retry."""
+"""How often a save is tried. A patch is for one resourceVersion, which any update outdates."""
 
 
 async def source(cluster: Cluster, ref: Ref) -> Json:
@@ -28,7 +28,9 @@ async def save(cluster: Cluster, params: Save) -> Json:
     with_status = "status" not in kind.subresources
     edited = await asyncio.to_thread(parse, params.yaml)
     original = await asyncio.to_thread(parse, params.original)
-    query = {"fieldValidation": "Strict", **({"dryRun": "All"} if params.dry_run else {})}
+    query = {"fieldValidation": "Strict"}
+    if params.dry_run:
+        query["dryRun"] = "All"
     attempts = 0
     while True:
         current = await cluster.rest.get(path)
@@ -37,7 +39,8 @@ async def save(cluster: Cluster, params: Save) -> Json:
         try:
             response = await cluster.patch(path, patch, query)
         except Conflict:
-            if (attempts := attempts + 1) >= ATTEMPTS_MAX:
+            attempts += 1
+            if attempts >= ATTEMPTS_MAX:
                 raise
         else:
             saved = response.json()

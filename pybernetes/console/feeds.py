@@ -1,4 +1,9 @@
-"""Informers for the resources that the user may list, which adapt as RBAC changes."""
+"""The informers that fill the web console's model, and adapt to the user's RBAC permissions.
+
+A `Feed` keeps one kind current. It always has a cluster-wide `Reader`. While that one is refused,
+it also has a reader for each namespace that a page shows. Permissions can change at any time, so
+the owner of the feeds calls `recheck` now and then.
+"""
 
 import asyncio
 import random
@@ -19,6 +24,7 @@ APPLY_BATCH_SIZE: Final = 500
 """Applying a list yields to other tasks after this many objects."""
 
 _NUMEROUS: Final = (Pod, ReplicaSet, Event, Node)
+"""The kinds with so many objects that their managedFields are not read."""
 _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Gone)
 
 
@@ -32,7 +38,7 @@ class Reader(Informer[Any]):
         namespace: str,
         on_access: Callable[[], None],
     ) -> None:
-        """`on_access` is called when `is_readable` or `is_refused` may have changed."""
+        """Create a reader. `on_access` is called when `is_readable` or `is_refused` changes."""
         super().__init__(
             client,
             kind,
@@ -44,9 +50,11 @@ class Reader(Informer[Any]):
         self.is_readable = False
         """Whether a whole list has been applied."""
         self.is_refused = False
+        """Whether the last list failed with an error that a retry would not fix."""
         self._on_access = on_access
         self._is_watch_refused = False
         self._wait: asyncio.Timeout | None = None
+        """A timeout without a deadline around the current wait; `recheck` expires it."""
 
     def recheck(self) -> None:
         """Repeat the last request. The server authorizes a watch only when it starts."""
@@ -55,23 +63,26 @@ class Reader(Informer[Any]):
 
     def applied(self) -> list[Any]:
         """Return the objects already delivered to the handlers, even in the middle of a list."""
-        return [obj for each in self._indexes["namespace"].values() for obj in each.values()]
+        return [obj for objects in self._indexes["namespace"].values() for obj in objects.values()]
 
     async def _list_or_watch(self) -> bool:
+        """Make the informer's next request.
+
+        After a refusal, wait for `recheck` and not a backoff.
+        """
         is_list = isinstance(self._reflector.next_request(), List)
         try:
-            return await (
-                super()._list_or_watch()
-                if is_list
-                else self._until_recheck(super()._list_or_watch())
-            )
+            if is_list:
+                return await super()._list_or_watch()
+            return await self._until_recheck(super()._list_or_watch())
         except errors.ApiError as error:
-            if isinstance(error, _TRANSIENT) or not (
-                is_list or isinstance(error, errors.Forbidden)
-            ):
+            is_refusal = is_list or isinstance(error, errors.Forbidden)
+            if isinstance(error, _TRANSIENT) or not is_refusal:
                 raise
             self._reflector.failed(error)
         if is_list:
+            # The objects are removed before the refusal is announced, because that starts the
+            # readers of single namespaces, which add some of them again.
             self._set_access(is_readable=False, is_refused=self.is_refused)
             await self._apply_in_steps(Listed([], ""))
             self._set_access(is_readable=False, is_refused=True)
@@ -82,6 +93,7 @@ class Reader(Informer[Any]):
         return True
 
     async def _until_recheck(self, work: Awaitable[bool]) -> bool:
+        """Return the result of `work`, or abandon it and return True when `recheck` is called."""
         try:
             async with asyncio.timeout(None) as self._wait:
                 return await work
@@ -126,25 +138,27 @@ class Feed:
         self._kind = kind
         self._model = model
         self._tasks = tasks
-        self._changed = changed
+        self._on_change = changed
         self._wanted: Collection[str] = ()
         self._readers: dict[str, tuple[Reader, asyncio.Task[None]]] = {}
+        """The readers with their tasks, by namespace; "" is the cluster-wide one."""
         self._start("")
 
     @property
     def is_settled(self) -> bool:
         """Whether every list has been applied or refused."""
-        return all(each.is_readable or each.is_refused for each, _ in self._readers.values())
+        return all(reader.is_readable or reader.is_refused for reader, _ in self._readers.values())
 
     def want(self, namespaces: Collection[str]) -> None:
         """Set the namespaces to read if the kind is not readable cluster-wide."""
         self._wanted = namespaces
-        is_limited = self._readers[""][0].is_refused and self._kind.resource.namespaced
+        cluster_wide, _ = self._readers[""]
+        is_limited = cluster_wide.is_refused and self._kind.resource.namespaced
         scopes = {"", *namespaces} if is_limited else {""}
-        for each in self._readers.keys() - scopes:
-            self._stop(each)
-        for each in scopes - self._readers.keys():
-            self._start(each)
+        for namespace in self._readers.keys() - scopes:
+            self._stop(namespace)
+        for namespace in scopes - self._readers.keys():
+            self._start(namespace)
         readable = (name for name, (reader, _) in self._readers.items() if reader.is_readable)
         self._model.set_readable(self._kind, readable)
 
@@ -155,26 +169,26 @@ class Feed:
 
     def close(self) -> None:
         """Stop reading, and remove the kind from the model."""
-        for each in list(self._readers):
-            self._stop(each)
+        for namespace in list(self._readers):
+            self._stop(namespace)
         self._model.forget_kind(self._kind)
-        self._changed()
+        self._on_change()
 
     def _start(self, namespace: str) -> None:
-        reader = Reader(self._client, self._kind, namespace, self._access_changed)
+        reader = Reader(self._client, self._kind, namespace, self._on_access_change)
         reader.add_handler(self._apply)
         self._readers[namespace] = reader, self._tasks.create_task(reader.run())
 
     def _stop(self, namespace: str) -> None:
         reader, task = self._readers.pop(namespace)
         task.cancel()
-        for each in reader.applied():
-            self._apply(each, None)
+        for obj in reader.applied():
+            self._apply(obj, None)
 
     def _apply(self, old: Any, new: Any) -> None:
         if self._model.apply(old, new):
-            self._changed()
+            self._on_change()
 
-    def _access_changed(self) -> None:
+    def _on_access_change(self) -> None:
         self.want(self._wanted)
-        self._changed()
+        self._on_change()

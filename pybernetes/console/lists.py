@@ -1,4 +1,8 @@
-"""The views `namespaces` and `list`, and the call `kinds`."""
+"""The web console's handlers for lists: of kinds, of namespaces, and of a resource's objects.
+
+A handler that yields is a live view: it yields its whole value again after each change. It reads
+from a mirror, which is a local copy of the objects that a watch keeps current.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -32,7 +36,7 @@ async def kinds(cluster: Cluster, params: Nothing) -> Json:
 
 
 async def namespaces(cluster: Cluster, params: Nothing) -> AsyncGenerator[Json, None]:
-    """Yield the names of the namespaces."""
+    """Yield the names of all namespaces, or only the user's own if listing them is forbidden."""
     try:
         with cluster.mirrors.shared(Selection(await cluster.kind("namespaces")), Rows) as mirror:
             async for rows in mirror.updates():
@@ -49,17 +53,27 @@ async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json, None]
     resource = kind.resource
     selection = Selection(kind, params.namespace if resource.namespaced else "")
     enrich = partial(_follow_usage, cluster, selection) if kind.name in usage.LISTED else None
-    subjects = (await cluster.kinds()).values() if kind.name in EVENTS else ()
-    names = {(each.resource.group, each.resource.kind): each.name for each in subjects}
+    # Each row of an Event links to the object that it is about, which takes its resource name.
+    all_kinds = (await cluster.kinds()).values() if kind.name in EVENTS else ()
+    resource_names = {
+        (other.resource.group, other.resource.kind): other.name for other in all_kinds
+    }
     with cluster.mirrors.shared(selection, partial(Rows, kind.name), enrich) as mirror:
         async for rows in mirror.updates(partial=True):
             page = rows.page(params)
-            for row in page["rows"] if subjects else ():
-                group, subject_kind, namespace, name = row.pop("subject")
-                if name and (served := names.get((group, subject_kind))):
-                    row["subject"] = {"resource": served, "namespace": namespace, "name": name}
+            if resource_names:
+                _link_event_subjects(page["rows"], resource_names)
             kind_info = {"kind": resource.kind, "namespaced": resource.namespaced}
             yield {**kind_info, **page, "complete": mirror.is_complete}
+
+
+def _link_event_subjects(rows: list[Json], resource_names: dict[tuple[str, str], str]) -> None:
+    """Turn each row's subject into a reference for the page, or drop it if it cannot be opened."""
+    for row in rows:
+        group, kind, namespace, name = row.pop("subject")
+        resource = resource_names.get((group, kind))
+        if name and resource:
+            row["subject"] = {"resource": resource, "namespace": namespace, "name": name}
 
 
 async def _follow_usage(cluster: Cluster, selection: Selection, mirror: Mirror[Rows]) -> None:

@@ -1,11 +1,16 @@
-"""The model that all pages share. It is kept current while a view uses it, and a minute more."""
+"""Keeps the web console's model of the cluster current, for its health, map and relations views.
+
+All pages share one `Watcher`, which has a feed (a set of informers) for each kind, and caches the
+findings of the diagnosis. `Live` starts it for the first view, and stops it a minute after the
+last. Changes of RBAC and of the served kinds are not watched; a periodic recheck finds them.
+"""
 
 import asyncio
 import gc
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -31,9 +36,7 @@ LINGER_S: Final = 60.0
 RECHECK_S: Final = 65.0
 """How often RBAC and the CRDs are checked again. A watch gets a bookmark within this time."""
 RECHECK_MIN_S: Final = 3.0
-"""The minimum interval between rechecks, which also occur when a view opens or the API server
-recovers.
-"""
+"""The least time between rechecks. A new view or a recovered API server triggers one too."""
 GC_THRESHOLDS: Final = (50_000, 20, 100)
 """GC thresholds, as in the services: the model has many objects but little cyclic garbage."""
 
@@ -72,8 +75,8 @@ class Watcher:
         try:
             async with TaskGroup() as tasks:
                 for kind in KINDS:
-                    self._add(kind, tasks)
-                tasks.create_task(self._follow(self._sources.connection))
+                    self._add_feed(kind, tasks)
+                tasks.create_task(self._recheck_after_outages(self._sources.connection))
                 tasks.create_task(self._follow_secrets())
                 if components:
                     snapshot = self.model.snapshot
@@ -92,45 +95,46 @@ class Watcher:
     async def settled(self) -> None:
         """Wait until every list request has completed or been denied."""
         while self.failure is None:
-            if self._is_discovered and all(each.is_settled for each in self._feeds.values()):
+            if self._is_discovered and all(feed.is_settled for feed in self._feeds.values()):
                 return
             await self.changes.after(self.changes.version)
         raise self.failure
 
     async def updates(
-        self, selected: str, has_own_findings: Callable[[], object] = bool
+        self, selected: str, has_own_findings: Callable[[], object] = lambda: False
     ) -> AsyncIterator[tuple[str, Sequence[Finding]]]:
         """Yield the namespace to show and its findings, now and after changes.
 
-        While there are findings, or a grace period runs, it also yields at a slow tick.
+        Findings also depend on the time. So while there are any, or a grace period runs, this
+        yields every few seconds too. `has_own_findings` says whether the caller shows further ones.
         """
         while True:
             await self.settled()
             namespace = self.model.scope(selected, self._sources.clients.access.namespace)
-            last = self._diagnoses.of(namespace)
-            yield namespace, last.findings
-            tick_s = last.expires_s - self._sources.clock.monotonic_s()
-            await self.changes.after(last.version, tick_s)
-            is_quiet = self.changes.version == last.version and not last.findings
+            diagnosis = self._diagnoses.of(namespace)
+            yield namespace, diagnosis.findings
+            tick_s = diagnosis.expires_s - self._sources.clock.monotonic_s()
+            await self.changes.after(diagnosis.version, tick_s)
+            is_quiet = self.changes.version == diagnosis.version and not diagnosis.findings
             if is_quiet and not has_own_findings() and self._diagnoses.stays_healthy(namespace):
-                await self.changes.after(last.version)
+                await self.changes.after(diagnosis.version)
 
     def use(self, namespace: str) -> None:
         """Increment the count of views that use a namespace."""
         self.users[namespace] += 1
         self._recheck_wanted.notify()
-        self._want()
+        self._update_feed_namespaces()
 
     def release(self, namespace: str) -> None:
         """Undo `use`."""
         self.users -= Counter([namespace])
-        self._want()
+        self._update_feed_namespaces()
 
-    def _want(self) -> None:
+    def _update_feed_namespaces(self) -> None:
         for feed in self._feeds.values():
             feed.want(set(self.users))
 
-    def _add(self, kind: type[Any], tasks: asyncio.TaskGroup) -> None:
+    def _add_feed(self, kind: type[Any], tasks: asyncio.TaskGroup) -> None:
         feed = Feed(self._sources.clients.client, kind, self.model, tasks, self.changes.notify)
         feed.want(set(self.users))
         self._feeds[kind.resource] = feed
@@ -139,7 +143,8 @@ class Watcher:
         await self.settled()
         await follow_secrets(self.model.snapshot, self.changes, self._sources.clients.client)
 
-    async def _follow(self, connection: ConnectionState) -> None:
+    async def _recheck_after_outages(self, connection: ConnectionState) -> None:
+        """Ask for a recheck whenever the API server recovers from an outage."""
         was_connected = True
         async with aclosing(connection.states()) as states:
             async for is_connected, _ in states:
@@ -150,18 +155,25 @@ class Watcher:
     async def _discover(self, tasks: asyncio.TaskGroup) -> None:
         """Start and stop the feeds of the Gateway API, whose CRDs can be installed or removed."""
         try:
-            served_resources = {each.resource for each in (await self._sources.discover()).values()}
+            kinds = await self._sources.discover()
+            served_resources = {kind.resource for kind in kinds.values()}
         except ApiError:
             served_resources = set(self._feeds)  # until the next recheck
         has_changed = self.model.add_resources(served_resources) or not self._is_discovered
-        custom = set(filter(gateway_objects.is_examined, served_resources))
-        for each in [*filter(gateway_objects.is_examined, self._feeds.keys() - custom)]:
-            self._feeds.pop(each).close()
-        for each in custom - self._feeds.keys():
-            self._add(gateway_objects.kind_of(each), tasks)
+        served = set(filter(gateway_objects.is_examined, served_resources))
+        running = set(filter(gateway_objects.is_examined, self._feeds))
+        for resource in running - served:
+            self._feeds.pop(resource).close()
+        for resource in served - running:
+            self._add_feed(gateway_objects.kind_of(resource), tasks)
         self._is_discovered = True
         if has_changed:
             self.changes.notify()
+
+
+class _Running(NamedTuple):
+    watcher: Watcher
+    task: asyncio.Task[None]
 
 
 class Live:
@@ -173,7 +185,7 @@ class Live:
         self._sources = sources
         self._tasks = tasks
         self._linger_s = linger_s
-        self._running: tuple[Watcher, asyncio.Task[None]] | None = None
+        self._running: _Running | None = None
 
     @asynccontextmanager
     async def watch(self, selected: str) -> AsyncIterator[Watcher]:
@@ -183,9 +195,9 @@ class Live:
         kubeconfig's.
         """
         namespace = selected or self._sources.clients.access.namespace
-        if self._running is None or self._running[0].failure is not None:
+        if self._running is None or self._running.watcher.failure is not None:
             new = Watcher(self._sources, self._tasks)
-            self._running = new, self._tasks.create_task(new.run())
+            self._running = _Running(new, self._tasks.create_task(new.run()))
         watcher, task = self._running
         watcher.use(namespace)
         try:

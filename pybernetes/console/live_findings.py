@@ -1,4 +1,9 @@
-"""Findings for the live views: computed once for all pages, with logs and component reports."""
+"""Runs the diagnosis of `pybernetes why` continuously for the web console, at a bounded cost.
+
+`Diagnoses` caches the findings for all pages. The rest of this module fetches what no informer
+delivers: the reports of the proxy and the controllers, the Secrets of Ingresses, and the logs of
+failing containers.
+"""
 
 import asyncio
 import time
@@ -24,16 +29,12 @@ from .changes import Changes
 TICK_S: Final = 5.0
 """Findings have grace periods, so they are refreshed this often."""
 REPORTS_TICK_S: Final = 15.0
-"""The polling interval for reports, which cannot be watched; each poll connects to every
-component.
-"""
+"""How often the components' reports are polled; each poll connects to every component."""
 TICK_MAX_S: Final = 60.0
 IDLE_CPU_SHARE: Final = 0.003
 """The maximum share of a core for periodic refreshes; ticks slow down on large clusters."""
 BUSY_CPU_SHARE: Final = 0.1
-"""The maximum share of a core while objects change; findings are cached long enough to stay within
-it.
-"""
+"""The maximum share of a core while objects change; findings are cached to stay within it."""
 GRACE_MAX: Final = timedelta(hours=1)
 """The longest grace period of any rule."""
 LOG_REFRESH_S: Final = 30.0
@@ -42,6 +43,7 @@ CACHED_LOGS_MAX: Final = 200
 
 
 def _tick_s(cpu_s: float) -> float:
+    """Return the interval at which to repeat work that took `cpu_s` of CPU time."""
     return min(max(TICK_S, cpu_s / IDLE_CPU_SHARE), TICK_MAX_S)
 
 
@@ -77,8 +79,10 @@ class Diagnoses:
             key: diagnosis for key, diagnosis in self._cached.items() if now_s < diagnosis.expires_s
         }
         old = self._cached.get(namespace)
-        if old and (old.version == version or now_s - old.computed_s < old.cpu_s / BUSY_CPU_SHARE):
-            return old
+        if old is not None:
+            is_too_soon = now_s - old.computed_s < old.cpu_s / BUSY_CPU_SHARE
+            if old.version == version or is_too_soon:
+                return old
         start_s = time.thread_time()
         findings = diagnose.everything(self._snapshot, self._clock.now(), namespace)
         new = Diagnosis(findings, version, now_s, time.thread_time() - start_s)
@@ -86,7 +90,7 @@ class Diagnoses:
         return new
 
     def stays_healthy(self, namespace: str) -> bool:
-        """Return whether no grace period is running."""
+        """Return whether there would be no findings even after all grace periods have ended."""
         return not diagnose.everything(self._snapshot, self._clock.now() + GRACE_MAX, namespace)
 
 
@@ -95,12 +99,12 @@ async def follow_reports(
 ) -> None:
     """Keep the proxy's routes and the controllers' errors current, as far as they are readable."""
     while True:
-        read = Snapshot()
+        fresh = Snapshot()
         start_s = time.thread_time()
-        await evidence.read_reports(read, access, addresses)
-        if (read.routes, read.sync_errors) != (snapshot.routes, snapshot.sync_errors):
-            snapshot.routes = read.routes
-            snapshot.sync_errors = read.sync_errors
+        await evidence.read_reports(fresh, access, addresses)
+        if (fresh.routes, fresh.sync_errors) != (snapshot.routes, snapshot.sync_errors):
+            snapshot.routes = fresh.routes
+            snapshot.sync_errors = fresh.sync_errors
             changes.notify()
         await asyncio.sleep(max(REPORTS_TICK_S, _tick_s(time.thread_time() - start_s)))
 
@@ -116,9 +120,15 @@ async def follow_secrets(snapshot: Snapshot, changes: Changes, client: ObjectsCl
         await asyncio.sleep(_tick_s(time.thread_time() - start_s))
 
 
+class _Run(NamedTuple):
+    """Identifies one run of a container."""
+
+    restart_count: int
+    has_ended: bool
+
+
 class _Tail(NamedTuple):
-    run: tuple[int, bool]
-    """The container's restart count during that run, and whether the run has ended."""
+    run: _Run
     lines: tuple[str, ...]
     expires_s: float
 
@@ -139,23 +149,28 @@ class LogTails:
 
     def added_to(self, findings: Sequence[Finding]) -> list[Finding]:
         """Return the findings with the logs read so far. A change is signalled for each new one."""
-        log_requests = dict.fromkeys(each.wants_log for each in findings if each.wants_log)
-        logs = {each: self._lines(each) for each in list(log_requests)[: evidence.LOGS_MAX]}
+        log_requests = dict.fromkeys(finding.wants_log for finding in findings if finding.wants_log)
+        logs = {
+            request: self._lines(request) for request in list(log_requests)[: evidence.LOGS_MAX]
+        }
         return [
-            evidence.with_log(each, logs[each.wants_log]) if each.wants_log in logs else each
-            for each in findings
+            evidence.with_log(finding, logs[finding.wants_log])
+            if finding.wants_log in logs
+            else finding
+            for finding in findings
         ]
 
     def _lines(self, request: LogRequest) -> tuple[str, ...]:
+        """Return the cached lines of a log, and start reading it if they are missing or old."""
         pod = self._snapshot.get(Pod, request.namespace, request.pod)
-        if request.sealed:
+        if request.sealed:  # the saved log of a deleted pod
             key = (request.sealed, f"{request.namespace}/{request.pod}")
-            run = (0, True)
+            run = _Run(restart_count=0, has_ended=True)
         elif pod is None:
             return ()
         else:
             key = (pod.metadata.uid, request.container)
-            run = _run(pod, request)
+            run = _requested_run(pod, request)
         tail = self._tails.get(key)
         is_due = tail is None or tail.run != run or tail.expires_s <= time.monotonic()
         if is_due and key not in self._reading and len(self._reading) < evidence.LOGS_MAX:
@@ -163,9 +178,10 @@ class LogTails:
             self._tasks.create_task(self._read(key, run, request))
         return tail.lines if tail else ()
 
-    async def _read(self, key: tuple[str, str], run: tuple[int, bool], request: LogRequest) -> None:
+    async def _read(self, key: tuple[str, str], run: _Run, request: LogRequest) -> None:
         try:
-            lines, is_final = await evidence.log_tail(self._rest, request), run[1]
+            lines = await evidence.log_tail(self._rest, request)
+            is_final = run.has_ended
         except ApiError:  # the finding is shown without its log
             lines = ()
             is_final = False
@@ -177,9 +193,10 @@ class LogTails:
         self._changes.notify()
 
 
-def _run(pod: Pod, request: LogRequest) -> tuple[int, bool]:
-    for each in pod.status.init_container_statuses + pod.status.container_statuses:
-        if each.name == request.container:
-            has_ended = request.previous or each.state.running is None
-            return each.restart_count - request.previous, has_ended
-    return 0, False
+def _requested_run(pod: Pod, request: LogRequest) -> _Run:
+    for status in pod.status.init_container_statuses + pod.status.container_statuses:
+        if status.name == request.container:
+            if request.previous:
+                return _Run(status.restart_count - 1, has_ended=True)
+            return _Run(status.restart_count, has_ended=status.state.running is None)
+    return _Run(restart_count=0, has_ended=False)

@@ -1,4 +1,8 @@
-"""The views health, map and relations. `page.py` paces them and drops repeated values."""
+"""The web console's views that come from its shared model: health, map and relations.
+
+Each yields its whole value after every change; `page.py` paces them and drops repeated values.
+Findings are the problems that `pybernetes.diagnosis` finds in the model's snapshot.
+"""
 
 from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack
@@ -47,24 +51,29 @@ async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator
         watcher = await stack.enter_async_context(cluster.live.watch(namespace))
         await watcher.settled()
         snapshot = watcher.model.snapshot
-        typed = BY_RESOURCE.get(ref.resource)
-        other = _Other(typed, watcher.changes)
+        typed_kind = BY_RESOURCE.get(ref.resource)
+        extra = _ExtraObject(typed_kind, watcher.changes)
         mirror = None
-        if typed is None or typed in FIELD_SELECTORS or not snapshot.has_read(typed, ref.namespace):
+        is_in_model = (
+            typed_kind is not None
+            and typed_kind not in FIELD_SELECTORS
+            and snapshot.has_read(typed_kind, ref.namespace)
+        )
+        if not is_in_model:  # then the object needs a watch of its own
             selection = Selection(kind, ref.namespace, ref.name)
-            mirror = stack.enter_context(cluster.mirrors.private(selection, other))
+            mirror = stack.enter_context(cluster.mirrors.private(selection, extra))
             await anext(mirror.updates())
 
         def explain() -> list[Finding]:
-            if other.tree is None or snapshot.find(ref) is not None:
+            if extra.tree is None or snapshot.find(ref) is not None:
                 return diagnose.explain(snapshot, ref, cluster.clock.now())
-            return diagnose.explain_other(snapshot, ref, other.tree, cluster.clock.now())
+            return diagnose.explain_other(snapshot, ref, extra.tree, cluster.clock.now())
 
         async for _, findings in watcher.updates(namespace, has_own_findings=explain):
             if mirror is not None and mirror.error:
                 raise mirror.error
             cards = Cards(watcher.model, findings)
-            obj = snapshot.find(ref) or other.typed()
+            obj = snapshot.find(ref) or extra.typed()
             shown = reword_findings(watcher.logs.added_to(explain()), cluster.hint)
             yield relations(cards, ref, obj, shown)
 
@@ -73,10 +82,10 @@ class _Metadata(msgspec.Struct, frozen=True):
     metadata: ObjectMeta = ObjectMeta()
 
 
-class _Other(Objects):
-    """A Store for one object that is not in the snapshot.
+class _ExtraObject(Objects):
+    """A Store for one watched object that the model lacks. It notifies the model's `changes`.
 
-    For other kinds it reads only metadata.
+    If the object's kind has no typed class (`kind` is None), only its metadata is read.
     """
 
     def __init__(self, kind: type[Any] | None, changes: Changes) -> None:
@@ -88,6 +97,7 @@ class _Other(Objects):
 
     def put(self, row: TableRow) -> Key:
         key = super().put(row)
+        # A new resourceVersion alone must not count as a change.
         self.objects[key]["metadata"].pop("resourceVersion", None)
         self._set(self.objects[key])
         return key
@@ -97,6 +107,7 @@ class _Other(Objects):
         self._set(None)
 
     def typed(self) -> Any:
+        """Return the object as an instance of its class; None if it does not exist."""
         return self.tree and msgspec.convert(self.tree, self._kind)
 
     def _set(self, tree: Json | None) -> None:

@@ -1,4 +1,9 @@
-"""The view `logs`: follows one container across its restarts, and across outages."""
+"""Streams a container's log to the web console, across restarts and API server outages.
+
+Each update for the page has new `lines`, a `message` such as why there are none, and `reset`, which
+makes the page drop the lines that it has. The pod is watched too, to notice each new run of the
+container.
+"""
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -19,9 +24,7 @@ TAIL_LINES = 1000
 MESSAGE_LINES_MAX = 2000
 FULL_CHUNK_BYTES = 64 << 10
 FULL_CHUNKS_MAX = 12
-"""After this many consecutive full chunks, the view has fallen behind and skips to the end of the
-log.
-"""
+"""After this many full chunks in a row, the page has fallen behind, and skips to the end."""
 RETRY_S = 2.0
 SKIPPED = "The container logs faster than the console shows; some lines were skipped."
 
@@ -37,10 +40,10 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
             run = log.run_of((await mirror.current()).only())
             version = mirror.changes.version
             message = "" if params.previous else run.message
-            retries = run.is_running and not params.previous
+            should_retry = run.is_running and not params.previous
             if not run.has_log:
                 message = run.message
-            elif run != last_read or retries:
+            elif run != last_read or should_retry:
                 try:
                     async with aclosing(log.read(run)) as values:
                         async for value in values:
@@ -49,31 +52,36 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
                 except Forbidden:
                     raise
                 except ApiError as error:
-                    message, retries = error.message, retries or is_transient(error)
+                    message = error.message
+                    should_retry = should_retry or is_transient(error)
             if message != log.message:
-                yield log.value([], message)
-            await mirror.changes.after(version, RETRY_S if retries else None)
+                yield log.make_update([], message)
+            await mirror.changes.after(version, RETRY_S if should_retry else None)
 
 
 class _Log:
+    """Reads one container's log, and remembers what the page currently shows."""
+
     def __init__(self, cluster: Cluster, params: Logs, path: str) -> None:
         self.message: str | None = None
         self._cluster = cluster
         self._params = params
         self._path = path
         self._container = params.container
-        self._shown: Run | None = None
-        self._resets = True
+        self._shown_run: Run | None = None
+        self._needs_reset = True
 
-    def value(self, lines: list[str], message: str) -> Json:
-        resets = self._resets
-        self._resets = False
+    def make_update(self, lines: list[str], message: str) -> Json:
+        """Return the next update for the page, and record it as sent."""
+        resets = self._needs_reset
+        self._needs_reset = False
         self.message = message
         return {"lines": lines, "reset": resets, "message": message}
 
     def run_of(self, pod: Json | None) -> Run:
+        """Return the container's latest run. Raises BadRequest if the pod has no such container."""
         if pod is not None:
-            names = [each["name"] for each in containers.describe(pod)]
+            names = [container["name"] for container in containers.describe(pod)]
             self._container = self._container or names[0]
             if self._container not in names:
                 raise BadRequest(f'pod {self._params.name} has no container "{self._container}"')
@@ -83,47 +91,50 @@ class _Log:
         """Yield a log to its end. The page applies backpressure, so nothing is buffered."""
         query = {"container": self._container, "previous": str(self._params.previous).lower()}
         query["timestamps"] = str(self._params.timestamps).lower()
-        is_new = self._shown is None or self._shown.identity != run.identity
-        if is_new or self.message:  # a followed log may be silent, so check it separately
+        is_new = self._shown_run is None or self._shown_run.identity != run.identity
+        if is_new or self.message:
+            # A followed log may stay silent, so a separate request shows that it is readable.
             check = partial(
                 self._cluster.rest.request, "GET", self._path, query | {"tailLines": "0"}
             )
             await self._cluster.connection.retrying(check)
-            self._shown = run
-            self._resets = is_new
+            self._shown_run = run
+            self._needs_reset = is_new
         query |= {"tailLines": str(TAIL_LINES), "follow": str(not self._params.previous).lower()}
-        if self._resets or self.message:
-            yield self.value([], "")
+        if self._needs_reset or self.message:
+            yield self.make_update([], "")
         while True:
-            async with aclosing(self._lines(query)) as batches:
+            async with aclosing(self._read_batches(query)) as batches:
                 is_first = True
                 async for lines in batches:
-                    if lines is None:
+                    if lines is None:  # reconnect, which starts again near the end
                         self.message = SKIPPED
                         break
-                    self._resets = is_first
+                    self._needs_reset = is_first
                     is_first = False
                     is_truncated = len(lines) > MESSAGE_LINES_MAX
                     message = SKIPPED if is_truncated else self.message or ""
-                    yield self.value(lines[-MESSAGE_LINES_MAX:], message)
+                    yield self.make_update(lines[-MESSAGE_LINES_MAX:], message)
                 else:
                     return
 
-    async def _lines(self, query: dict[str, str]) -> AsyncGenerator[list[str] | None, None]:
+    async def _read_batches(self, query: dict[str, str]) -> AsyncGenerator[list[str] | None, None]:
         """Yield the lines of one connection, and None if they come too fast."""
         splitter = Lines()
-        count = 0
+        line_count = 0
         full_chunks = 0
         async with aclosing(self._cluster.rest.stream(self._path, query)) as chunks:
             while True:
                 async with self._cluster.connection.guard():
                     chunk = await anext(chunks, None)
-                if lines := splitter.end() if chunk is None else splitter.feed(chunk):
+                lines = splitter.end() if chunk is None else splitter.feed(chunk)
+                if lines:
                     yield lines
                 if chunk is None:
                     return
-                is_full = count > TAIL_LINES and len(chunk) >= FULL_CHUNK_BYTES
-                count = count + len(lines)
+                # The initial tail always comes in full chunks, and does not count.
+                is_full = line_count > TAIL_LINES and len(chunk) >= FULL_CHUNK_BYTES
+                line_count += len(lines)
                 full_chunks = full_chunks + 1 if is_full else 0
                 if full_chunks >= FULL_CHUNKS_MAX:
                     yield None

@@ -1,4 +1,9 @@
-"""Keeps a Store equal to a selection of objects: list in chunks, then watch, or poll."""
+"""Keeps a local copy of some API objects current, for the web console's lists and details.
+
+A `Mirror` is like an informer, but reads the Table format of `kubectl get` and works for any kind.
+It lists a `Selection` in chunks into a `Store`, and then watches it. If watching is unsupported or
+forbidden, it polls.
+"""
 
 import asyncio
 import re
@@ -26,6 +31,7 @@ POLL_OBJECT_S = 2.0
 POLL_LIST_S = 10.0
 """The polling interval when `watch` is unsupported or forbidden."""
 LINGER_S = 30.0
+"""How long a shared mirror keeps running after its last user has left."""
 LINGERING_MAX = 4
 
 S = TypeVar("S", bound=Store)
@@ -51,7 +57,9 @@ class Selection:
 class Mirror(Generic[S]):
     """Mirrors one selection. It survives API server outages; any other error stops it."""
 
-    def __init__(self, rest: Rest, connection: ConnectionState, of: Selection, store: S) -> None:
+    def __init__(
+        self, rest: Rest, connection: ConnectionState, selection: Selection, store: S
+    ) -> None:
         self.store = store
         self.is_complete = False
         """Whether the first list has been read to its end."""
@@ -59,13 +67,16 @@ class Mirror(Generic[S]):
         self.error: ApiError | None = None
         self._rest = rest
         self._connection = connection
-        self._of = of
-        self._path = path_of(of.kind.resource, of.namespace)
+        self._selection = selection
+        self._path = path_of(selection.kind.resource, selection.namespace)
         self._columns: tuple[tables.Column, ...] | None = None
         self._version = ""
 
     async def updates(self, *, partial: bool = False) -> AsyncIterator[S]:
-        """Yield the store once it is complete, and after changes. Raises the mirror's error."""
+        """Yield the store once it is complete, and after changes. Raises the mirror's error.
+
+        With `partial`, it is also yielded while the first list is still being read.
+        """
         async for _ in self.changes:
             if self.error:
                 raise self.error
@@ -92,17 +103,18 @@ class Mirror(Generic[S]):
         self.changes.notify()
 
     async def _follow(self) -> None:
+        """List and watch for as long as that is allowed, and poll from then on."""
         retrying = self._connection.retrying
         with suppress(Forbidden, MethodNotAllowed):
-            while "watch" in self._of.kind.verbs:
+            while "watch" in self._selection.kind.verbs:
                 with suppress(Gone):
                     await retrying(self._list)
                     await self._watch_until_stale()
                 await asyncio.sleep(REWATCH_PAUSE_S)
         while True:
             with suppress(Gone):
-                await retrying(self._get if self._of.name else self._list)
-            await asyncio.sleep(POLL_OBJECT_S if self._of.name else POLL_LIST_S)
+                await retrying(self._get if self._selection.name else self._list)
+            await asyncio.sleep(POLL_OBJECT_S if self._selection.name else POLL_LIST_S)
 
     async def _read(self, path: str, query: Mapping[str, str], *, is_list: bool) -> Table:
         query = {**query, "includeObject": self.store.include}
@@ -118,25 +130,27 @@ class Mirror(Generic[S]):
         stale = self.store.keys()
         chunk = {"limit": str(FIRST_CHUNK_ROWS)}
         while True:
-            table = await self._read(self._path, {**self._of.query(), **chunk}, is_list=True)
-            stale.difference_update(map(self.store.put, table.rows or ()))
+            table = await self._read(self._path, {**self._selection.query(), **chunk}, is_list=True)
+            for row in table.rows or ():
+                stale.discard(self.store.put(row))
             if not table.metadata.next:
                 break
             self.changes.notify()
             chunk = {"limit": str(CHUNK_ROWS), "continue": table.metadata.next}
         self._version = table.metadata.resource_version
-        self._finish(stale)
+        self._finish_read(stale)
 
     async def _get(self) -> None:
         stale = self.store.keys()
-        of = self._of
+        selection = self._selection
         with suppress(NotFound):
-            path = path_of(of.kind.resource, of.namespace, of.name)
+            path = path_of(selection.kind.resource, selection.namespace, selection.name)
             table = await self._read(path, {}, is_list=False)
-            stale.difference_update(map(self.store.put, table.rows or ()))
-        self._finish(stale)
+            for row in table.rows or ():
+                stale.discard(self.store.put(row))
+        self._finish_read(stale)
 
-    def _finish(self, stale: set[tables.Key]) -> None:
+    def _finish_read(self, stale: set[tables.Key]) -> None:
         for key in stale:
             self.store.remove(key)
         self.is_complete = True
@@ -155,14 +169,17 @@ class Mirror(Generic[S]):
 
     async def _watch(self) -> None:
         query = {
-            **self._of.query(),
-            **{"watch": "true", "allowWatchBookmarks": "true", "timeoutSeconds": str(WATCH_S)},
-            **{"resourceVersion": self._version, "includeObject": self.store.include},
+            **self._selection.query(),
+            "watch": "true",
+            "allowWatchBookmarks": "true",
+            "timeoutSeconds": str(WATCH_S),
+            "resourceVersion": self._version,
+            "includeObject": self.store.include,
         }
-        rest = b""
+        partial_line = b""
         async with aclosing(self._rest.stream(self._path, query, accept=tables.ACCEPT)) as chunks:
             async for chunk in chunks:
-                *lines, rest = (rest + chunk).split(b"\n")
+                *lines, partial_line = (partial_line + chunk).split(b"\n")
                 for line in filter(None, lines):
                     self._apply(*tables.parse_event(line))
 
@@ -170,7 +187,8 @@ class Mirror(Generic[S]):
         if type != "BOOKMARK":
             if table.column_definitions and table.column_definitions != self._columns:
                 raise Gone("the columns have changed")
-            for key in map(self.store.put, table.rows or ()):
+            for row in table.rows or ():
+                key = self.store.put(row)  # even for a deletion: only the store decodes the key
                 if type == "DELETED":
                     self.store.remove(key)
             self.changes.notify()
@@ -195,9 +213,9 @@ class Mirrors:
         self._shared: dict[Selection, _Shared] = {}
 
     @contextmanager
-    def private(self, of: Selection, store: S) -> Iterator[Mirror[S]]:
+    def private(self, selection: Selection, store: S) -> Iterator[Mirror[S]]:
         """Run a mirror for the duration of a block."""
-        mirror = Mirror(self._rest, self._connection, of, store)
+        mirror = Mirror(self._rest, self._connection, selection, store)
         task = self._tasks.create_task(mirror.run())
         try:
             yield mirror
@@ -207,7 +225,7 @@ class Mirrors:
     @contextmanager
     def shared(
         self,
-        of: Selection,
+        selection: Selection,
         new_store: Callable[[], S],
         enrich: Callable[[Mirror[S]], Coroutine[Any, Any, None]] | None = None,
     ) -> Iterator[Mirror[S]]:
@@ -215,29 +233,31 @@ class Mirrors:
 
         `enrich` runs as long as the mirror does.
         """
-        entry = self._shared.pop(of, None)
+        entry = self._shared.pop(selection, None)
         if entry and entry.expiry:
             entry.expiry.cancel()
         if entry is None or entry.mirror.error:
-            mirror = Mirror(self._rest, self._connection, of, new_store())
+            mirror = Mirror(self._rest, self._connection, selection, new_store())
             entry = _Shared(mirror, self._tasks.create_task(mirror.run()))
             if enrich is not None:
                 enriching = self._tasks.create_task(enrich(mirror))
                 entry.task.add_done_callback(lambda _: enriching.cancel())
-        self._shared[of] = entry
+        self._shared[selection] = entry
         entry.users += 1
         try:
             yield entry.mirror
         finally:
             entry.users -= 1
-            if not entry.users and self._shared.get(of) is entry:
-                entry.expiry = asyncio.get_running_loop().call_later(LINGER_S, self._stop, of)
-                unused = [key for key, each in self._shared.items() if not each.users]
+            if not entry.users and self._shared.get(selection) is entry:
+                entry.expiry = asyncio.get_running_loop().call_later(
+                    LINGER_S, self._stop, selection
+                )
+                unused = [key for key, other in self._shared.items() if not other.users]
                 for key in unused[:-LINGERING_MAX]:
                     self._stop(key)
 
-    def _stop(self, of: Selection) -> None:
-        entry = self._shared.pop(of)
+    def _stop(self, selection: Selection) -> None:
+        entry = self._shared.pop(selection)
         entry.task.cancel()
         if entry.expiry:
             entry.expiry.cancel()

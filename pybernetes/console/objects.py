@@ -1,4 +1,8 @@
-"""The views `object`, `events` and `usage`, and the call `secret`."""
+"""The web console's handlers for one object: its details, events, usage and Secret values.
+
+A handler that yields is a live view: it yields its whole value again after each change. It reads
+from a mirror, which is a local copy of the objects that a watch keeps current.
+"""
 
 import asyncio
 from collections import deque
@@ -21,7 +25,7 @@ from .mirror import Selection
 SAMPLE_INTERVAL_S = 2.0
 SAMPLES_MAX = 300
 PODS_PER_SECOND_MAX = 50
-"""A workload with many pods is sampled less often."""
+"""The most pods whose metrics are read per second; a large workload is sampled less often."""
 NO_METRICS = "There are no metrics, because nothing is running or the node does not respond."
 
 _REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
@@ -45,15 +49,15 @@ async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
 
 
 async def _allowed_actions(cluster: Cluster, kind: Kind, ref: Ref) -> list[str]:
+    """Return the actions, such as "scale", for which access reviews allow every permission."""
     required = details.required_permissions(kind, ref)
     allowed = {}
-    for each in dict.fromkeys(
-        permission for permissions in required.values() for permission in permissions
-    ):
+    permissions = (permission for needed in required.values() for permission in needed)
+    for permission in dict.fromkeys(permissions):
         review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview"}
-        body = {**review, "spec": {"resourceAttributes": each._asdict()}}
+        body = {**review, "spec": {"resourceAttributes": permission._asdict()}}
         response = await cluster.rest.request("POST", _REVIEWS, body=body)
-        allowed[each] = response.json()["status"].get("allowed", False)
+        allowed[permission] = response.json()["status"].get("allowed", False)
     return [
         action
         for action, needed in required.items()
@@ -62,11 +66,13 @@ async def _allowed_actions(cluster: Cluster, kind: Kind, ref: Ref) -> list[str]:
 
 
 async def _replicas(cluster: Cluster, kind: Kind, obj: Json, path: str) -> int | None:
+    """Return the desired replicas of a scalable object; None if they cannot be read."""
     if kind.resource.group not in ("", "apps"):  # a CRD defines its own replicas path
         try:
             obj = await cluster.rest.get(f"{path}/scale")
         except ApiError as error:
-            if isinstance(error, Forbidden | NotFound) or error.http_code == 500:  # field not set
+            # The scale subresource responds with 500 if the object's replicas field is not set.
+            if isinstance(error, Forbidden | NotFound) or error.http_code == 500:
                 return None
             raise
     return int(obj.get("spec", {}).get("replicas", 0))
@@ -79,8 +85,10 @@ async def events(cluster: Cluster, ref: Events) -> AsyncGenerator[Json, None]:
     selection = Selection(await cluster.kind("events"), ref.namespace, fields=fields)
 
     def is_about(event: Json) -> bool:
-        version, uid = (event["involvedObject"].get(each) for each in ("apiVersion", "uid"))
-        is_of_group = not version or version.rpartition("/")[0] == kind.resource.group
+        api_version = event["involvedObject"].get("apiVersion") or ""
+        uid = event["involvedObject"].get("uid")
+        group, _, _ = api_version.rpartition("/")
+        is_of_group = not api_version or group == kind.resource.group
         # a kubelet's events have the node's name as its UID
         return is_of_group and (not ref.uid or not uid or uid in (ref.uid, ref.name))
 
@@ -92,6 +100,7 @@ async def events(cluster: Cluster, ref: Events) -> AsyncGenerator[Json, None]:
 async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
     """Yield the samples of CPU and memory usage since the view was opened."""
     kind, _ = await cluster.locate(ref)
+    # Each sample has the Unix time, the cores and the bytes.
     samples: deque[tuple[float, float, int]] = deque(maxlen=SAMPLES_MAX)
     cpu_limit = 0.0
     memory_limit = 0

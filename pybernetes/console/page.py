@@ -1,4 +1,7 @@
-"""One logged-in page: runs the channels that it opens on its WebSocket.
+"""Serves one logged-in page of the web console over its WebSocket.
+
+The page opens numbered channels on that socket. Each is a call, with one result, or a view, which
+yields a new value after every change; `channels.py` lists them.
 
 A view's generator is advanced only after its last value has been sent and a pause has passed. That
 coalesces changes, and a slow page holds up only its own views.
@@ -54,7 +57,7 @@ class Page:
             await self._ws.close(code=WSCloseCode.POLICY_VIOLATION, message=problem.encode())
 
     async def _receive(self, tasks: asyncio.TaskGroup) -> str:
-        """Handle requests; return a description of the protocol violation, if any."""
+        """Handle requests until the socket closes; return "", or how the protocol was violated."""
         async for message in self._ws:
             if message.type is not WSMsgType.TEXT:
                 return "expected a text message"
@@ -71,7 +74,9 @@ class Page:
                 error = TooManyRequests(f"a page may have at most {CHANNELS_MAX} open channels")
                 await self._send({"id": request.id, **_failure(error)})
             else:
-                self._channels[request.id] = tasks.create_task(self._channel(request.id, request))
+                self._channels[request.id] = tasks.create_task(
+                    self._run_channel(request.id, request)
+                )
         return ""
 
     async def _report_connection(self) -> None:
@@ -79,7 +84,7 @@ class Page:
             async for connected, message in states:
                 await self._send({"connected": connected, "message": message})
 
-    async def _channel(self, id: int, request: params.Request) -> None:
+    async def _run_channel(self, id: int, request: params.Request) -> None:
         end: Json = {"done": True}
         try:
             channel = CHANNELS.get(request.open)
@@ -91,7 +96,7 @@ class Page:
             if isinstance(channel, Call):
                 await self._send({"id": id, "data": await channel.run(self._cluster, arguments)})
             else:
-                await self._view(id, channel, arguments)
+                await self._stream_view(id, channel, arguments)
         except ApiError as error:
             end = _failure(error)
         except Exception as error:
@@ -101,7 +106,7 @@ class Page:
         await self._send({"id": id, **end})
         self._channels.pop(id, None)
 
-    async def _view(self, id: int, view: View, arguments: Any) -> None:
+    async def _stream_view(self, id: int, view: View, arguments: Any) -> None:
         sent = b""
         async with aclosing(view.run(self._cluster, arguments)) as values:
             start_s = time.monotonic()
@@ -109,7 +114,8 @@ class Page:
             async for value in values:
                 encoded = msgspec.json.encode(value)
                 if view.is_incremental or encoded != sent:
-                    await self._send({"id": id, "data": msgspec.Raw(sent := encoded)})
+                    sent = encoded
+                    await self._send({"id": id, "data": msgspec.Raw(encoded)})
                 due_s = start_s + (time.process_time() - start_cpu_s) / CPU_SHARE
                 await asyncio.sleep(min(max(due_s - time.monotonic(), PAUSE_MIN_S), PAUSE_MAX_S))
                 start_s = time.monotonic()

@@ -1,4 +1,6 @@
-"""The HTTP server: the page's files, and the WebSocket behind its Host, Origin and login checks."""
+"""The web console's HTTP server: static files, and a WebSocket with Host, Origin and login
+checks.
+"""
 
 import asyncio
 import logging
@@ -20,16 +22,15 @@ from .static_files import StaticFiles
 HELLO_TIMEOUT_S = 5.0
 HELLO_BYTES_MAX = 1024
 MESSAGE_BYTES_MAX = 8 << 20
-"""An edit has two copies of an object of up to 1.5 MiB, as YAML in JSON."""
+"""The largest message. An edit has two copies of an object of up to 1.5 MiB, as YAML in JSON."""
 PAGES_MAX = 64
 ANONYMOUS_CONNECTIONS_MAX = 128
-"""The limit on unauthenticated connections; the oldest is closed so that idle ones cannot lock the
-user out.
-"""
+"""The most connections without a login. The oldest is closed, so none can lock the user out."""
 REQUEST_TIMEOUT_S = 30.0
 """How long a connection may take to send its next request."""
 CLOSE_TIMEOUT_S = 1.0
 NOT_LOGGED_IN = 4401
+"""Our WebSocket close code for a refused login."""
 
 HEADERS = {
     "Content-Security-Policy": (
@@ -51,8 +52,9 @@ Any port is allowed, because `ssh -L` may change it.
 
 
 def _is_server_fault(record: logging.LogRecord) -> bool:
-    """A malformed request gets 400, and does not concern the user."""
-    return not (record.exc_info and isinstance(record.exc_info[1], HttpProcessingError))
+    """Return whether to log a record. A malformed request gets 400, and is not logged."""
+    _, error, _ = record.exc_info or (None, None, None)
+    return not isinstance(error, HttpProcessingError)
 
 
 _log = logging.getLogger(__name__)
@@ -93,7 +95,8 @@ class _Server(web.Server):
     def connection_made(self, handler: web.RequestHandler, transport: asyncio.Transport) -> None:
         super().connection_made(handler, transport)
         if len(self._anonymous) >= ANONYMOUS_CONNECTIONS_MAX:
-            self._anonymous.pop(next(iter(self._anonymous))).abort()
+            oldest = next(iter(self._anonymous))
+            self._anonymous.pop(oldest).abort()
         self._anonymous[handler] = transport
 
     def connection_lost(
@@ -117,11 +120,11 @@ class _Server(web.Server):
         elif request.headers.get("Origin") != f"http://{host}":
             response = web.Response(status=403, text="The origin must be the console's own.\n")
         else:
-            return await self._socket(request)
+            return await self._serve_websocket(request)
         response.headers.update(HEADERS)
         return response
 
-    async def _socket(self, request: web.BaseRequest) -> web.WebSocketResponse:
+    async def _serve_websocket(self, request: web.BaseRequest) -> web.WebSocketResponse:
         ws = web.WebSocketResponse(
             timeout=CLOSE_TIMEOUT_S, compress=False, max_msg_size=MESSAGE_BYTES_MAX
         )
@@ -143,6 +146,7 @@ class _Server(web.Server):
         return ws
 
     async def _log_in(self, ws: web.WebSocketResponse, transport: asyncio.Transport) -> str | None:
+        """Read the page's first message, and return its session token; None if it is refused."""
         with _BytesLimit(transport), suppress(TimeoutError, msgspec.DecodeError, RecursionError):
             async with asyncio.timeout(HELLO_TIMEOUT_S):
                 message = await ws.receive()

@@ -1,4 +1,4 @@
-"""Serves the page's files from `static/`, compressed and revalidated by ETag."""
+"""Serves the web console's files from `static/`, compressed and revalidated by ETag."""
 
 import gzip
 import hashlib
@@ -38,9 +38,10 @@ class StaticFiles:
         except (KeyError, FileNotFoundError):
             return web.Response(status=404, text="Not found.\n")
         headers = {"ETag": f'W/"{etag}"', "Cache-Control": "no-cache", "Vary": "Accept-Encoding"}
-        if any(each.value == etag for each in request.if_none_match or ()):
+        if any(tag.value == etag for tag in request.if_none_match or ()):
             return web.Response(status=304, headers=headers)
-        if wants_gzip := "gzip" in request.headers.get("Accept-Encoding", ""):
+        wants_gzip = "gzip" in request.headers.get("Accept-Encoding", "")
+        if wants_gzip:
             headers["Content-Encoding"] = "gzip"
         return web.Response(
             body=compressed if wants_gzip else uncompressed,
@@ -52,6 +53,7 @@ class StaticFiles:
 
 @lru_cache(maxsize=CACHED_FILES_MAX)
 def _read(path: Path, modified_ns: int) -> tuple[bytes, bytes, str]:
+    """Return a file's content, its gzip form and its ETag. `modified_ns` is only a cache key."""
     uncompressed = path.read_bytes()
     return (
         uncompressed,

@@ -1,4 +1,4 @@
-"""The user's terminal and desktop: the Enter key, and starting a graphical browser."""
+"""How `pybernetes console` uses the terminal and the desktop: the Enter key, and the browser."""
 
 import os
 import shutil
@@ -26,7 +26,7 @@ def on_enter(pressed: Callable[[], object]) -> bool:
             try:
                 if not os.read(0, INPUT_BYTES_MAX):
                     return
-            except OSError:
+            except OSError:  # a background job cannot read; it may be in the foreground later
                 time.sleep(BACKGROUND_RETRY_S)
             else:
                 pressed()
@@ -40,11 +40,15 @@ def browser(environment: Mapping[str, str]) -> str | None:
     if environment.get("SUDO_UID") and os.geteuid() == 0:
         return None
     candidates = environment.get("BROWSER", "").split(os.pathsep)
-    if any(Path(each).name in _TEXT_BROWSERS for each in candidates):
+    if any(Path(candidate).name in _TEXT_BROWSERS for candidate in candidates):
         return None
     if environment.get("DISPLAY") or environment.get("WAYLAND_DISPLAY"):
         candidates.append("xdg-open")
-    executables = (shutil.which(each, path=environment.get("PATH")) for each in candidates if each)
+    executables = (
+        shutil.which(candidate, path=environment.get("PATH"))
+        for candidate in candidates
+        if candidate
+    )
     return next(filter(None, executables), None)
 
 

@@ -26,3 +26,8 @@ def format_mirror_failure(mirror: str, cause: str) -> str:
 def parse_failed_mirrors(pull_error: str) -> list[str]:
     """Return the mirrors that `format_mirror_failure` has named in an image pull error."""
     return re.findall(r"(?:^|[:;] )mirror (\S+): ", pull_error)
+
+
+def secret_subject(namespace: str, name: str) -> str:
+    """Return the words with which an Ingress's InvalidSecret event begins."""
+    return f"Secret {namespace}/{name}"

@@ -104,7 +104,7 @@ def _copy_with_upgraded_patches(source: Path, root: Path) -> Path:
         shutil.copytree(directory, copy, dirs_exist_ok=True, copy_function=shutil.copyfile)
         name = next(marker for marker in manifests.TEMPLATES if (directory / marker).is_file())
         tree: Any = yaml_text.read(directory / name, strict=False) or {}
-        if any(isinstance(each, str) for each in tree.get("patches") or ()):
+        if any(isinstance(patch, str) for patch in tree.get("patches") or ()):
             tree["patchesStrategicMerge"] = [
                 *(tree.get("patchesStrategicMerge") or ()),
                 *tree.pop("patches"),

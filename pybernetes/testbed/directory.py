@@ -45,11 +45,11 @@ class File:
         path = _quote(str(self.path))
         if not self.is_deletion:
             return f"pyb.apply({path}, force=True)"
-        if any(each["metadata"].get("namespace") for each in self.objects):
+        if any(obj["metadata"].get("namespace") for obj in self.objects):
             return f'pyb.kubectl("delete", "--wait=false", "-f", {path})'
         return "\n".join(
-            f"pyb.delete({_quote(each['kind'])}, {_quote(each['metadata']['name'])})"
-            for each in self.objects
+            f"pyb.delete({_quote(obj['kind'])}, {_quote(obj['metadata']['name'])})"
+            for obj in self.objects
         )
 
 
@@ -124,7 +124,7 @@ def scenario_of(directory: Path, *, is_deployed: bool = False) -> Scenario:
 
     `is_deployed` says that `--deploy` replaces the commands of a kuttl suite.
     """
-    entries = [each for each in _sorted_entries(directory) if each.name != SETUP]
+    entries = [entry for entry in _sorted_entries(directory) if entry.name != SETUP]
     for path in (*entries, *directory.glob("*/chainsaw-test.y*ml")):
         if layout.has_group(path, CHAINSAW):
             raise ValueError(

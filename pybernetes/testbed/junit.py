@@ -12,12 +12,12 @@ _NOT_IN_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]
 def of_report(name: str, report: Report) -> bytes:
     """Return a test suite: one case for the runs without faults, and one for each fault plan."""
     suite = _add_element(None, "testsuite", name=name, time=f"{report.duration_s:.3f}")
-    races = [each for each in report.findings if not each.plans]
+    races = [finding for finding in report.findings if not finding.plans]
     case = _add_case(suite, UNDISTURBED)
     if races:
         text = "\n\n".join(race.text for race in races)
         _add_element(case, "failure", text, message=races[0].title)
-    finding_by_plan = {plan: each for each in report.findings for plan in each.plans}
+    finding_by_plan = {plan: finding for finding in report.findings for plan in finding.plans}
     for result in report.results:
         case = _add_case(suite, result.plan, result.duration_s)
         if finding := finding_by_plan.get(result.plan):

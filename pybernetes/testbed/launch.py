@@ -156,7 +156,7 @@ async def _emulate_container(
     places = {path: host_path(directory, path) for path in inputs.files}
     _write_files({places[path]: content for path, content in inputs.files.items()})
     if can_isolate():
-        ports = [each.container_port for each in settings.deploy.container.ports]
+        ports = [port.container_port for port in settings.deploy.container.ports]
         ports += (*settings.deploy.ports.values(), settings.webhook_port)
         sandbox = Sandbox(directory, proxy.kubeconfig, ports, host_network=settings.host_network)
     else:

@@ -78,7 +78,7 @@ def _load_documents(manifest: Manifest) -> Iterator[tuple[str, Any]]:
     else:
         # A Chart.yaml or kustomization comes first, so that the error is not about a patch or a
         # values file.
-        for file in sorted(_files(Path(manifest)), key=lambda each: each.name not in TEMPLATES):
+        for file in sorted(_files(Path(manifest)), key=lambda file: file.name not in TEMPLATES):
             documents = _parse_documents(str(file), file.read_bytes())
             if file.name in TEMPLATES and not any(_is_for_a_cluster(tree) for _, tree in documents):
                 raise ValueError(

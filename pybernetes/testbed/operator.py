@@ -300,11 +300,11 @@ class Operator:
 
     def _has_watched(self) -> bool:
         requests = self.requests_since(self._started_at)
-        return not self.is_running or any(each.verb == "watch" for each in requests)
+        return not self.is_running or any(request.verb == "watch" for request in requests)
 
     def requests_since(self, since: float) -> list[Request]:
         """Return the latest requests that arrived after a time of `time.monotonic`."""
-        return [each for each in self.proxy.log.requests if each.time >= since]
+        return [request for request in self.proxy.log.requests if request.time >= since]
 
     def _append_output(self, chunk: bytes) -> None:
         self._output += chunk
@@ -320,7 +320,7 @@ class Operator:
         """Return its command and state, the refused requests, and the end of its output."""
         state = "is running" if self.exit_code is None else self._describe_exit()
         parts = [f"Operator `{shlex.join(self.command)}` {state}.", *self.notes]
-        if refused := [each for each in self.proxy.requests if each.code >= 400]:
+        if refused := [request for request in self.proxy.requests if request.code >= 400]:
             parts += ["Refused requests:", _format_request_counts(refused)]
         lines = self.output.splitlines()
         if len(lines) > LINES_SHOWN:
@@ -331,7 +331,9 @@ class Operator:
 
     def why_busy(self, since: float) -> str:
         """Return what has kept it from becoming idle since a time of `time.monotonic`."""
-        if requests := [each for each in self.requests_since(since) if not each.is_heartbeat]:
+        if requests := [
+            request for request in self.requests_since(since) if not request.is_heartbeat
+        ]:
             return f"It keeps making requests:\n{_format_request_counts(requests)}"
         return "It keeps using the CPU, receiving watch events, or waiting for a response."
 
@@ -359,7 +361,7 @@ async def is_listening(host: str, port: int) -> bool:
 
 async def first_of(*waits: Coroutine[Any, Any, object]) -> None:
     """Wait until one of the coroutines has ended, and cancel the others."""
-    tasks = [asyncio.ensure_future(each) for each in waits]
+    tasks = [asyncio.ensure_future(wait) for wait in waits]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
@@ -394,7 +396,7 @@ async def settle(
     deadline = time.monotonic() + timeout_s
     busy = operators
     while (left_s := deadline - time.monotonic()) > 0:
-        totals = [each.proxy.log.total for each in operators]
+        totals = [operator.proxy.log.total for operator in operators]
         await settle_cluster(max(round(left_s, 1), min(timeout_s, LAST_ROUND_S)))
         with suppress(TimeoutError):
             async with asyncio.timeout(deadline - time.monotonic()):

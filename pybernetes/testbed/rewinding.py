@@ -50,7 +50,7 @@ def is_housekeeping(key: bytes, value: bytes) -> bool:
     if not key.startswith(HOUSEKEEPING_PREFIXES):
         return False
     entries = orjson.loads(value)["metadata"].get("managedFields", ())
-    managers = {each.get("manager") for each in entries}
+    managers = {entry.get("manager") for entry in entries}
     return bool(managers) and managers <= HOUSEKEEPING_MANAGERS
 
 

@@ -152,8 +152,8 @@ class Sandbox:
             self._channel = channel
             to_proxy = partial(_connect_on_host, self._proxy_port)
             async with TaskGroup() as tasks:
-                for each in listeners:
-                    tasks.create_task(self._forward(each, to_proxy))
+                for listener in listeners:
+                    tasks.create_task(self._forward(listener, to_proxy))
 
     async def _connect(self, port: int) -> socket.socket:
         """Connect to a port of the operator, with a socket from its network."""

@@ -125,7 +125,7 @@ async def restore(snapshot: Snapshot, spec: ClusterSpec) -> None:
     if snapshot.archive is not None:
         await asyncio.to_thread(_unpack, spec, snapshot.archive)
     relocate = relocation(snapshot.spec, spec)
-    records = [_rewrite_record(each, relocate) for each in snapshot.records]
+    records = [_rewrite_record(record, relocate) for record in snapshot.records]
     state = State(Mvcc.restore(snapshot.revision, snapshot.revision, iter(records), iter(())))
     for lease, ttl_s in snapshot.leases.items():
         state.leases.grant(lease, ttl_s, 0)

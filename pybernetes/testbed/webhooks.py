@@ -83,7 +83,7 @@ class Redirection:
         for resource in (*ADMISSION, CRDS):
             for original in await self._client.list_raw(resource):
                 tree = original | {"kind": resource.kind}
-                names = {each["service"]["name"] for each in client_configs(tree)}
+                names = {config["service"]["name"] for config in client_configs(tree)}
                 all_services |= names
                 if service in names:
                     tree = copy.deepcopy(tree)
@@ -109,7 +109,9 @@ class Redirection:
         """Let requests pass until `restore`, although the operator no longer responds."""
         for resource, original in self.originals:
             if resource != CRDS:
-                lenient = [each | {"failurePolicy": "Ignore"} for each in original["webhooks"]]
+                lenient = [
+                    webhook | {"failurePolicy": "Ignore"} for webhook in original["webhooks"]
+                ]
                 await self._write_settings(resource, original, lenient)
 
     async def restore(self) -> None:

@@ -1,4 +1,7 @@
-"""The released name of the program behind `make fuzz`. It needs a checkout."""
+"""Runs the API server's fuzzer (`make fuzz`) under its public name.
+
+The fuzzer itself is in `tests/support/`, so this works only in a checkout of the repository.
+"""
 
 import runpy
 

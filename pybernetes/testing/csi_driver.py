@@ -50,7 +50,8 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
         """Return the configured capabilities."""
         return v1_pb2.NodeGetCapabilitiesResponse(
             capabilities=[
-                v1_pb2.NodeServiceCapability(rpc=Feature(type=each)) for each in self._features
+                v1_pb2.NodeServiceCapability(rpc=Feature(type=feature))
+                for feature in self._features
             ]
         )
 
@@ -99,7 +100,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
 
     def _volume_dir(self, handle: str) -> Path:
         path = self._folder / handle
-        if handle.startswith("csi-"):
+        if handle.startswith("csi-"):  # the node generates such handles for inline volumes
             path.mkdir(exist_ok=True)
         if not path.is_dir():
             raise NotFound(f"there is no volume {handle}")
@@ -117,6 +118,7 @@ def _unbind(target: str) -> None:
 
 
 def _mounts() -> set[str]:
+    """Return all mount points, which are the fifth field of mountinfo."""
     return {line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()}
 
 

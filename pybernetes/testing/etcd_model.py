@@ -21,7 +21,10 @@ KeyValue = kv_pb2.KeyValue
 
 
 def covers(key: bytes, end: bytes, candidate: bytes) -> bool:
-    """Return whether `candidate` is in the etcd key range [key, end)."""
+    """Return whether `candidate` is in the etcd key range [key, end).
+
+    An empty `end` stands for the single key, and a NUL byte for no upper bound.
+    """
     if not end:
         return candidate == key
     return key <= candidate and (end == b"\0" or candidate < end)
@@ -32,7 +35,7 @@ class Inconsistent(Exception):
 
 
 @dataclass(slots=True)
-class _Key:
+class _KeyHistory:
     """The history of one key: its state at each revision, or None while it does not exist."""
 
     revisions: list[int] = field(default_factory=list)
@@ -56,7 +59,7 @@ class World:
     def __init__(self) -> None:
         self.revision = FIRST_REVISION
         self.events: dict[int, tuple[Event, ...]] = {}
-        self._keys: dict[bytes, _Key] = {}
+        self._keys: dict[bytes, _KeyHistory] = {}
 
     @classmethod
     def of(cls, events: Mapping[int, Iterable[Event]]) -> "World":
@@ -78,7 +81,7 @@ class World:
             if event.type == Event.DELETE:
                 if before is None:
                     raise Inconsistent(f"{key!r} was deleted at {revision}, but was not there")
-                self._key(key).set(revision, None)
+                self._history_of(key).set(revision, None)
                 continue
             expected = KeyValue(
                 key=key,
@@ -90,14 +93,14 @@ class World:
             )
             if event.kv != expected:
                 raise Inconsistent(
-                    f"at {revision} {_text(event.kv)} came, {_text(expected)} was due"
+                    f"at {revision} {_one_line(event.kv)} came, {_one_line(expected)} was due"
                 )
-            self._key(key).set(revision, event.kv)
+            self._history_of(key).set(revision, event.kv)
         self.revision = revision
         self.events[revision] = events
 
-    def _key(self, key: bytes) -> _Key:
-        return self._keys.setdefault(key, _Key())
+    def _history_of(self, key: bytes) -> _KeyHistory:
+        return self._keys.setdefault(key, _KeyHistory())
 
     def get(self, key: bytes, revision: int) -> KeyValue | None:
         """Return a key's record at a revision."""
@@ -132,7 +135,7 @@ class Evaluation:
     @property
     def revision(self) -> int:
         """The revision after the request."""
-        return self._base + bool(self.events)
+        return self._base + 1 if self.events else self._base
 
     def range(self, request: pb.RangeRequest) -> pb.RangeResponse:
         """Evaluate a Range request."""
@@ -151,6 +154,7 @@ class Evaluation:
         return pb.RangeResponse(kvs=kvs, count=count, more=count > limit)
 
     def _read(self, key: bytes, end: bytes, revision: int = 0) -> list[KeyValue]:
+        """Return a key range at a past revision or, for 0, with this request's writes so far."""
         records = {
             record.key: record for record in self._world.range(key, end, revision or self._base)
         }
@@ -193,7 +197,8 @@ class Evaluation:
         """Evaluate a Txn request."""
         succeeded = all(self._holds(compare) for compare in request.compare)
         responses = []
-        for operation in request.success if succeeded else request.failure:
+        branch = request.success if succeeded else request.failure
+        for operation in branch:
             kind = operation.WhichOneof("request")
             assert kind is not None
             response = self.evaluate(getattr(operation, kind))
@@ -211,14 +216,15 @@ class Evaluation:
         return handlers[type(request)](request)
 
     def _holds(self, compare: pb.Compare) -> bool:
+        """Return whether a comparison holds. A missing key has zeros, but no value."""
         records = self._read(compare.key, compare.range_end)
         if not records:
             if compare.target == pb.Compare.VALUE:
                 return False
             records = [KeyValue()]
-        return all(self._compares(compare, record) for record in records)
+        return all(self._holds_for_record(compare, record) for record in records)
 
-    def _compares(self, compare: pb.Compare, record: KeyValue) -> bool:
+    def _holds_for_record(self, compare: pb.Compare, record: KeyValue) -> bool:
         field = {
             pb.Compare.VERSION: "version",
             pb.Compare.CREATE: "create_revision",
@@ -232,9 +238,9 @@ class Evaluation:
             return bool(actual == expected)
         if compare.result == pb.Compare.NOT_EQUAL:
             return bool(actual != expected)
-        return bool(
-            actual > expected if compare.result == pb.Compare.GREATER else actual < expected
-        )
+        if compare.result == pb.Compare.GREATER:
+            return bool(actual > expected)
+        return bool(actual < expected)
 
 
 def writes(request: Any) -> Iterator[Any]:
@@ -252,18 +258,18 @@ def without_headers(response: Any) -> Any:
     """Return a copy of a response with all response headers removed."""
     stripped = type(response)()
     stripped.CopyFrom(response)
-    _strip(stripped)
+    _strip_headers(stripped)
     return stripped
 
 
-def _strip(response: Any) -> None:
+def _strip_headers(response: Any) -> None:
     response.ClearField("header")
     if isinstance(response, pb.TxnResponse):
         for operation in response.responses:
             kind = operation.WhichOneof("response")
             assert kind is not None
-            _strip(getattr(operation, kind))
+            _strip_headers(getattr(operation, kind))
 
 
-def _text(record: KeyValue) -> str:
+def _one_line(record: KeyValue) -> str:
     return " ".join(str(record).split())

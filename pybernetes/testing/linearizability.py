@@ -18,8 +18,9 @@ from typing import Generic, Protocol, TypeVar
 from pybernetes.primitives.dataclass import dataclass
 
 STEPS_MAX = 500_000
-"""A few seconds of search; needing more indicates too many unknown outcomes."""
+"""The default limit: a few seconds of search. Needing more indicates too many unknown outcomes."""
 
+# The types of a state (S), a request (Q) and a response (A).
 S = TypeVar("S", bound=Hashable)
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -82,13 +83,16 @@ def check(
     steps_max: int = STEPS_MAX,
 ) -> Result[Q, A]:
     """Search for an order of these operations that respects real time and the model."""
-    return _Search(sorted(operations, key=lambda one: one.invoked), model, steps_max).run()
+    return _Search(
+        sorted(operations, key=lambda operation: operation.invoked), model, steps_max
+    ).run()
 
 
 def partition(
     operations: Iterable[Operation[Q, A]], keys: Callable[[Q], Iterable[Hashable]]
 ) -> list[list[Operation[Q, A]]]:
     """Split a history into histories of objects that no operation connects."""
+    # A union-find structure joins the keys that one operation uses.
     parent: dict[Hashable, Hashable] = {}
 
     def root(key: Hashable) -> Hashable:
@@ -104,7 +108,8 @@ def partition(
             parent[root(other)] = root(first)
     parts: dict[Hashable, list[Operation[Q, A]]] = {}
     for operation in operations:
-        parts.setdefault(root(next(iter(keys(operation.request)))), []).append(operation)
+        first, *_ = keys(operation.request)
+        parts.setdefault(root(first), []).append(operation)
     return list(parts.values())
 
 
@@ -120,6 +125,7 @@ class _Frame(Generic[S]):
 
     state: S
     choices: list[tuple[int, S]]
+    """The untried next steps: the index of an operation, and the state after it."""
 
 
 class _Search(Generic[S, Q, A]):
@@ -134,7 +140,7 @@ class _Search(Generic[S, Q, A]):
         self._steps = 0
 
     def run(self) -> Result[Q, A]:
-        stack = [self._frame(0, 0, self._model.initial)]
+        stack = [self._frame(base=0, mask=0, state=self._model.initial)]
         order: list[int] = []
         longest: list[int] = []
         seen: set[tuple[int, int, S]] = set()
@@ -165,6 +171,7 @@ class _Search(Generic[S, Q, A]):
         return Result(verdict, tuple(self._operations[index] for index in order), self._steps)
 
     def _is_complete(self, frame: _Frame[S]) -> bool:
+        """Return whether all operations are linearized, except some with an unknown outcome."""
         return all(
             self._operations[index].returned == inf
             for index in range(frame.base, len(self._operations))
@@ -183,6 +190,7 @@ class _Search(Generic[S, Q, A]):
                 enabled.append(index)
                 first_return = min(first_return, operation.returned)
         enabled = [index for index in enabled if self._operations[index].invoked <= first_return]
+        # Choices are popped from the end, so the operation that returned first is tried first.
         enabled.sort(key=lambda index: self._operations[index].returned, reverse=True)
         choices: list[tuple[int, S]] = []
         tried_requests: list[Q] = []
@@ -201,6 +209,7 @@ class _Search(Generic[S, Q, A]):
 
 
 def _mark_done(base: int, mask: int, index: int) -> tuple[int, int]:
+    """Return the `base` and `mask` of a frame after one more operation is linearized."""
     mask |= 1 << (index - base)
     while mask & 1:
         mask >>= 1

@@ -38,7 +38,7 @@ from pybernetes.tasks import TaskGroup
 
 CA_LIFETIME: Final = timedelta(days=3650)
 BACKDATED: Final = timedelta(minutes=4)
-"""Allows for clock skew. The API server accepts less than five minutes."""
+"""How far notBefore is in the past, for clock skew. The API server accepts under five minutes."""
 REFRESH_MARGIN: Final = timedelta(minutes=10)
 """The least time that the API server accepts between beginRefreshAt and notBefore or notAfter."""
 LIFETIME_MAX_S: Final = 24 * 3600
@@ -50,7 +50,7 @@ class Signer:
     """A CA that answers the PodCertificateRequests of one signer name."""
 
     def __init__(self, name: str, clock: Clock, *, refresh_early: bool = False) -> None:
-        """Certificates are refreshed halfway, or with `refresh_early` after six minutes."""
+        """Create a CA. Its certificates are refreshed halfway, or early: after six minutes."""
         self.name = name
         self._clock = clock
         self._refresh_early = refresh_early
@@ -58,8 +58,8 @@ class Signer:
         self._id = f"{x509.random_serial_number():040x}"[-8:]
         self._subject = subject_of(f"sample CA {self._id}")
         key = self._key.public_key()
-        start = self._start()
-        self._ca = self._signed(self._builder(self._subject, key, start, CA_LIFETIME, is_ca=True))
+        start = self._not_before()
+        self._ca = self._sign(self._builder(self._subject, key, start, CA_LIFETIME, is_ca=True))
 
     def bundle(self) -> Json:
         """Return the ClusterTrustBundle of the CA."""
@@ -75,7 +75,7 @@ class Signer:
         if spec.unverified_user_annotations:  # a signer should deny what it does not understand
             return self._status("Denied", "InvalidUnverifiedUserAnnotations", "none are supported")
         key = x509.load_der_x509_csr(base64.b64decode(spec.stub_pkcs10_request)).public_key()
-        start = self._start()
+        start = self._not_before()
         account = spec.service_account_name
         lifetime = timedelta(seconds=min(spec.max_expiration_seconds or 0, LIFETIME_MAX_S))
         names = (
@@ -90,7 +90,7 @@ class Signer:
         )
         refresh_at = start + (REFRESH_MARGIN if self._refresh_early else lifetime / 2)
         return self._status("Issued", "Issued", "signed by the sample signer") | {
-            "certificateChain": self._signed(builder),
+            "certificateChain": self._sign(builder),
             "notBefore": timestamps.format(start),
             "beginRefreshAt": timestamps.format(refresh_at),
             "notAfter": timestamps.format(start + lifetime),
@@ -116,8 +116,9 @@ class Signer:
             while True:
                 key = await queue.get()
                 try:
-                    if (request := cache.get(*key)) and not request.status.conditions:
-                        await self._write(client, request)
+                    request = cache.get(*key)
+                    if request and not request.status.conditions:
+                        await self._write_status(client, request)
                     queue.forget(key)
                 except ApiError as error:
                     log.warning("request not answered", request="/".join(key), why=error.message)
@@ -125,7 +126,7 @@ class Signer:
                 finally:
                     queue.done(key)
 
-    async def _write(self, client: ObjectsClient, request: PodCertificateRequest) -> None:
+    async def _write_status(self, client: ObjectsClient, request: PodCertificateRequest) -> None:
         meta = request.metadata
         status = self.answer(request)
         patch = {"metadata": {"resourceVersion": meta.resource_version}, "status": status}
@@ -138,7 +139,7 @@ class Signer:
                 verdict, namespace=meta.namespace, request=meta.name, pod=request.spec.pod_name
             )
 
-    def _start(self) -> datetime:
+    def _not_before(self) -> datetime:
         return self._clock.now().replace(microsecond=0) - BACKDATED
 
     def _status(self, type_: str, reason: str, message: str) -> Json:
@@ -156,18 +157,35 @@ class Signer:
         is_ca: bool,
     ) -> x509.CertificateBuilder:
         """Begin a certificate, with the extensions that strict verifiers require."""
-        usage = x509.KeyUsage(not is_ca, False, False, False, False, is_ca, False, False, False)
+        usage = x509.KeyUsage(
+            digital_signature=not is_ca,
+            content_commitment=False,
+            key_encipherment=False,
+            data_encipherment=False,
+            key_agreement=False,
+            key_cert_sign=is_ca,
+            crl_sign=False,
+            encipher_only=False,
+            decipher_only=False,
+        )
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         serial = x509.random_serial_number()
         return (
-            x509.CertificateBuilder(self._subject, subject, key, serial, start, start + lifetime)
-            .add_extension(x509.BasicConstraints(is_ca, None), critical=True)
+            x509.CertificateBuilder(
+                issuer_name=self._subject,
+                subject_name=subject,
+                public_key=key,
+                serial_number=serial,
+                not_valid_before=start,
+                not_valid_after=start + lifetime,
+            )
+            .add_extension(x509.BasicConstraints(ca=is_ca, path_length=None), critical=True)
             .add_extension(usage, critical=True)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
             .add_extension(issuer, critical=False)
         )
 
-    def _signed(self, builder: x509.CertificateBuilder) -> str:
+    def _sign(self, builder: x509.CertificateBuilder) -> str:
         certificate = builder.sign(self._key, hashes.SHA256())
         return certificate.public_bytes(serialization.Encoding.PEM).decode()
 

@@ -9,10 +9,14 @@ from pybernetes.linux.sockets import reserve_port
 NETWORKS = range(12, 76)
 """The second octets of the /16 networks in 10/8. Clusters choose theirs from 96 upwards."""
 NETWORK_PORTS = 9_100
-"""A network is reserved as this port plus its octet. Clusters allocate higher ones."""
+"""A network is reserved by holding this port plus its second octet. Clusters use higher ports."""
 
 _untried = iter(NETWORKS)
-"""Reservations are per network namespace, and a process may move to another."""
+"""The networks that this process has not tried yet.
+
+None is tried twice: a reservation holds only in one network namespace, and the process may have
+moved to another.
+"""
 
 
 def free_network() -> str:

@@ -1,4 +1,7 @@
-"""The released name of the program behind `make simulation`. It needs a checkout."""
+"""Runs the store's deterministic simulation (`make simulation`) under its public name.
+
+The simulation itself is in `tests/support/`, so this works only in a checkout of the repository.
+"""
 
 import runpy
 

@@ -1,4 +1,8 @@
-"""Computes displayed object states: the worse of an object's own state and its findings."""
+"""Builds the web console's cards: the small boxes that show an object's name, state and detail.
+
+A card's state is the worse of the object's own state and the severity of the findings (the problems
+that `pybernetes.diagnosis` has found) that involve the object.
+"""
 
 from collections.abc import Collection, Iterable
 from typing import Final
@@ -18,7 +22,8 @@ HEALTHY: Final[tuple[State, ...]] = ("ok", "idle")
 
 def key_of(ref: Ref) -> Key:
     """Return the key of the object that `ref` names."""
-    return Key(ref.name, ref.namespace, ref.kind, ref.resource.partition(".")[2])
+    _plural, _, group = ref.resource.partition(".")
+    return Key(ref.name, ref.namespace, ref.kind, group)
 
 
 class Cards:
@@ -34,7 +39,9 @@ class Cards:
     def state(self, key: Key, own_state: State) -> State:
         """Return an object's state: the worse of `own_state` and its findings' severity."""
         severity = self.severities.get(key)
-        return own_state if severity is None or RANK[own_state] < RANK[severity] else severity
+        if severity is None or RANK[own_state] < RANK[severity]:  # a lower rank is worse
+            return own_state
+        return severity
 
     def of_workload(self, workload: Workload) -> State:
         """Return the state of a workload."""
@@ -48,15 +55,14 @@ class Cards:
         """Return the state of a Service: ok if any pod behind it is ready."""
         own_state: State = "ok"
         has_read_pods = self.model.snapshot.has_read(Pod, service.metadata.namespace)
+        expects_pods = has_read_pods and service.spec.selector
         if service.metadata.deletion_timestamp is not None:
             own_state = "idle"
-        elif (
-            has_read_pods
-            and service.spec.selector
-            and not any(backend.has_ready() for backend in backends)
-        ):
+        elif expects_pods and not any(backend.has_ready() for backend in backends):
             backend_states = set(map(self.of_workload, backends))
-            worst: State = next((each for each in WORST_FIRST if each in backend_states), "warning")
+            worst: State = next(
+                (state for state in WORST_FIRST if state in backend_states), "warning"
+            )
             own_state = "busy" if worst == "ok" else worst
         return self.state(Key.of(service), own_state)
 

@@ -1,4 +1,9 @@
-"""The value of the map view: routes, Services, workloads with their pods, and nodes."""
+"""Computes the web console's map: routes, Services, workloads with their pods, and nodes.
+
+Each object is a card with a state. Cards are linked from route (an Ingress or a Gateway API route)
+to Service to workload, and a pod is a small square on its workload's card. A large cluster does not
+fit, so the map prefers what is unhealthy, and counts the rest.
+"""
 
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -21,9 +26,7 @@ CARDS_MAX: Final = 50
 PODS_MAX: Final = 60
 """The maximum number of pods shown per workload."""
 PODS_TOTAL_MAX: Final = 600
-"""The total pod limit, split evenly between workloads; browsers lay out thousands of squares
-slowly.
-"""
+"""The most pods shown, split evenly between workloads; browsers lay out thousands slowly."""
 
 MAPPED_RESOURCES: Final = frozenset(
     {
@@ -51,15 +54,17 @@ Links = dict[Key, list[Key]]
 def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Finding]) -> Json:
     """Return a `ClusterMap` of static/protocol.d.ts, in O(workloads + Services + nodes)."""
     cards = Cards(model, findings)
-    roots = {each.key: each for each in model.workloads.roots(namespace)}
-    workloads = {key: cards.of_workload(each) for key, each in roots.items()}
-    by_key = {Key.of(each): each for each in model.snapshot.list(Service, namespace)}
+    roots = {workload.key: workload for workload in model.workloads.roots(namespace)}
+    workloads = {key: cards.of_workload(workload) for key, workload in roots.items()}
+    service_by_key = {
+        Key.of(service): service for service in model.snapshot.list(Service, namespace)
+    }
     services: dict[Key, State] = {}
     backends: Links = {}
-    for key, service in by_key.items():
+    for key, service in service_by_key.items():
         selected = cards.backends(service)
         services[key] = cards.of_service(service, selected)
-        backends[key] = [each.key for each in selected]
+        backends[key] = [workload.key for workload in selected]
     routes: dict[Key, State] = {}
     targets: Links = {}
     for key, route in model.routes.items():
@@ -69,35 +74,36 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
                 Key(name, service_namespace, "Service", "")
                 for service_namespace, name in route.services
             )
-            targets[key] = [each for each in service_keys if each in services]
+            targets[key] = [target for target in service_keys if target in services]
     if words := search.lower().split():
         matches = _search(words, targets, backends, workloads)
-        routes, services, workloads = (
-            {key: state for key, state in each.items() if key in matches}
-            for each in (routes, services, workloads)
-        )
-    shown_workloads = _choose(workloads, {}, {})
-    shown_services = _choose(services, backends, shown_workloads)
-    shown_routes = _choose(routes, targets, shown_services)
-    limit = min(PODS_MAX, PODS_TOTAL_MAX // max(1, len(shown_workloads)))
+        routes = {key: state for key, state in routes.items() if key in matches}
+        services = {key: state for key, state in services.items() if key in matches}
+        workloads = {key: state for key, state in workloads.items() if key in matches}
+    shown_workloads = _choose_cards(workloads, links={}, card_indexes={})
+    shown_services = _choose_cards(services, backends, shown_workloads)
+    shown_routes = _choose_cards(routes, targets, shown_services)
+    pods_per_workload = min(PODS_MAX, PODS_TOTAL_MAX // max(1, len(shown_workloads)))
     return {
         "routes": [
             cards.card(key, model.routes[key].summary)
-            | _to(targets[key], shown_services)
+            | _link_field(targets[key], shown_services)
             | {"urls": urls.of(model.snapshot, model.routes[key].obj)}
             for key in shown_routes
         ],
         "services": [
-            cards.card(key, Summary(services[key], states.of_object(by_key[key]).detail))
-            | _to(backends[key], shown_workloads)
+            cards.card(key, Summary(services[key], states.of_object(service_by_key[key]).detail))
+            | _link_field(backends[key], shown_workloads)
             for key in shown_services
         ],
-        "workloads": [_workload(cards, roots[key], limit) for key in shown_workloads],
+        "workloads": [
+            _workload_card(cards, roots[key], pods_per_workload) for key in shown_workloads
+        ],
         "moreRoutes": len(routes) - len(shown_routes),
         "moreServices": len(services) - len(shown_services),
         "moreWorkloads": len(workloads) - len(shown_workloads),
         "nodes": model.nodes.rows(),
-        "unreadable": [each for each in model.unreadable(namespace) if each in MAPPED_RESOURCES],
+        "unreadable": [name for name in model.unreadable(namespace) if name in MAPPED_RESOURCES],
     }
 
 
@@ -105,39 +111,46 @@ def _search(
     words: list[str], targets: Links, backends: Links, workloads: Iterable[Key]
 ) -> set[Key]:
     """Return the objects on the paths from route to workload whose names have all the words."""
-    from_service: dict[Key, list[tuple[Key, ...]]] = {
-        key: [(key, each) for each in to] or [(key,)] for key, to in backends.items()
-    }
+    # A Service or a route without targets is a path by itself.
+    from_service: dict[Key, list[tuple[Key, ...]]] = {}
+    for service, selected in backends.items():
+        from_service[service] = [(service, workload) for workload in selected] or [(service,)]
     paths = [*((key,) for key in workloads), *chain.from_iterable(from_service.values())]
-    for key, to in targets.items():
-        paths += [(key, *rest) for service in to for rest in from_service[service]] or [(key,)]
+    for route, services in targets.items():
+        from_route = [(route, *rest) for service in services for rest in from_service[service]]
+        paths += from_route or [(route,)]
     matches: set[Key] = set()
     for path in paths:
-        names = " ".join(each.name for each in path).lower()
+        names = " ".join(key.name for key in path).lower()
         if all(word in names for word in words):
             matches.update(path)
     return matches
 
 
-def _choose(
+def _choose_cards(
     states: Mapping[Key, State], links: Links, card_indexes: Mapping[Key, int]
 ) -> dict[Key, int]:
-    """Return each shown card's index: unhealthy ones first, then those linked to `card_indexes`."""
+    """Choose the cards to show of one kind, and return the position of each.
+
+    Unhealthy objects are preferred, then those that link to an already chosen card in
+    `card_indexes`.
+    """
 
     def priority(key: Key) -> tuple[bool, bool, int, Key]:
         rank = RANK[states[key]]
-        is_linked = key in links and any(each in card_indexes for each in links[key])
+        is_linked = key in links and any(target in card_indexes for target in links[key])
         return rank > RANK["warning"], not is_linked, rank, key
 
     top_keys = heapq.nsmallest(CARDS_MAX, states, key=priority)
     return {key: index for index, key in enumerate(sorted(top_keys))}
 
 
-def _to(keys: list[Key], card_indexes: Mapping[Key, int]) -> Json:
-    return {"to": sorted(card_indexes[each] for each in keys if each in card_indexes)}
+def _link_field(keys: list[Key], card_indexes: Mapping[Key, int]) -> Json:
+    """Return a card's `to` field: the positions of those of its targets that are shown."""
+    return {"to": sorted(card_indexes[key] for key in keys if key in card_indexes)}
 
 
-def _workload(cards: Cards, workload: Workload, limit: int) -> Json:
+def _workload_card(cards: Cards, workload: Workload, limit: int) -> Json:
     batches = list(workload.batches())
     pods: list[Json] = [
         {
@@ -148,12 +161,12 @@ def _workload(cards: Cards, workload: Workload, limit: int) -> Json:
             "outdated": batch.is_outdated,
             "finished": pod.status.phase in ("Succeeded", "Failed"),
         }
-        for batch, pod in _sample(batches, limit)
+        for batch, pod in _sample_pods(batches, limit)
     ]
     pods.sort(key=lambda pod: str(pod["name"]))
     if workload.key in cards.severities:
         _mark_stuck(cards, workload.key.namespace, pods)
-    more = sum(len(each.pods) for each in batches) - len(pods)
+    more = sum(len(batch.pods) for batch in batches) - len(pods)
     return cards.card(workload.key, workload.summary()) | {"pods": pods, "morePods": more}
 
 
@@ -170,14 +183,14 @@ def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
             pod["state"] = stuck.get(pod["status"], "busy")
 
 
-def _sample(batches: list[Batch], limit: int) -> Iterator[tuple[Batch, Pod]]:
-    """Yield the pods to show: unhealthy ones first, then a sample of the rest from each
-    revision.
-    """
-    remaining = sum(len(each.pods) for each in batches if each.state == "ok")
-    for batch in sorted(
-        batches, key=lambda item: (item.state == "ok", RANK[item.state], item.is_outdated)
-    ):
+def _sample_pods(batches: list[Batch], limit: int) -> Iterator[tuple[Batch, Pod]]:
+    """Yield the pods to show: first those that are not ok, then a share of each revision's."""
+    remaining = sum(len(batch.pods) for batch in batches if batch.state == "ok")
+
+    def priority(batch: Batch) -> tuple[bool, int, bool]:
+        return batch.state == "ok", RANK[batch.state], batch.is_outdated
+
+    for batch in sorted(batches, key=priority):
         count = min(limit, len(batch.pods))
         if batch.state == "ok":
             count = min(count, round(limit * len(batch.pods) / remaining))

@@ -1,4 +1,4 @@
-"""Describes the containers of a pod."""
+"""Describes the containers of a pod, for its details in the web console."""
 
 from pybernetes.machinery import well_known
 from pybernetes.machinery.resource import Json
@@ -8,38 +8,40 @@ _LISTS = (
     ("ephemeral", "ephemeralContainers", "ephemeralContainerStatuses"),
     ("init", "initContainers", "initContainerStatuses"),
 )
+"""Each role of a container, with its field in a pod's spec and in its status."""
 
 
 def describe(pod: Json) -> list[Json]:
-    """Return the protocol's `Container`s: the default one first, init containers last."""
+    """Return `Container`s of static/protocol.d.ts: the default one first, init containers last."""
     containers = []
-    for role, specs, statuses in _LISTS:
-        by_name = {each["name"]: each for each in pod.get("status", {}).get(statuses) or ()}
-        for each in pod["spec"].get(specs) or ():
-            containers.append(_container(role, each, by_name.get(each["name"], {})))
+    for role, spec_field, status_field in _LISTS:
+        statuses = pod.get("status", {}).get(status_field) or ()
+        status_by_name = {status["name"]: status for status in statuses}
+        for spec in pod["spec"].get(spec_field) or ():
+            containers.append(_describe_container(role, spec, status_by_name.get(spec["name"], {})))
     default = (pod["metadata"].get("annotations") or {}).get(well_known.DEFAULT_CONTAINER)
-    return sorted(containers, key=lambda each: each["name"] != default)
+    return sorted(containers, key=lambda container: container["name"] != default)
 
 
-def _container(role: str, spec: Json, status: Json) -> Json:
+def _describe_container(role: str, spec: Json, status: Json) -> Json:
     resources = spec.get("resources") or {}
     state = status.get("state") or {}
     last = status.get("lastState") or {}
-    text = _state(state)
+    text = _format_state(state)
     return {
         "name": spec["name"],
         "role": "sidecar" if role == "init" and spec.get("restartPolicy") == "Always" else role,
         "image": spec.get("image", ""),
-        "ports": [_port(each) for each in spec.get("ports") or ()],
-        "requests": _amounts(resources.get("requests")),
-        "limits": _amounts(resources.get("limits")),
+        "ports": [_format_port(port) for port in spec.get("ports") or ()],
+        "requests": _format_amounts(resources.get("requests")),
+        "limits": _format_amounts(resources.get("limits")),
         "state": f"{text}, not ready" if "running" in state and not status.get("ready") else text,
-        "lastState": _state(last) if last else "",
+        "lastState": _format_state(last) if last else "",
         "restarts": status.get("restartCount", 0),
     }
 
 
-def _state(state: Json) -> str:
+def _format_state(state: Json) -> str:
     if "running" in state:
         return "Running"
     if (end := state.get("terminated")) is not None:
@@ -47,10 +49,10 @@ def _state(state: Json) -> str:
     return str((state.get("waiting") or {}).get("reason") or "Waiting")
 
 
-def _port(port: Json) -> str:
+def _format_port(port: Json) -> str:
     text = f"{port.get('containerPort')}/{port.get('protocol', 'TCP')}"
     return f"{text} ({port['name']})" if port.get("name") else text
 
 
-def _amounts(amounts: Json | None) -> list[str]:
+def _format_amounts(amounts: Json | None) -> list[str]:
     return [f"{name} {amount}" for name, amount in sorted((amounts or {}).items())]

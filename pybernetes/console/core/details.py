@@ -1,8 +1,13 @@
-"""The value of the view `object`, and the permissions that each action needs."""
+"""Computes the details of one object for the web console, and what its actions require.
+
+An action is a button such as "scale" or "delete"; it is offered only if the user has the RBAC
+permissions for it. A fact is one labelled line, such as "QoS Class".
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
+from pybernetes.diagnosis.core.gateway_objects import objects_in
 from pybernetes.formats import yaml_values
 from pybernetes.machinery.resource import Json
 
@@ -33,7 +38,7 @@ class Permission(NamedTuple):
 
 def required_permissions(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ...]]:
     """Return the actions that apply to a kind, each with the permissions that it needs."""
-    # matches the attributes of API requests for a Namespace
+    # The API server authorizes a request for a Namespace as if it were within that namespace.
     namespace = ref.name if kind.name == "namespaces" else ref.namespace
     get = Permission("get", kind.resource.group, kind.resource.plural, namespace, ref.name)
     patch = get._replace(verb="patch")
@@ -59,16 +64,22 @@ def required_permissions(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ..
 
 
 def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> Json:
-    """Return `Details` without the table's facts and the replicas."""
+    """Return a `Details` of static/protocol.d.ts; `obj` is None if the object does not exist.
+
+    `allowed` are the actions that the user may take. The caller adds the replicas and
+    `table_facts`.
+    """
     if obj and kind.name == "secrets":
-        obj = secrets.hidden(obj)
+        obj = secrets.hide_values(obj)
     tree = obj or {}
     meta = tree.get("metadata") or {}
     is_cordoned = kind.name == "nodes" and tree.get("spec", {}).get("unschedulable")
     inapplicable = "cordon" if is_cordoned else "uncordon"
     return {
-        **{"resource": kind.name, "kind": kind.resource.kind},
-        **{"namespace": ref.namespace, "name": ref.name},
+        "resource": kind.name,
+        "kind": kind.resource.kind,
+        "namespace": ref.namespace,
+        "name": ref.name,
         "exists": obj is not None,
         "uid": meta.get("uid") or "",
         "created": meta.get("creationTimestamp") or "",
@@ -77,7 +88,7 @@ def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> 
         "annotations": meta.get("annotations") or {},
         "conditions": list(_conditions(tree.get("status"))),
         "yaml": yaml_values.dump(obj, sort_keys=True, for_editing=True) if obj else "",
-        "actions": [each for each in allowed if obj and each != inapplicable],
+        "actions": [action for action in allowed if obj and action != inapplicable],
         "replicas": None,
         "containers": containers.describe(obj) if obj and kind.name == "pods" else [],
         "hasUsage": obj is not None and usage.source(kind, obj) is not None,
@@ -92,9 +103,10 @@ def table_facts(columns: Sequence[Column], cells: Sequence[Any]) -> list[tuple[s
 
 
 def _own_facts(kind: Kind, obj: Json) -> Iterator[tuple[str, str]]:
-    for name, part, field in _POD_FACTS if kind.name == "pods" else ():
-        if value := obj.get(part, {}).get(field):
-            yield name, value
+    if kind.name == "pods":
+        for name, part, field in _POD_FACTS:
+            if value := obj.get(part, {}).get(field):
+                yield name, value
     if deleted := obj["metadata"].get("deletionTimestamp"):
         yield "Deletion Timestamp", deleted
     if finalizers := obj["metadata"].get("finalizers"):
@@ -102,9 +114,7 @@ def _own_facts(kind: Kind, obj: Json) -> Iterator[tuple[str, str]]:
 
 
 def _conditions(status: Any) -> Iterator[Json]:
-    """The status of a custom resource can have any shape."""
-    conditions = status.get("conditions") if isinstance(status, dict) else None
-    for each in conditions if isinstance(conditions, list) else ():
-        if isinstance(each, dict):
-            texts = {key: cell_text(each.get(key)) for key in _CONDITION_FIELDS}
-            yield {**texts, "since": cell_text(each.get("lastTransitionTime"))}
+    """Yield the conditions of a status as text. A custom resource's status can have any shape."""
+    for condition in objects_in(status, "conditions"):
+        texts = {key: cell_text(condition.get(key)) for key in _CONDITION_FIELDS}
+        yield {**texts, "since": cell_text(condition.get("lastTransitionTime"))}

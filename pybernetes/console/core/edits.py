@@ -1,4 +1,7 @@
-"""Turns a user's edit into a merge patch for the current object.
+"""Turns an edit in the web console's YAML editor into a merge patch for the current object.
+
+This is a three-way merge of the object as it was opened (`original`, or the base), the user's text
+(`edited`, or local), and the object as it is now (`current`, or remote).
 
 Differs: `kubectl edit` overwrites a field that another client changed meanwhile. Here that is a
 Conflict, while changes to other fields, and to other items of a list, are kept.
@@ -7,7 +10,7 @@ Conflict, while changes to other fields, and to other items of a list, are kept.
 """
 
 import difflib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import orjson
@@ -25,43 +28,43 @@ _MISSING: Any = object()
 
 def source(obj: Json, *, with_status: bool = False) -> str:
     """Return the YAML to edit, including the UID so that a recreated object is detected."""
-    tree = _editable(obj, with_status)
+    tree = _editable_fields(obj, with_status)
     tree["metadata"]["uid"] = obj["metadata"].get("uid", "")
     return _dump(tree)
 
 
-def check(
-    original: Json, local_value: Json, current: Json, *, with_status: bool = False
-) -> list[str]:
+def check(original: Json, edited: Json, current: Json, *, with_status: bool = False) -> list[str]:
     """Return warnings about changes that are not sent. Raises BadRequest, Conflict."""
     for path in _IDENTITY:
-        old_value = _at(current, path)
-        new_value = _at(local_value, path)
+        old_value = _field_at(current, path)
+        new_value = _field_at(edited, path)
         if new_value != old_value:
             raise BadRequest(f'{path} cannot be changed: it must be "{old_value or ""}"')
-    if _at(original, "metadata.uid") not in (None, _at(current, "metadata.uid")):
+    if _field_at(original, "metadata.uid") not in (None, _field_at(current, "metadata.uid")):
         raise Conflict("the object was deleted and created again while you edited it")
     ignored = [] if with_status else ["status"]
     return [
         f"{path} is set by the server; your value is ignored"
         for path in (*ignored, *(f"metadata.{key}" for key in _SERVER_METADATA))
-        if _at(local_value, path) not in (None, _at(original, path), _at(current, path))
+        if _field_at(edited, path)
+        not in (None, _field_at(original, path), _field_at(current, path))
     ]
 
 
-def patch(original: Json, local_value: Json, current: Json, *, with_status: bool = False) -> Json:
-    """Return the merge patch with the user's changes, valid for this version. Raises Conflict."""
-    base, local, remote = (
-        _editable(each, with_status) for each in (original, local_value, current)
-    )
-    changes = _changes(remote, _merge(base, local, remote, ""))
+def patch(original: Json, edited: Json, current: Json, *, with_status: bool = False) -> Json:
+    """Return a merge patch with the user's changes, for `current` only. Raises Conflict."""
+    base = _editable_fields(original, with_status)
+    local = _editable_fields(edited, with_status)
+    remote = _editable_fields(current, with_status)
+    changes = _merge_patch(remote, _merge(base, local, remote, path=""))
     version = current["metadata"]["resourceVersion"]
     return {**changes, "metadata": {**changes.get("metadata", {}), "resourceVersion": version}}
 
 
 def diff(before: Json, after: Json, *, with_status: bool = False) -> list[str]:
     """Return the lines of a unified diff, without its file names."""
-    old, new = (_dump(_editable(each, with_status)).split("\n")[:-1] for each in (before, after))
+    old = _dump(_editable_fields(before, with_status)).split("\n")[:-1]
+    new = _dump(_editable_fields(after, with_status)).split("\n")[:-1]
     return list(difflib.unified_diff(old, new, lineterm=""))[2:]
 
 
@@ -69,85 +72,95 @@ def _dump(tree: Json) -> str:
     return yaml_values.dump(tree, sort_keys=True, for_editing=True)
 
 
-def _at(obj: Json, path: str) -> Any:
+def _field_at(obj: Json, path: str) -> Any:
+    """Return a field such as `kind` or `metadata.name`, or None."""
     parent, _, key = path.rpartition(".")
     return (obj[parent] if parent else obj).get(key)
 
 
-def _editable(obj: Json, with_status: bool) -> Json:
+def _editable_fields(obj: Json, with_status: bool) -> Json:
     metadata = {key: value for key, value in obj["metadata"].items() if key not in _SERVER_METADATA}
     fields = {key: value for key, value in obj.items() if with_status or key != "status"}
     return {**fields, "metadata": metadata}
 
 
-def _same(one: Any, other: Any) -> bool:
+def _are_equal(value: Any, other: Any) -> bool:
     """Compare two values, distinguishing 1 from true unlike `==`."""
-    if one is _MISSING or other is _MISSING:
-        return one is other
+    if value is _MISSING or other is _MISSING:
+        return value is other
     option = orjson.OPT_SORT_KEYS
-    return orjson.dumps(one, option=option) == orjson.dumps(other, option=option)
+    return orjson.dumps(value, option=option) == orjson.dumps(other, option=option)
 
 
-def _changes(old: Json, new: Json) -> Json:
+def _merge_patch(old: Json, new: Json) -> Json:
+    """Return the JSON merge patch that turns `old` into `new`."""
     changes: Json = {key: None for key in old if key not in new}
     for key, value in new.items():
-        if not _same(before := old.get(key, _MISSING), value):
+        before = old.get(key, _MISSING)
+        if not _are_equal(before, value):
             is_nested = isinstance(before, dict) and isinstance(value, dict)
-            changes[key] = _changes(before, value) if is_nested else value
+            changes[key] = _merge_patch(before, value) if is_nested else value
     return changes
 
 
 def _merge(base: Any, local: Any, remote: Any, path: str) -> Any:
-    if _same(base, local) or _same(local, remote):
+    """Merge one value, which may be _MISSING on any side. Raises Conflict, naming `path`."""
+    if _are_equal(base, local) or _are_equal(local, remote):
         return remote
-    if _same(base, remote):
+    if _are_equal(base, remote):
         return local
     if base is _MISSING and isinstance(local, dict | list):
-        base = type(local)()
+        base = type(local)()  # both sides have added it, so merge their entries
     sides = (base, local, remote)
-    if all(isinstance(each, dict) for each in sides):
-        return dict(_merge_members(base, local, remote, path + ".{}"))
-    if all(isinstance(each, list) for each in sides):
+    if all(isinstance(side, dict) for side in sides):
+        return dict(_merge_members(base, local, remote, lambda key: f"{path}.{key}"))
+    if all(isinstance(side, list) for side in sides):
         for key in _ITEM_KEYS:
-            keyed = [_by_key(each, key) for each in sides]
-            if all(len(one) == len(each) for one, each in zip(keyed, sides, strict=True)):
-                return _merge_items(keyed[0], keyed[1], keyed[2], path)
+            is_unique = all(len(_by_key(side, key)) == len(side) for side in sides)
+            if is_unique:
+                return _merge_items(
+                    _by_key(base, key), _by_key(local, key), _by_key(remote, key), path
+                )
     raise _conflict(path)
 
 
-def _merge_members(base: Json, local: Json, remote: Json, path: str) -> Iterator[tuple[str, Any]]:
-    """`path` has `{}` in place of the key."""
-    before, _, after = path.rpartition("{}")
+def _merge_members(
+    base: Json, local: Json, remote: Json, path_of: Callable[[str], str]
+) -> Iterator[tuple[str, Any]]:
+    """Yield the merged entries of a map. `path_of` returns the path of a key, for errors."""
     for key in {**local, **remote}:
-        old_value, local_value, remote_value = (
-            each.get(key, _MISSING) for each in (base, local, remote)
+        merged = _merge(
+            base.get(key, _MISSING),
+            local.get(key, _MISSING),
+            remote.get(key, _MISSING),
+            path_of(key),
         )
-        if (
-            merged := _merge(old_value, local_value, remote_value, before + key + after)
-        ) is not _MISSING:
+        if merged is not _MISSING:
             yield key, merged
 
 
 def _by_key(items: list[Any], key: str) -> Json:
-    return {str(each[key]): each for each in items if isinstance(each, dict) and key in each}
+    return {str(item[key]): item for item in items if isinstance(item, dict) and key in item}
 
 
 def _merge_items(base: Json, local: Json, remote: Json, path: str) -> list[Any]:
-    """Order matters, as in `env`: additions are inserted into the order of the side that
-    reordered.
+    """Merge a list whose items are given by their merge key.
+
+    Order matters, as in `env`. The side that has reordered the items decides it, and each item that
+    the other side has added is inserted after its predecessor.
     """
-    merged = dict(_merge_members(base, local, remote, path + "[{}]"))
+    merged = dict(_merge_members(base, local, remote, lambda key: f"{path}[{key}]"))
 
     def is_reordered(side: Json) -> bool:
         return [key for key in side if key in base] != [key for key in base if key in side]
 
     if is_reordered(local) and is_reordered(remote) and list(local) != list(remote):
         raise _conflict(path)
-    first, second = (local, remote) if is_reordered(local) else (remote, local)
-    order = list(first)
+    leading, following = (local, remote) if is_reordered(local) else (remote, local)
+    order = list(leading)
     position = 0
-    for key in second:
-        if key not in first:
+    for key in following:
+        if key not in leading:
             order.insert(position, key)
         position = order.index(key) + 1
     return [merged[key] for key in order if key in merged]

@@ -1,4 +1,4 @@
-"""Summarizes Events of core/v1 and events.k8s.io/v1."""
+"""Summarizes Events of core/v1 and events.k8s.io/v1 for the web console."""
 
 import heapq
 from collections.abc import Iterable
@@ -24,15 +24,16 @@ def last_seen(event: Json) -> str:
 def subject(event: Json) -> tuple[str, str, str, str]:
     """Return the group, kind, namespace and name of the object that an Event is about."""
     ref = event.get("involvedObject") or event.get("regarding") or {}
-    group = ref.get("apiVersion", "").rpartition("/")[0]
+    group, _, _version = ref.get("apiVersion", "").rpartition("/")
     return group, ref.get("kind", ""), ref.get("namespace", ""), ref.get("name", "")
 
 
 def newest(events: Iterable[Json]) -> list[Json]:
-    """Return the protocol's `ObjectEvent`s, newest first."""
+    """Return the newest events first, as `ObjectEvent`s of static/protocol.d.ts."""
 
     def recency(event: Json) -> tuple[str, int, str]:
         version = event["metadata"].get("resourceVersion", "")
+        # Within a second the resourceVersion decides; its length makes it sort as a number.
         return last_seen(event), len(version), version
 
     return [

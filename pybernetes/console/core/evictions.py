@@ -1,4 +1,4 @@
-"""Chooses the pods that a drain evicts.
+"""Chooses the pods that the web console evicts when it drains a node.
 
 Source: Kubernetes staging/src/k8s.io/kubectl/pkg/drain/filters.go, with --ignore-daemonsets.
 """
@@ -43,9 +43,9 @@ def eviction(pod: Json) -> Json:
     }
 
 
-def blocked(pod: Json, error: ApiError) -> str:
+def describe_refusal(pod: Json, error: ApiError) -> str:
     """Return why an eviction was refused; the causes name the PDB."""
-    causes = [each.get("message", "") for each in error.details.get("causes") or ()]
+    causes = [cause.get("message", "") for cause in error.details.get("causes") or ()]
     return f"{name_of(pod)}: {' '.join((error.message, *causes))}"
 
 
@@ -60,6 +60,7 @@ def _is_skipped(pod: Json) -> bool:
 
 
 def _losses(pod: Json) -> Iterator[str]:
+    """Yield what makes evicting a pod a loss: nothing recreates it, or it has local data."""
     if _is_finished(pod):
         return
     if owners.controller_of(pod) is None:

@@ -1,4 +1,4 @@
-"""The value of the health view."""
+"""Computes the web console's health overview: the findings, and how many objects are healthy."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -30,12 +30,14 @@ def health(model: Model, namespace: str, findings: Sequence[Finding]) -> Json:
         states["pods"] = model.pod_states(namespace)
     if snapshot.has_read(Service, namespace):
         services = snapshot.list(Service, namespace)
-        states["services"] = Counter(cards.of_service(e, cards.backends(e)) for e in services)
+        states["services"] = Counter(
+            cards.of_service(service, cards.backends(service)) for service in services
+        )
     return {
-        "findings": [to_json(each) for each in findings[:FINDINGS_MAX]],
+        "findings": [to_json(finding) for finding in findings[:FINDINGS_MAX]],
         "more": max(0, len(findings) - FINDINGS_MAX),
-        "counts": {name: _tally(each) for name, each in states.items()},
-        "failing": [name for name, each in states.items() if each.get("error")],
+        "counts": {name: _tally(counts) for name, counts in states.items()},
+        "failing": [name for name, counts in states.items() if counts.get("error")],
         "unreadable": model.unreadable(namespace),
     }
 

@@ -35,19 +35,19 @@ def parse(documents: Iterable[Json]) -> dict[str, Kind]:
 def _of_group(group: Json) -> Iterator[Kind]:
     name = group.get("metadata", {}).get("name", "")
     for version in group.get("versions") or ():  # the preferred one is first
-        for each in version.get("resources") or ():
-            kind = (each.get("responseKind") or {}).get("kind", "")
-            is_namespaced = each.get("scope") == "Namespaced"
+        for resource in version.get("resources") or ():
+            kind = (resource.get("responseKind") or {}).get("kind", "")
+            is_namespaced = resource.get("scope") == "Namespaced"
             yield Kind(
-                Resource(name, version["version"], kind, each["resource"], is_namespaced),
-                tuple(each.get("verbs") or ()),
-                tuple(each.get("shortNames") or ()),
-                tuple(entry["subresource"] for entry in each.get("subresources") or ()),
+                Resource(name, version["version"], kind, resource["resource"], is_namespaced),
+                tuple(resource.get("verbs") or ()),
+                tuple(resource.get("shortNames") or ()),
+                tuple(entry["subresource"] for entry in resource.get("subresources") or ()),
             )
 
 
 def to_json(kind: Kind) -> Json:
-    """Return the protocol's `Kind`."""
+    """Return a `Kind` of static/protocol.d.ts, for the console's page."""
     return {
         "resource": kind.name,
         "kind": kind.resource.kind,

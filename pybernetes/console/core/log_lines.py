@@ -1,4 +1,4 @@
-"""Splits a log into lines of bounded length, and detects container restarts."""
+"""Splits a container's log into bounded lines for the web console, and detects restarts."""
 
 from dataclasses import field
 
@@ -16,6 +16,7 @@ class Lines:
     def __init__(self) -> None:
         self._rest = b""
         self._is_skipping = False
+        """Whether the rest of an overlong line is being dropped."""
 
     def feed(self, chunk: bytes) -> list[str]:
         """Return the lines that a chunk completes; a line that is too long ends at the limit."""
@@ -27,14 +28,14 @@ class Lines:
             lines.append(self._rest)
             self._rest = b""
             self._is_skipping = True
-        return [_text(line) for line in lines]
+        return [_decode_line(line) for line in lines]
 
     def end(self) -> list[str]:
         """Return the last line, if it has no newline."""
-        return [_text(self._rest)] if self._rest else []
+        return [_decode_line(self._rest)] if self._rest else []
 
 
-def _text(line: bytes) -> str:
+def _decode_line(line: bytes) -> str:
     text = line[:LINE_BYTES_MAX].removesuffix(b"\r").decode(errors="replace")
     return text + TRUNCATION_MARK if len(line) > LINE_BYTES_MAX else text
 
@@ -54,9 +55,9 @@ class Run:
 def latest_run(pod: Json | None, container: str) -> Run:
     """Return a container's latest run from the pod's status."""
     if pod is None:
-        return Run((), False, False, "The pod does not exist.")
-    statuses = (item for each in _STATUSES for item in pod.get("status", {}).get(each) or ())
-    status: Json = next((each for each in statuses if each["name"] == container), {})
+        return Run(identity=(), is_running=False, has_log=False, message="The pod does not exist.")
+    statuses = (status for key in _STATUSES for status in pod.get("status", {}).get(key) or ())
+    status: Json = next((status for status in statuses if status["name"] == container), {})
     state = status.get("state") or {}
     last = status.get("lastState") or {}
     is_running = "running" in state

@@ -1,4 +1,8 @@
-"""The data behind the health, map and relations views: a snapshot, and incremental totals."""
+"""The web console's in-memory model of a cluster, behind its health, map and relations views.
+
+Informers pass every change to `Model.apply`. That updates the `Snapshot`, on which the diagnosis
+runs, and totals by workload, node and pod state, so that no view has to walk all pods.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -27,15 +31,19 @@ class Model:
         self.nodes = Nodes()
         self.routes: dict[Key, Route] = {}
         self._pod_states: dict[str, Counter[State]] = {}
+        """The number of pods in each state, by namespace; "" has the totals."""
         self._resources = {
-            (item.resource.group, item.resource.kind): item.resource for item in KINDS
+            (kind.resource.group, kind.resource.kind): kind.resource for kind in KINDS
         }
         self._readable: dict[type[Any], set[str]] = {}
 
     def apply(self, old: Any, new: Any) -> bool:
         """Apply a change as an informer reports it. Return whether a view can be affected."""
         obj = new or old
-        (self.snapshot.remove if new is None else self.snapshot.put)(obj)
+        if new is None:
+            self.snapshot.remove(obj)
+        else:
+            self.snapshot.put(obj)
         if isinstance(obj, Pod):
             self._apply_pod(old, new)
         elif isinstance(obj, Node):
@@ -55,8 +63,8 @@ class Model:
         """Record the namespaces in which a kind has been listed; the empty one means all."""
         self._readable[kind] = set(namespaces)
         self.snapshot.mark_unreadable(kind)
-        for each in self._readable[kind]:
-            self.snapshot.mark_read(kind, each)
+        for namespace in self._readable[kind]:
+            self.snapshot.mark_read(kind, namespace)
 
     def forget_kind(self, kind: type[Any]) -> None:
         """Record that a kind is no longer served."""
@@ -66,12 +74,13 @@ class Model:
 
     def unreadable(self, namespace: str) -> list[str]:
         """Return the resources that could not be listed for a view of this namespace."""
-        missing = (each for each in self._readable if not self.snapshot.has_read(each, namespace))
-        return sorted(resource_name(each.resource) for each in missing)
+        missing = (kind for kind in self._readable if not self.snapshot.has_read(kind, namespace))
+        return sorted(resource_name(kind.resource) for kind in missing)
 
     def scope(self, selected: str, own_namespace: str) -> str:
-        """Return the namespace to show, falling back from all namespaces to the user's own if only
-        that is readable.
+        """Return the namespace to show, or "" for all.
+
+        If none is selected and the user may not list all pods, it is the user's own.
         """
         return selected or ("" if self.snapshot.has_read(Pod) else own_namespace)
 
@@ -82,7 +91,9 @@ class Model:
     def add_resources(self, resources: Iterable[Resource]) -> bool:
         """Record resources, which owner references name by kind. Return whether any is new."""
         before = self._resources
-        self._resources = before | {(each.group, each.kind): each for each in resources}
+        self._resources = before | {
+            (resource.group, resource.kind): resource for resource in resources
+        }
         return self._resources != before
 
     def ref(self, key: Key) -> Ref:
@@ -94,9 +105,8 @@ class Model:
         return Ref(name, key.kind, key.namespace, key.name)
 
     def _apply_pod(self, old: Pod | None, new: Pod | None) -> None:
-        changes = [
-            (item, pod_states.state(item), step) for item, step in ((old, -1), (new, 1)) if item
-        ]
+        """Subtract a pod's old version from the totals, and add its new one."""
+        changes = [(pod, pod_states.state(pod), step) for pod, step in ((old, -1), (new, 1)) if pod]
         for pod, state, step in changes:
             self.nodes.count_pod(pod, state, step)
             for namespace in ("", pod.metadata.namespace):
@@ -106,8 +116,8 @@ class Model:
                 counts[state] += step
                 if step < 0 and not counts.total():
                     del self._pod_states[namespace]
-        before = changes[0][1]
-        after = changes[-1][1]
+        _, before, _ = changes[0]
+        _, after, _ = changes[-1]
         if old and new and before == after and self.workloads.replace_pod(old, new, after):
             return
         if old is not None:

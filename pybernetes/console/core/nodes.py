@@ -1,17 +1,34 @@
-"""The nodes of the map, with totals of their pods that each event updates in O(1)."""
+"""The nodes on the web console's map, with totals of their pods that each event updates in O(1)."""
 
 from collections import Counter
 
 from pybernetes.api.core_v1 import Node, Pod, PodSpec
 from pybernetes.machinery import quantity
+from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rules import pod_resources
 
 from . import states
 from .pod_states import State
-from .rows import natural
+from .rows import natural_key
 
 Row = tuple[str, State, int, int, int, int]
-"""A `MapNode` of static/protocol.d.ts."""
+"""A `MapNode` of static/protocol.d.ts, which is sent as an array.
+
+It has the name, state, pods and unhealthy pods, and the requested CPU and memory in percent.
+"""
+
+
+@dataclass(slots=True)
+class _PodTotals:
+    """The unfinished pods of one node, and their requests."""
+
+    pods: int = 0
+    unhealthy: int = 0
+    cpu_millis: int = 0
+    memory_bytes: int = 0
+
+
+_NO_PODS = _PodTotals()
 
 
 class Nodes:
@@ -21,11 +38,8 @@ class Nodes:
         self.states: Counter[State] = Counter()
         self._nodes: dict[str, tuple[State, int, int]] = {}
         """Each node's state and allocatable CPU and memory."""
-        self._totals: dict[str, list[int]] = {}
-        """Per-node totals: pods, unhealthy pods, requested CPU and memory.
-
-        Pods may arrive before their node.
-        """
+        self._totals: dict[str, _PodTotals] = {}
+        """The totals by node name. Pods may arrive before their node."""
         self._rows: dict[str, Row] = {}
         self._order: list[str] | None = None
         self._last_spec = PodSpec()
@@ -34,7 +48,8 @@ class Nodes:
     def apply(self, old: Node | None, new: Node | None) -> None:
         """Apply a change of a node."""
         if old is not None:
-            self.states[self._nodes.pop(old.metadata.name)[0]] -= 1
+            old_state, _, _ = self._nodes.pop(old.metadata.name)
+            self.states[old_state] -= 1
             self._rows.pop(old.metadata.name, None)
         if new is not None:
             state = states.of_object(new).state
@@ -52,32 +67,37 @@ class Nodes:
         if not name or pod.status.phase in ("Succeeded", "Failed"):
             return
         cpu, memory = self._requests(pod.spec)
-        totals = self._totals.setdefault(name, [0, 0, 0, 0])
-        totals[0] += step
-        totals[1] += step if state in ("warning", "error") else 0
-        totals[2] += step * cpu
-        totals[3] += step * memory
-        if not totals[0]:
+        totals = self._totals.get(name)
+        if totals is None:
+            totals = self._totals[name] = _PodTotals()
+        totals.pods += step
+        if state in ("warning", "error"):
+            totals.unhealthy += step
+        totals.cpu_millis += step * cpu
+        totals.memory_bytes += step * memory
+        if not totals.pods:
             del self._totals[name]
         self._rows.pop(name, None)
 
     def rows(self) -> list[Row]:
         """Return all nodes, in natural order of their names."""
         if self._order is None:
-            self._order = sorted(self._nodes, key=natural)
-        return [self._rows.get(name) or self._row(name) for name in self._order]
+            self._order = sorted(self._nodes, key=natural_key)
+        return [self._rows.get(name) or self._build_row(name) for name in self._order]
 
-    def _row(self, name: str) -> Row:
+    def _build_row(self, name: str) -> Row:
         state, cpu_max, memory_max = self._nodes[name]
-        pods, unhealthy, cpu, memory = self._totals.get(name, (0, 0, 0, 0))
-        row = name, state, pods, unhealthy, _percent(cpu, cpu_max), _percent(memory, memory_max)
+        totals = self._totals.get(name, _NO_PODS)
+        cpu_percent = _percent(totals.cpu_millis, cpu_max)
+        memory_percent = _percent(totals.memory_bytes, memory_max)
+        row = name, state, totals.pods, totals.unhealthy, cpu_percent, memory_percent
         self._rows[name] = row
         return row
 
     def _requests(self, spec: PodSpec) -> tuple[int, int]:
         """Return a pod's CPU and memory requests.
 
-        Consecutive pods usually share their containers.
+        The last result is cached, since consecutive pods usually share their containers.
         """
         last = self._last_spec
         if not (
@@ -92,14 +112,17 @@ class Nodes:
 
 
 def is_heartbeat(old: Node, new: Node) -> bool:
-    """Return whether an update changed nothing that a view or a rule reads."""
+    """Return whether an update changed nothing that the console or its diagnosis reads."""
     return _relevant_fields(old) == _relevant_fields(new)
 
 
 def _relevant_fields(node: Node) -> object:
     meta = node.metadata
     status = node.status
-    conditions = [(each.type, each.status, each.reason, each.message) for each in status.conditions]
+    conditions = [
+        (condition.type, condition.status, condition.reason, condition.message)
+        for condition in status.conditions
+    ]
     metadata = meta.labels, meta.deletion_timestamp, meta.finalizers, meta.owner_references
     return metadata, node.spec, status.allocatable, conditions
 

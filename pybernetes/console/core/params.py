@@ -1,4 +1,8 @@
-"""The messages and parameters that the page sends, as in static/protocol.d.ts."""
+"""The messages that the web console's page sends over its WebSocket; see static/protocol.d.ts.
+
+After a `Hello`, the page opens a channel for each view or action with a `Request`. The other
+classes are the parameters of those channels, which msgspec validates.
+"""
 
 from typing import Annotated, Any, TypeVar
 
@@ -20,7 +24,7 @@ ChannelId = Annotated[int, Meta(ge=0, le=2**53)]
 
 
 class Hello(Struct, frozen=True):
-    """The first message of a socket."""
+    """The first message of a socket, with a one-time login code or the token of a session."""
 
     login: str = ""
     session: str = ""
@@ -36,7 +40,10 @@ class Request(Struct, frozen=True):
 
 
 class Nothing(Struct, frozen=True, kw_only=True):
-    """Empty parameters. Unknown fields are allowed, so that a `Named` can be passed as a `Ref`."""
+    """No parameters, and the base of all others.
+
+    Unknown fields are allowed, so that the page can pass any object that has the required ones.
+    """
 
 
 class Scope(Nothing, frozen=True, kw_only=True):
@@ -94,9 +101,7 @@ class Events(Ref, frozen=True, kw_only=True):
 
 
 class Drain(Ref, frozen=True, kw_only=True):
-    """Drain parameters; `force` also evicts pods without a controller or with an emptyDir
-    volume.
-    """
+    """The node to drain; `force` also evicts pods without a controller or with an emptyDir."""
 
     force: bool = False
 

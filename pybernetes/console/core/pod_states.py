@@ -1,4 +1,6 @@
-"""The status and the state of a pod. Neither depends on the time, so totals can be kept per event.
+"""A pod's status (kubectl's STATUS column) and its state (its colour in the web console).
+
+Neither depends on the time, so totals need to be updated only when a pod changes.
 
 Source of `status`: Kubernetes pkg/printers/internalversion/printers.go, printPod.
 """
@@ -10,14 +12,16 @@ from pybernetes.api.core_v1 import ContainerStateTerminated, Pod, PodCondition
 from pybernetes.rules.pod_resources import is_sidecar
 
 State = Literal["ok", "busy", "idle", "warning", "error"]
+"""How an object is doing. `busy` is starting or rolling out; `idle` is finished or turned off."""
 
 WORST_FIRST: Final[tuple[State, ...]] = ("error", "warning", "busy", "ok", "idle")
-RANK: Final = {each: index for index, each in enumerate(WORST_FIRST)}
+RANK: Final = {name: index for index, name in enumerate(WORST_FIRST)}
 
 STARTUP_SKEW: Final = timedelta(seconds=1)
 """Timestamps are in whole seconds, so those of one pod start can differ by this much."""
 
 _STARTING: Final = frozenset({"", "ContainerCreating", "PodInitializing"})
+"""The waiting reasons of a container that is starting normally."""
 
 
 def state(pod: Pod) -> State:
@@ -31,14 +35,18 @@ def state(pod: Pod) -> State:
     if ready is not None and ready.status == "True":
         return "ok"
     containers = pod.status.init_container_statuses + pod.status.container_statuses
-    for each in containers:
-        waiting = each.state.waiting
-        terminated = each.state.terminated
+    for container in containers:
+        waiting = container.state.waiting
+        terminated = container.state.terminated
         if (waiting and waiting.reason not in _STARTING) or (terminated and terminated.exit_code):
             return "error"
     scheduled = _condition(pod, "PodScheduled")
     is_unschedulable = scheduled is not None and scheduled.reason == "Unschedulable"
-    if is_unschedulable or any(each.restart_count for each in containers) or _was_ready(pod, ready):
+    if (
+        is_unschedulable
+        or any(container.restart_count for container in containers)
+        or _was_ready(pod, ready)
+    ):
         return "warning"
     return "busy"
 
@@ -54,16 +62,16 @@ def status(pod: Pod) -> str:
     scheduled = _condition(pod, "PodScheduled")
     if scheduled is not None and scheduled.reason == "SchedulingGated":
         reason = "SchedulingGated"
-    initializing = _initializing(pod)
+    initializing = _init_status(pod)
     if initializing and not _is_true(pod, "Initialized"):
         return initializing
-    return _running(pod, initializing or reason)
+    return _container_status(pod, initializing or reason)
 
 
 def _condition(pod: Pod, type_: str) -> PodCondition | None:
-    for each in pod.status.conditions:
-        if each.type == type_:
-            return each
+    for condition in pod.status.conditions:
+        if condition.type == type_:
+            return condition
     return None
 
 
@@ -77,23 +85,23 @@ def _was_ready(pod: Pod, ready: PodCondition | None) -> bool:
     containers = pod.status.container_statuses
     if ready is None or ready.last_transition_time is None or not containers:
         return False
-    if all(each.ready for each in containers):
+    if all(container.ready for container in containers):
         return not pod.spec.readiness_gates  # the node lifecycle controller marked it not ready
     before = ready.last_transition_time - STARTUP_SKEW
-    running = [each.state.running for each in containers]
-    return all(each and each.started_at and each.started_at < before for each in running)
+    running = [container.state.running for container in containers]
+    return all(run and run.started_at and run.started_at < before for run in running)
 
 
-def _initializing(pod: Pod) -> str:
+def _init_status(pod: Pod) -> str:
     """Return the status of the first unfinished init container, if there is one."""
-    sidecars = {each.name for each in pod.spec.init_containers if is_sidecar(each)}
-    for index, each in enumerate(pod.status.init_container_statuses):
-        waiting = each.state.waiting
-        terminated = each.state.terminated
+    sidecars = {container.name for container in pod.spec.init_containers if is_sidecar(container)}
+    for index, container in enumerate(pod.status.init_container_statuses):
+        waiting = container.state.waiting
+        terminated = container.state.terminated
         if terminated is not None:
             if terminated.exit_code:
                 return f"Init:{_exit_reason(terminated)}"
-        elif not (each.name in sidecars and each.started):
+        elif not (container.name in sidecars and container.started):
             if waiting and waiting.reason not in ("", "PodInitializing"):
                 return f"Init:{waiting.reason}"
             return f"Init:{index}/{len(pod.spec.init_containers)}"
@@ -108,22 +116,24 @@ def _exit_reason(terminated: ContainerStateTerminated) -> str:
     )
 
 
-def _running(pod: Pod, reason: str) -> str:
+def _container_status(pod: Pod, reason: str) -> str:
     """Return the reason of the first container that does not run, or else `reason`."""
     is_any_ready = False
     error = ""
-    for each in reversed(pod.status.container_statuses):
-        waiting = each.state.waiting
-        terminated = each.state.terminated
+    for container in reversed(pod.status.container_statuses):
+        waiting = container.state.waiting
+        terminated = container.state.terminated
         if waiting and waiting.reason:
             reason = waiting.reason
         elif terminated is not None:
             reason = _exit_reason(terminated)
             error = reason if terminated.exit_code else error
-        elif each.ready and each.state.running is not None:
+        elif container.ready and container.state.running is not None:
             is_any_ready = True
     if reason != "Completed":
         return reason
     if is_any_ready and _is_true(pod, "Ready"):
         return "Running"
-    return error or ("NotReady" if is_any_ready else reason)
+    if error:
+        return error
+    return "NotReady" if is_any_ready else reason

@@ -1,4 +1,7 @@
-"""Finds the objects that an object's fields reference."""
+"""Finds the objects that an object's fields refer to, which the web console lists as related.
+
+A `Key` is an object's name, namespace, kind and API group.
+"""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -22,9 +25,10 @@ ROOT_CA: Final = "kube-root-ca.crt"
 """Admission projects this ConfigMap into every pod, so it is not listed as a reference."""
 
 
-def named(api_version: str, kind: str, namespace: str, name: str) -> Key:
+def key_for(api_version: str, kind: str, namespace: str, name: str) -> Key:
     """Return the key for an ownerReference or a similar object reference."""
-    return Key(name, namespace, kind, api_version.rpartition("/")[0])
+    group, _, _version = api_version.rpartition("/")
+    return Key(name, namespace, kind, group)
 
 
 def of(obj: Any) -> Iterator[Key]:
@@ -32,19 +36,19 @@ def of(obj: Any) -> Iterator[Key]:
     namespace = obj.metadata.namespace
     if isinstance(obj, Pod):
         yield Key(obj.spec.node_name, "", "Node", "")
-        yield from (Key(each, namespace, "PersistentVolumeClaim", "") for each in claims_of(obj))
+        yield from (Key(claim, namespace, "PersistentVolumeClaim", "") for claim in claims_of(obj))
         yield from _of_pod_spec(namespace, obj.spec)
     elif isinstance(obj, WORKLOADS):
         yield from _of_pod_spec(namespace, template_of(obj).spec)
     elif isinstance(obj, Ingress):
         yield Key(obj.spec.ingress_class_name or "", "", "IngressClass", "networking.k8s.io")
-        yield from (Key(each.secret_name, namespace, "Secret", "") for each in obj.spec.tls)
+        yield from (Key(tls.secret_name, namespace, "Secret", "") for tls in obj.spec.tls)
     elif isinstance(obj, HorizontalPodAutoscaler):
         target = obj.spec.scale_target_ref
-        yield named(target.api_version, target.kind, namespace, target.name)
+        yield key_for(target.api_version, target.kind, namespace, target.name)
     elif isinstance(obj, Event):
         involved = obj.involved_object
-        yield named(involved.api_version, involved.kind, involved.namespace, involved.name)
+        yield key_for(involved.api_version, involved.kind, involved.namespace, involved.name)
     elif isinstance(obj, PersistentVolumeClaim | PersistentVolume):
         if isinstance(obj, PersistentVolumeClaim):
             yield Key(obj.spec.volume_name, "", "PersistentVolume", "")
@@ -54,13 +58,13 @@ def of(obj: Any) -> Iterator[Key]:
 
 
 def _of_pod_spec(namespace: str, spec: PodSpec) -> Iterator[Key]:
-    claims = filter(None, (each.persistent_volume_claim for each in spec.volumes))
-    references = [("PersistentVolumeClaim", each.claim_name) for each in claims]
+    claims = filter(None, (volume.persistent_volume_claim for volume in spec.volumes))
+    references = [("PersistentVolumeClaim", claim.claim_name) for claim in claims]
     references += [
         (kind, name)
         for kind, name, source in pod_configuration.references(spec)
         if not (name == ROOT_CA and isinstance(source, ConfigMapProjection))
     ]
-    references += [("Secret", each.name) for each in spec.image_pull_secrets]
+    references += [("Secret", secret.name) for secret in spec.image_pull_secrets]
     references.append(("ServiceAccount", spec.service_account_name or "default"))
     return (Key(name, namespace, kind, "") for kind, name in references)

@@ -1,4 +1,8 @@
-"""The value of the relations view: an object's findings, and the objects related to it."""
+"""Computes what the web console shows beside one object: its findings and its related objects.
+
+Related are its owners, the objects that use it, those that it uses or owns, and its pods. Each is
+shown as a card, with its state. A `Key` is an object's name, namespace, kind and API group.
+"""
 
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -19,7 +23,7 @@ from .cards import Cards, key_of
 from .health import FINDINGS_MAX
 from .model import Model
 from .pod_states import RANK
-from .rows import natural
+from .rows import natural_key
 from .workloads import Key, Workload
 
 RELATED_MAX: Final = 100
@@ -35,19 +39,19 @@ def relations(cards: Cards, ref: Ref, obj: Any, findings: Sequence[Finding]) -> 
     """
     model = cards.model
     object_key = key_of(ref)
-    owned = sorted(_owned(model, obj), key=lambda each: (each.kind, natural(each.name)))
+    owned = sorted(_owned_objects(model, obj), key=lambda key: (key.kind, natural_key(key.name)))
     related = [
         *_owners(model, obj),
         *_users(model, ref, obj),
-        *_used(model, object_key, obj),
+        *_used_objects(model, object_key, obj),
         *owned,
     ]
-    keys = [each for each in dict.fromkeys(related) if each.name and each != object_key]
+    keys = [key for key in dict.fromkeys(related) if key.name and key != object_key]
     more = max(0, len(keys) - RELATED_MAX)
     keys = keys[:RELATED_MAX]
-    pods, total = _pods(model, ref, obj, RELATED_MAX - len(keys))
+    pods, total = _sample_pods(model, ref, obj, RELATED_MAX - len(keys))
     return {
-        "findings": [to_json(each) for each in findings[:FINDINGS_MAX]],
+        "findings": [to_json(finding) for finding in findings[:FINDINGS_MAX]],
         "urls": urls.of(model.snapshot, obj),
         "related": [cards.card(key, cards.summary(key)) for key in keys + pods],
         "moreRelated": more + total - len(pods),
@@ -60,52 +64,60 @@ def _owners(model: Model, obj: Any) -> list[Key]:
     pending = [] if obj is None else [obj]
     while pending and len(owner_keys) < RELATED_MAX:
         meta = pending.pop().metadata
-        for each in meta.owner_references:
-            ref = model.ref(
-                references.named(each.api_version, each.kind, meta.namespace, each.name)
+        for reference in meta.owner_references:
+            key = references.key_for(
+                reference.api_version, reference.kind, meta.namespace, reference.name
             )
-            if key_of(ref) not in owner_keys and (owner := model.snapshot.find(ref)) is not None:
+            ref = model.ref(key)  # this drops the namespace of a cluster-scoped owner
+            owner = model.snapshot.find(ref)
+            if owner is not None and key_of(ref) not in owner_keys:
                 pending.append(owner)
             owner_keys[key_of(ref)] = None
     return list(owner_keys)[::-1]
 
 
-def _owned(model: Model, obj: Any) -> Iterator[Key]:
+def _owned_objects(model: Model, obj: Any) -> Iterator[Key]:
     """Yield the owned objects other than pods."""
     if obj is None:
         return
-    yield from (Key.of(each) for each in model.snapshot.owned_by(obj) if not isinstance(each, Pod))
+    yield from (
+        Key.of(child) for child in model.snapshot.owned_by(obj) if not isinstance(child, Pod)
+    )
 
 
 def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
     """Return the objects that refer to this one, or select it."""
     snapshot = model.snapshot
     object_key = key_of(ref)
-    pair = (ref.namespace, ref.name)
+    full_name = (ref.namespace, ref.name)
     user_keys: list[Key] = []
     if isinstance(obj, (Pod, *WORKLOADS)):
         pod_labels = _pod_labels(obj)
         user_keys += map(Key.of, snapshot.services_of(ref.namespace, pod_labels))
         policies = snapshot.list(NetworkPolicy, ref.namespace)
-        user_keys += (Key.of(item) for item in policies if _selector(item).matches(pod_labels))
+        user_keys += (
+            Key.of(policy) for policy in policies if _selector(policy).matches(pod_labels)
+        )
     if ref.resource == "services":
-        user_keys += (key for key, route in model.routes.items() if pair in route.services)
+        user_keys += (key for key, route in model.routes.items() if full_name in route.services)
     if ref.resource == GATEWAYS:
-        user_keys += (key for key, route in model.routes.items() if pair in route.gateways)
+        user_keys += (key for key, route in model.routes.items() if full_name in route.gateways)
     if ref.resource in _USED_BY_PODS:
-        for each in model.workloads.roots(ref.namespace):
-            if each.key.kind != "Pod" or ref.resource != "persistentvolumeclaims":
-                user_keys += [each.key] if object_key in references.of(_example(each)) else []
+        for workload in model.workloads.roots(ref.namespace):
+            if workload.key.kind == "Pod" and ref.resource == "persistentvolumeclaims":
+                continue  # the pods of a PVC are listed separately
+            if object_key in references.of(_object_with_pod_spec(workload)):
+                user_keys.append(workload.key)
     for kind in (HorizontalPodAutoscaler, Ingress, PersistentVolumeClaim):
         user_keys += (
             Key.of(item)
             for item in snapshot.list(kind, ref.namespace)
             if object_key in references.of(item)
         )
-    return sorted(user_keys, key=lambda each: (each.kind, each))
+    return sorted(user_keys, key=lambda key: (key.kind, key))
 
 
-def _used(model: Model, object_key: Key, obj: Any) -> Iterator[Key]:
+def _used_objects(model: Model, object_key: Key, obj: Any) -> Iterator[Key]:
     """Yield the objects that this one refers to, selects or contains, other than pods."""
     if (route := model.routes.get(object_key)) is not None:
         yield from (Key(name, ns, "Gateway", GROUP) for ns, name in sorted(route.gateways))
@@ -114,25 +126,29 @@ def _used(model: Model, object_key: Key, obj: Any) -> Iterator[Key]:
         return
     yield from references.of(obj)
     if isinstance(obj, StatefulSet):
+        # The PVCs of a StatefulSet are named TEMPLATE-STATEFULSET-ORDINAL.
         prefixes = {
-            f"{item.metadata.name}-{object_key.name}" for item in obj.spec.volume_claim_templates
+            f"{template.metadata.name}-{object_key.name}"
+            for template in obj.spec.volume_claim_templates
         }
         pvcs = map(Key.of, model.snapshot.list(PersistentVolumeClaim, object_key.namespace))
-        yield from sorted(each for each in pvcs if each.name.rpartition("-")[0] in prefixes)
+        yield from sorted(pvc for pvc in pvcs if pvc.name.rpartition("-")[0] in prefixes)
     workloads: Iterable[Workload] = ()
     if isinstance(obj, Service):
         selected = model.workloads.selected_by(object_key.namespace, obj.spec.selector)
-        workloads = (each for each in selected if each.key.kind != "Pod")
+        workloads = (workload for workload in selected if workload.key.kind != "Pod")
     elif isinstance(obj, NetworkPolicy):
         selector = _selector(obj)
         roots = model.workloads.roots(object_key.namespace)
-        workloads = (each for each in roots if selector.matches(_pod_labels(_example(each))))
+        workloads = (
+            root for root in roots if selector.matches(_pod_labels(_object_with_pod_spec(root)))
+        )
     elif (object_key.kind, object_key.group) == ("Namespace", ""):
         workloads = model.workloads.roots(object_key.name)
-    yield from sorted(each.key for each in workloads)
+    yield from sorted(workload.key for workload in workloads)
 
 
-def _pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key], int]:
+def _sample_pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key], int]:
     """Return a limited sample of an object's pods, unhealthy ones first, and their total count."""
     snapshot = model.snapshot
     workload = None if ref.resource == "pods" else model.workloads.get(key_of(ref))
@@ -150,20 +166,19 @@ def _pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key], int]
         pods = snapshot.selected_by(ref.namespace, obj.spec.selector)
     suspects = set(map(id, snapshot.suspect_pods()))
     sort_keys = [
-        (id(each) not in suspects, each.metadata.name, each.metadata.namespace)
-        for each in pods
-        if isinstance(each, Pod)
+        (id(pod) not in suspects, pod.metadata.name, pod.metadata.namespace)
+        for pod in pods
+        if isinstance(pod, Pod)
     ]
-    return [Key(name, ns, "Pod", "") for _, name, ns in heapq.nsmallest(limit, sort_keys)], len(
-        sort_keys
-    )
+    sample = [Key(name, ns, "Pod", "") for _, name, ns in heapq.nsmallest(limit, sort_keys)]
+    return sample, len(sort_keys)
 
 
 def _selector(policy: NetworkPolicy) -> labels.Selector:
     return labels.from_label_selector(policy.spec.pod_selector)
 
 
-def _example(workload: Workload) -> Any:
+def _object_with_pod_spec(workload: Workload) -> Any:
     """Return an object that has the workload's pod spec."""
     return workload.obj or workload.any_pod() or next(iter(workload.children.values())).obj
 

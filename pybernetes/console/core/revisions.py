@@ -1,4 +1,4 @@
-"""`kubectl rollout history`, `undo` and `restart`, as patches.
+"""The web console's `kubectl rollout history`, `undo` and `restart`, as patches.
 
 Source: Kubernetes staging/src/k8s.io/kubectl/pkg/polymorphichelpers.
 """
@@ -30,32 +30,37 @@ _NOT_ROLLED_BACK = (
     well_known.DESIRED_REPLICAS,
     well_known.MAX_REPLICAS,
 )
+"""The annotations that a Deployment keeps, instead of taking them from the old ReplicaSet."""
 
 
-def numbered(workload: Json, candidates: Iterable[Json]) -> dict[int, Json]:
+def history_of(workload: Json, candidates: Iterable[Json]) -> dict[int, Json]:
     """Return a workload's ReplicaSets or ControllerRevisions by revision, newest first."""
     by_revision = {}
-    for each in candidates:
-        number = str(each.get("revision") or _annotations(each).get(well_known.REVISION, ""))
-        if number.isdecimal() and owners.is_controlled_by(each, workload["metadata"]["uid"]):
-            by_revision[int(number)] = each
+    for candidate in candidates:
+        number = str(
+            candidate.get("revision") or _annotations(candidate).get(well_known.REVISION, "")
+        )
+        if number.isdecimal() and owners.is_controlled_by(candidate, workload["metadata"]["uid"]):
+            by_revision[int(number)] = candidate
     return dict(sorted(by_revision.items(), reverse=True))
 
 
 def to_json(workload: Json, history: dict[int, Json]) -> list[Json]:
-    """Return the protocol's `Revision`s."""
-    current = next((n for n, each in history.items() if _is_current(workload, each)), None)
+    """Return a workload's history as `Revision`s of static/protocol.d.ts."""
+    matching = (number for number in history if _is_current(workload, history[number]))
+    current = next(matching, None)
     return [
         {
             "revision": number,
-            "created": each["metadata"]["creationTimestamp"],
+            "created": revision["metadata"]["creationTimestamp"],
             "images": [
-                container.get("image", "") for container in _template(each)["spec"]["containers"]
+                container.get("image", "")
+                for container in _template(revision)["spec"]["containers"]
             ],
-            "cause": _annotations(each).get(well_known.CHANGE_CAUSE, ""),
+            "cause": _annotations(revision).get(well_known.CHANGE_CAUSE, ""),
             "current": number == current or (current is None and number == max(history)),
         }
-        for number, each in history.items()
+        for number, revision in history.items()
     ]
 
 
@@ -69,7 +74,7 @@ def rollback(
     revision = history.get(number or list(history)[1])
     if revision is None:
         raise NotFound(f"revision {number} is not in the history")
-    if "data" in revision:
+    if "data" in revision:  # a ControllerRevision holds the patch itself
         return STRATEGIC_PATCH, revision["data"]
     annotations = {
         **{k: v for k, v in _annotations(workload).items() if k in _NOT_ROLLED_BACK},

@@ -1,4 +1,4 @@
-"""Ingresses and Gateway API routes: their host names and the Services behind them."""
+"""Summarizes Ingresses and Gateway API routes for the web console: their hosts and Services."""
 
 from typing import Any, Final, NamedTuple
 
@@ -27,22 +27,22 @@ def of(obj: Ingress | GatewayObject) -> Route:
     """Return the route that an object describes."""
     namespace = obj.metadata.namespace
     if isinstance(obj, Ingress):
-        services = {(namespace, each.name) for each in backends_of(obj)}
+        services = {(namespace, backend.name) for backend in backends_of(obj)}
         hosts = [rule.host for rule in obj.spec.rules if rule.host]
-        return Route(obj, Summary("ok", _hosts(hosts)), frozenset(services))
+        return Route(obj, Summary("ok", _format_hosts(hosts)), frozenset(services))
     is_refused = any(
-        each.get("type") in ("Accepted", "ResolvedRefs") and each.get("status") == "False"
+        condition.get("type") in ("Accepted", "ResolvedRefs") and condition.get("status") == "False"
         for parent in objects_in(obj.status, "parents")
-        for each in objects_in(parent, "conditions")
+        for condition in objects_in(parent, "conditions")
     )
-    hosts = [str(each) for each in list_in(obj.spec, "hostnames")]
+    hosts = [str(host) for host in list_in(obj.spec, "hostnames")]
     return Route(
         obj,
-        Summary("error" if is_refused else "ok", _hosts(hosts)),
+        Summary("error" if is_refused else "ok", _format_hosts(hosts)),
         frozenset(gateway_objects.services_of(obj)),
         frozenset(gateway_objects.gateways_of(obj)),
     )
 
 
-def _hosts(hosts: list[str]) -> str:
-    return states.first_of(list(dict.fromkeys(hosts)), HOSTS_SHOWN) or "*"
+def _format_hosts(hosts: list[str]) -> str:
+    return states.abbreviate(list(dict.fromkeys(hosts)), HOSTS_SHOWN) or "*"

@@ -1,4 +1,8 @@
-"""The rows of one resource, with search, sorting and paging. A change costs O(log n)."""
+"""The rows of a resource's list in the web console, with search, sorting and paging.
+
+A watch feeds `Rows` with the rows of the API's Table format, which are those of `kubectl get`. The
+most recently used sort orders are kept up to date, so that a change costs O(log n).
+"""
 
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -30,6 +34,9 @@ _AGO = re.compile(r" \(\w+ ago\)$")
 _DURATION = re.compile(r"([0-9]{1,9}[ydhms]){1,3}")
 _UNIT_S = {"y": 365 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
 _QUANTITY = re.compile(r"-?[0-9]{1,19}(\.[0-9]{1,19})?([KMGTPE]i|[numkMGTPE])?")
+_NUMBER = 0
+_TEXT = 1
+"""The first item of a cell's sort key: numbers come before texts."""
 _TIME_COLUMNS = ("Age", "Created At", "First Seen", "Last Seen")
 _USAGE_COLUMNS = (Column("CPU"), Column("Memory"))
 _NO_USAGE = ("", "")
@@ -50,7 +57,7 @@ class Row(Struct, frozen=True, gc=False):
     order: str
     """The default sort key: namespace, then name."""
     subject: tuple[str, str, str, str] | None = None
-    """The object that an Event is about."""
+    """For an Event, the group, kind, namespace and name of the object that it is about."""
 
 
 class _Metadata(Struct, rename="camel", gc=False):
@@ -67,9 +74,10 @@ class _Partial(Struct, gc=False):
 _PARTIAL = msgspec.json.Decoder(_Partial)
 
 
-def natural(text: str) -> str:
+def natural_key(text: str) -> str:
     """Return a key by which `node-2` sorts before `node-10`."""
     parts = _DIGITS.split(text.lower())
+    # Every second part is a number. With its length in front, a shorter one sorts first.
     parts[1::2] = [f"0{chr(len(digits))}{digits}" for digits in parts[1::2]]
     return "".join(parts)
 
@@ -79,20 +87,16 @@ def cell_key(text: str, is_duration: bool) -> tuple[int, float, str]:
     """Return a key that sorts numbers, quantities and durations by value, before other text."""
     if is_duration and _DURATION.fullmatch(text):
         parts = _DIGITS.split(text)
-        return (
-            0,
-            sum(int(n) * _UNIT_S[u] for n, u in zip(parts[1::2], parts[2::2], strict=True)),
-            "",
-        )
+        amounts_with_units = zip(parts[1::2], parts[2::2], strict=True)
+        seconds = sum(int(amount) * _UNIT_S[unit] for amount, unit in amounts_with_units)
+        return _NUMBER, seconds, ""
     if _QUANTITY.fullmatch(text):
-        return 0, float(quantity.parse(text)), ""
-    return 1, 0, natural(text)
+        return _NUMBER, float(quantity.parse(text)), ""
+    return _TEXT, 0, natural_key(text)
 
 
 def shown_cell(cell: object, column: Column) -> str:
-    """Return a cell's text, dropping the age from "3 (5m ago)" because no watch event would update
-    it.
-    """
+    """Return a cell's text. "3 (5m ago)" loses its age, which no watch event would update."""
     text = cell_text(cell)[:CELL_CHARS_MAX]
     return _AGO.sub("", text) if column.name == "Restarts" else text
 
@@ -104,7 +108,7 @@ def is_shown(column: Column) -> bool:
 
 
 class Rows:
-    """A Store for the view `list`.
+    """The rows of one list; it implements `tables.Store`.
 
     The age of an Event is the time since it was last seen, and the newest comes first.
     """
@@ -118,8 +122,10 @@ class Rows:
         self._usage_columns = _USAGE_COLUMNS if resource in usage.LISTED else ()
         self._usage: Mapping[Key, tuple[str, str]] = {}
         self._columns: list[tuple[int, Column]] = []
+        """The shown columns, each with its index in the API's Table."""
         self._rows: dict[Key, Row] = {}
         self._orders: dict[str, Any] = {}
+        """A sorted list of all rows for each sort column, the least recently used first."""
 
     def set_columns(self, columns: tuple[Column, ...]) -> None:
         """Set the columns of subsequent rows; rows with other columns are dropped."""
@@ -138,19 +144,20 @@ class Rows:
         meta = _PARTIAL.decode(row.object).metadata
         key = (meta.namespace, meta.name)
         created = meta.creation_timestamp or ""
-        about = None
+        event_subject = None
         if self._of_events:
             event = msgspec.json.decode(row.object)
             created = last_seen(event)
-            about = subject(event)
+            event_subject = subject(event)
         cells = tuple([shown_cell(row.cells[index], column) for index, column in self._columns])
         labels = [f"{name}={value}" for name, value in (meta.labels or {}).items()]
         text = "\n".join((*key, *cells, *labels)).lower()
         old = self._rows.get(key)
-        order = old.order if old else "\0".join((natural("\0".join(key)), *key))
+        # One string compares faster than a tuple. The exact key at its end breaks ties.
+        order = old.order if old else "\0".join((natural_key("\0".join(key)), *key))
         if self._usage_columns:
             cells += self._usage.get(key, _NO_USAGE)
-        self._replace(key, Row(*key, created, cells, text, order, about))
+        self._replace(key, Row(*key, created, cells, text, order, event_subject))
         return key
 
     def set_usage(self, cells: Mapping[Key, tuple[str, str]]) -> None:
@@ -166,14 +173,14 @@ class Rows:
         if new != self._rows.get(key):
             self.remove(key)
             self._rows[key] = new
-            for each in self._orders.values():
-                each.add(new)
+            for order in self._orders.values():
+                order.add(new)
 
     def remove(self, key: Key) -> None:
         """Remove a row, if present."""
         if (old := self._rows.pop(key, None)) is not None:
-            for each in self._orders.values():
-                each.remove(old)
+            for order in self._orders.values():
+                order.remove(old)
 
     def keys(self) -> set[Key]:
         """Return the keys of all rows."""
@@ -215,6 +222,7 @@ class Rows:
         return [*(column for _, column in self._columns), *self._usage_columns]
 
     def _sorted(self, sort: str) -> Any:
+        """Return the rows sorted by a column, and keep that order up to date from now on."""
         order = self._orders.pop(sort, None)
         if order is None:
             order = SortedKeyList(self._rows.values(), key=self._sort_key(sort))
@@ -227,11 +235,12 @@ class Rows:
         if sort in ("", "Namespace"):
             return attrgetter("order")
         if sort == "Name":
-            return lambda row: row.order.partition("\0")[2]
+            return lambda row: row.order.partition("\0")[2]  # without the leading namespace
         if sort == "Age":
             return attrgetter("created", "order")
         for index, column in enumerate(self._all_columns()):
             if column.name == sort and column in self._usage_columns:
+                # A row without metrics sorts below zero.
                 return lambda row: (*cell_key(row.cells[index] or "-1", False), row.order)
             if column.name == sort:
                 is_duration = column.type == "date" or sort in ("Duration", "Last Schedule")

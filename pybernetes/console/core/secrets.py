@@ -1,4 +1,4 @@
-"""Hides a Secret's values, and decodes them on request."""
+"""Hides a Secret's values in the web console, and decodes them when the user asks to see them."""
 
 import base64
 import re
@@ -8,23 +8,25 @@ from pybernetes.machinery.resource import Json
 
 HIDDEN = "(hidden)"
 REVEALING_CHARS_MIN = 8
-"""A shorter value, such as `admin`, may be part of an annotation by chance."""
+"""The shortest value to look for in annotations; one like `admin` may be there by chance."""
 
 _MANIFEST = re.compile(r"""\b(data|stringData)\\?["']?\s*:""")
-"""Other tools also keep a copy of the manifest, which may have earlier values."""
+"""Recognizes a copy of the manifest, which tools besides kubectl keep. It may have old values."""
 
 
-def hidden(secret: Json) -> Json:
+def hide_values(secret: Json) -> Json:
     """Return a Secret without its values, in `data` or in annotations."""
     data: dict[str, str] = secret.get("data") or {}
-    texts = [*data.values(), *(each["value"].strip() for each in values(secret))]
+    texts = [*data.values(), *(entry["value"].strip() for entry in values(secret))]
     revealing = [text for text in texts if len(text) >= REVEALING_CHARS_MIN]
 
     def redact(key: str, value: str) -> str:
         is_copy = key == well_known.LAST_APPLIED or _MANIFEST.search(value)
         return HIDDEN if is_copy or any(text in value for text in revealing) else value
 
-    result = {**secret, **({"data": dict.fromkeys(data, HIDDEN)} if data else {})}
+    result = dict(secret)
+    if data:
+        result["data"] = dict.fromkeys(data, HIDDEN)
     if annotations := secret["metadata"].get("annotations"):
         safe = {key: redact(key, value) for key, value in annotations.items()}
         result["metadata"] = {**secret["metadata"], "annotations": safe}
@@ -43,6 +45,7 @@ def values(secret: Json) -> list[Json]:
 
 
 def _text(raw: bytes) -> str | None:
+    """Return bytes as text; None if they are binary."""
     try:
         return None if b"\0" in raw else raw.decode()
     except UnicodeDecodeError:

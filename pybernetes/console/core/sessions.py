@@ -1,4 +1,7 @@
-"""One-time login codes, and the sessions that they start. Both end with the process."""
+"""The web console's one-time login codes, and the sessions that they start.
+
+A code is part of the link that the command prints. Codes and sessions are kept only in memory.
+"""
 
 import hmac
 from collections import deque
@@ -8,10 +11,9 @@ from .params import Hello
 
 LOGIN_LIFETIME_S = 300
 LOGINS_MAX = 16
+"""The most unused codes; beyond it, the oldest is revoked."""
 SESSIONS_MAX = 64
-"""The session limit; beyond it the oldest unused code and the least recently used session are
-revoked.
-"""
+"""The most sessions; beyond it, the least recently used is revoked."""
 
 
 class Sessions:
@@ -33,8 +35,11 @@ class Sessions:
     def admit(self, hello: Hello, now_s: float) -> str | None:
         """Return the client's session token; None if it is refused."""
         if session := _find(hello.session, self._sessions):
-            self._sessions.remove(session)
-        elif (code := _find(hello.login, self._expiry_s)) and now_s < self._expiry_s.pop(code):
+            self._sessions.remove(session)  # it is appended again as the most recently used
+        elif code := _find(hello.login, self._expiry_s):
+            expiry_s = self._expiry_s.pop(code)
+            if now_s >= expiry_s:
+                return None
             session = self._new_token()
         else:
             return None
@@ -44,5 +49,7 @@ class Sessions:
 
 def _find(token: str, valid_tokens: Iterable[str]) -> str | None:
     """Look up a token with constant-time comparison, to prevent timing attacks."""
-    matches = [each for each in valid_tokens if hmac.compare_digest(each.encode(), token.encode())]
+    matches = [
+        valid for valid in valid_tokens if hmac.compare_digest(valid.encode(), token.encode())
+    ]
     return matches[0] if matches else None

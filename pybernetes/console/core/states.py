@@ -1,4 +1,7 @@
-"""The state and the one-line detail of workloads, nodes and other objects."""
+"""Summarizes an object for the web console: a state, and a one-line detail such as "2/3 ready".
+
+The states are ok, busy (starting or rolling out), idle (finished or turned off), warning and error.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
@@ -25,7 +28,7 @@ PodCounts = Mapping[State, int]
 
 
 class Summary(NamedTuple):
-    """The content of a card besides the name."""
+    """What the console shows of an object besides its name."""
 
     state: State
     detail: str
@@ -40,7 +43,7 @@ def of_object(obj: Any) -> Summary:
     if isinstance(obj, Node):
         return _of_node(obj)
     if isinstance(obj, Service):
-        return Summary("ok", obj.spec.external_name or _ports(obj))
+        return Summary("ok", obj.spec.external_name or _format_ports(obj))
     if isinstance(obj, PersistentVolumeClaim | PersistentVolume):
         return Summary(_PHASES.get(obj.status.phase, "ok"), obj.status.phase)
     if isinstance(obj, HorizontalPodAutoscaler):
@@ -65,8 +68,8 @@ def of_workload(obj: Any, pods: PodCounts) -> Summary:
     if ready >= desired and not is_rolling:
         return Summary("ok" if desired else "idle", detail)
     is_stuck = any(
-        (each.type, each.status) in (("Progressing", "False"), ("ReplicaFailure", "True"))
-        for each in obj.status.conditions
+        (condition.type, condition.status) in (("Progressing", "False"), ("ReplicaFailure", "True"))
+        for condition in obj.status.conditions
     )
     if is_stuck or _has_failing(pods):
         return Summary("warning" if ready else "error", detail)
@@ -80,7 +83,9 @@ def of_pods(pods: PodCounts) -> Summary:
     detail = f"{ready}/{active} ready"
     if _has_failing(pods):
         return Summary("warning" if ready else "error", detail)
-    return Summary("busy" if ready < active else "ok" if active else "idle", detail)
+    if ready < active:
+        return Summary("busy", detail)
+    return Summary("ok" if active else "idle", detail)
 
 
 def _has_failing(pods: PodCounts) -> bool:
@@ -98,11 +103,14 @@ def _is_rolling_out(obj: Any, desired: int) -> bool:
     if isinstance(obj, DaemonSet):
         return obj.status.updated_number_scheduled < desired
     rolling = obj.spec.update_strategy.rolling_update
-    return obj.status.updated_replicas < desired - ((rolling and rolling.partition) or 0)
+    partition = (rolling.partition or 0) if rolling else 0
+    return obj.status.updated_replicas < desired - partition
 
 
 def _of_job(job: Job, pods: PodCounts) -> Summary:
-    conditions = {each.type for each in job.status.conditions if each.status == "True"}
+    conditions = {
+        condition.type for condition in job.status.conditions if condition.status == "True"
+    }
     if "Failed" in conditions:
         return Summary("error", "Failed")
     if "Complete" in conditions:
@@ -116,26 +124,26 @@ def _of_job(job: Job, pods: PodCounts) -> Summary:
 
 
 def _of_node(node: Node) -> Summary:
-    conditions = {each.type: each.status for each in node.status.conditions}
+    conditions = {condition.type: condition.status for condition in node.status.conditions}
     if conditions.get("Ready") != "True":
         return Summary("error" if "Ready" in conditions else "busy", "NotReady")
-    for each in _NODE_PROBLEMS:
-        if conditions.get(each) == "True":
-            return Summary("warning", each)
+    for problem in _NODE_PROBLEMS:
+        if conditions.get(problem) == "True":
+            return Summary("warning", problem)
     if node.spec.unschedulable:
         return Summary("idle", "SchedulingDisabled")
     return Summary("ok", "Ready")
 
 
-def _ports(service: Service) -> str:
-    ports = [
-        f"{each.port}{f':{each.node_port}' if each.node_port else ''}/{each.protocol or 'TCP'}"
-        for each in service.spec.ports
-    ]
-    return first_of(ports, PORTS_SHOWN)
+def _format_ports(service: Service) -> str:
+    ports = []
+    for port in service.spec.ports:
+        node_port = f":{port.node_port}" if port.node_port else ""
+        ports.append(f"{port.port}{node_port}/{port.protocol or 'TCP'}")
+    return abbreviate(ports, PORTS_SHOWN)
 
 
-def first_of(words: list[str], limit: int) -> str:
+def abbreviate(words: list[str], limit: int) -> str:
     """Return the first few items and the number of remaining ones."""
     more = f" +{len(words) - limit}" if len(words) > limit else ""
     return ", ".join(words[:limit]) + more

@@ -1,4 +1,4 @@
-"""Decodes the API's Table responses, parsing as little as possible.
+"""Decodes the API's Table responses for the web console, parsing as little as possible.
 
 A server that has no Table for a resource sends plain objects, which become rows without cells.
 """
@@ -66,7 +66,7 @@ def parse(body: bytes | Raw, *, is_list: bool) -> Table:
     table = _TABLE.decode(body)
     if table.kind != "Table":
         objects = (_LIST.decode(body).items or ()) if is_list else (Raw(bytes(body)),)
-        table.rows = [TableRow(each) for each in objects]
+        table.rows = [TableRow(obj) for obj in objects]
     return table
 
 
@@ -86,11 +86,11 @@ def cell_text(cell: object) -> str:
 
 
 class Store(Protocol):
-    """Stores the rows of a collection that a view needs."""
+    """Where a `Mirror` keeps the rows that it lists and watches."""
 
     @property
     def include(self) -> str:
-        """The request's includeObject."""
+        """The `includeObject` parameter to request: "Object" or "Metadata"."""
         ...
 
     def set_columns(self, columns: tuple[Column, ...]) -> None:

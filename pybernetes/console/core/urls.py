@@ -1,4 +1,8 @@
-"""The URLs at which a browser on the cluster's host reaches an Ingress or an HTTPRoute."""
+"""The URLs at which a browser on the cluster's host reaches an Ingress or an HTTPRoute.
+
+The web console shows them as links. The built-in controller also listens on localhost, possibly on
+other ports than the declared ones; an annotation of its Service has that mapping.
+"""
 
 import re
 from collections.abc import Iterator
@@ -38,38 +42,48 @@ def of(snapshot: Snapshot, obj: Any) -> list[str]:
 
 def _of_ingress(snapshot: Snapshot, ingress: Ingress) -> Iterator[str]:
     service = None
-    address = next((each.ip or each.hostname for each in ingress.status.load_balancer.ingress), "")
+    address = next(
+        (entry.ip or entry.hostname for entry in ingress.status.load_balancer.ingress), ""
+    )
     if ingress_problems.is_builtin(snapshot, ingress):
         service = snapshot.get(Service, **addresses.ingress_metadata())
         address = "localhost"
     for rule in ingress.spec.rules:
-        names = {rule.host, "*." + rule.host.partition(".")[2]}
-        has_tls = any(not each.hosts or names & set(each.hosts) for each in ingress.spec.tls)
+        if not rule.http:
+            continue
+        _, _, parent_domain = rule.host.partition(".")
+        names = {rule.host, f"*.{parent_domain}"}
+        has_tls = any(not tls.hosts or names & set(tls.hosts) for tls in ingress.spec.tls)
         scheme = "https" if has_tls else "http"
-        for each in rule.http.paths if rule.http else ():
-            yield from _url(scheme, rule.host or address, _PORTS[scheme], each.path, service)
+        for entry in rule.http.paths:
+            yield from _url(scheme, rule.host or address, _PORTS[scheme], entry.path, service)
 
 
 def _of_route(snapshot: Snapshot, route: GatewayObject) -> Iterator[str]:
-    matches = (x for rule in objects_in(route.spec, "rules") for x in objects_in(rule, "matches"))
-    paths = (each["path"].get("value") for each in matches if isinstance(each.get("path"), dict))
+    matches = (
+        match for rule in objects_in(route.spec, "rules") for match in objects_in(rule, "matches")
+    )
+    paths = (match["path"].get("value") for match in matches if isinstance(match.get("path"), dict))
     path = str(next(paths, "/"))
-    sections = [each.get("sectionName") for each in objects_in(route.spec, "parentRefs")]
+    sections = [parent.get("sectionName") for parent in objects_in(route.spec, "parentRefs")]
     for namespace, name in gateways_of(route):
         gateway = snapshot.find(Ref(GATEWAYS, "Gateway", namespace, name))
         service = snapshot.get(Service, namespace, addresses.service_name(name))
-        for each in objects_in(gateway.spec, "listeners") if gateway else ():
-            scheme = str(each.get("protocol")).lower()
-            port = each.get("port")
-            is_attached = None in sections or each.get("name") in sections
+        if gateway is None:
+            continue
+        for listener in objects_in(gateway.spec, "listeners"):
+            scheme = str(listener.get("protocol")).lower()
+            port = listener.get("port")
+            is_attached = None in sections or listener.get("name") in sections
             if is_attached and scheme in _PORTS and isinstance(port, int):
-                default = each.get("hostname") or ("localhost" if service else "")
+                default = listener.get("hostname") or ("localhost" if service else "")
                 for host in list_in(route.spec, "hostnames") or [default]:
                     yield from _url(scheme, str(host), port, path, service)
 
 
 def _url(scheme: str, host: str, port: int, path: str, service: Service | None) -> Iterator[str]:
-    if host.rpartition(".")[2] == "localhost":
+    """Yield one URL, or nothing if the host is empty or a wildcard."""
+    if host.split(".")[-1] == "localhost":
         port = addresses.localhost_ports(service).get(port, port)
     if _HOST.fullmatch(host):
         authority = host if port == _PORTS[scheme] else f"{host}:{port}"

@@ -1,4 +1,4 @@
-"""Finds an object's metrics in metrics.k8s.io, and adds them up."""
+"""Finds an object's CPU and memory usage in metrics.k8s.io for the web console, and adds it up."""
 
 from collections.abc import Mapping, Sequence
 
@@ -41,25 +41,28 @@ def source(kind: Kind, obj: Json) -> Source | None:
         return Source(LISTED[kind.name], obj["metadata"]["name"])
     if kind.name not in _WORKLOADS or not (selector := obj["spec"].get("selector")):
         return None
+    # A ReplicationController, which is in the core group, has a plain map as its selector.
     parse = labels.from_label_selector if kind.resource.group else labels.from_map
-    return Source(_PODS, selector=text) if (text := str(parse(selector))) else None
+    text = str(parse(selector))
+    return Source(_PODS, selector=text) if text else None
 
 
 def total(metrics: Sequence[Json]) -> tuple[float, int]:
     """Return the cores and bytes of NodeMetrics or PodMetrics."""
-    usages = [part["usage"] for each in metrics for part in each.get("containers", [each]) or ()]
+    # A pod has a usage for each container, and a node has one itself.
+    usages = [part["usage"] for item in metrics for part in item.get("containers", [item]) or ()]
     return (
-        float(sum(quantity.parse(each.get("cpu", 0)) for each in usages)),
-        sum(quantity.value(each.get("memory", 0)) for each in usages),
+        float(sum(quantity.parse(usage.get("cpu", 0)) for usage in usages)),
+        sum(quantity.value(usage.get("memory", 0)) for usage in usages),
     )
 
 
 def cells(metrics: Sequence[Json]) -> dict[tuple[str, str], tuple[str, str]]:
     """Return the CPU and memory of each pod or node, as `kubectl top` prints them."""
     by_key = {}
-    for each in metrics:
-        meta = each["metadata"]
-        cores, memory = total([each])
+    for item in metrics:
+        meta = item["metadata"]
+        cores, memory = total([item])
         by_key[meta.get("namespace", ""), meta["name"]] = (
             f"{round(cores * 1000)}m",
             f"{memory >> 20}Mi",

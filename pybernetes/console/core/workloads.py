@@ -1,4 +1,9 @@
-"""Pods grouped by their owners. An event costs O(1), and no query walks a workload's pods."""
+"""Groups pods by their owners, for the web console's map and health overview.
+
+The tree has at most two levels: a ReplicaSet is the child of its Deployment, and a Job of its
+CronJob. A workload without a parent is a root, and is shown with its children's pods. Pods are
+indexed by state and revision, so an event costs O(1), and no query walks a workload's pods.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -58,11 +63,11 @@ class Workload:
         """The pods, indexed by state and revision, then by name."""
         self._summary: Summary | None = None
 
-    def changed(self) -> None:
+    def invalidate(self) -> None:
         """Invalidate the cached summary, and that of the parent."""
         self._summary = None
         if self.parent is not None:
-            self.parent.changed()
+            self.parent.invalidate()
 
     def summary(self) -> Summary:
         """Return the state and the detail."""
@@ -73,8 +78,8 @@ class Workload:
     def counts(self) -> dict[State, int]:
         """Return pod counts by state, including the pods of child workloads."""
         by_state: dict[State, int] = {}
-        for each in (self, *self.children.values()):
-            for (state, _), pods in each.pods.items():
+        for workload in (self, *self.children.values()):
+            for (state, _), pods in workload.pods.items():
                 by_state[state] = by_state.get(state, 0) + len(pods)
         return by_state
 
@@ -84,17 +89,19 @@ class Workload:
 
     def any_pod(self) -> Pod | None:
         """Return one of its pods."""
-        return next((pod for each in self.batches() for pod in each.pods.values()), None)
+        return next((pod for batch in self.batches() for pod in batch.pods.values()), None)
 
     def batches(self) -> Iterator[Batch]:
         """Yield its pods and those of its children."""
         current = _current_revision(self.obj)
         for (state, revision), pods in self.pods.items():
-            yield Batch(state, bool(current) and revision != current, pods)
+            is_outdated = bool(current) and revision != current
+            yield Batch(state, is_outdated, pods)
         newest = max(map(_deployment_revision, self.children.values()), default=0)
         for child in self.children.values():
             for (state, _), pods in child.pods.items():
-                yield Batch(state, 0 < _deployment_revision(child) < newest, pods)
+                is_outdated = 0 < _deployment_revision(child) < newest
+                yield Batch(state, is_outdated, pods)
 
     def _summarize(self) -> Summary:
         if self.key.kind == "Pod" and not self.key.group:
@@ -105,7 +112,7 @@ class Workload:
             return states.of_workload(self.obj, self.counts())
         if self.obj.spec.suspend:
             return Summary("idle", "Suspended")
-        last = max(self.children.values(), key=_creation, default=None)
+        last = max(self.children.values(), key=_creation_order, default=None)
         return Summary(last.summary().state if last else "idle", self.obj.spec.schedule)
 
 
@@ -115,8 +122,8 @@ class Workloads:
     def __init__(self) -> None:
         self._all: dict[Key, Workload] = {}
         self._labelled: dict[tuple[str, str, str], Counter[Workload]] = {}
-        """Label index: (namespace, key, value) to the number of each workload's pods and templates
-        with that label.
+        """For each namespace, label and value: how many pods and templates of a workload have
+        it.
         """
 
     def get(self, key: Key) -> Workload | None:
@@ -126,26 +133,26 @@ class Workloads:
     def roots(self, namespace: str) -> list[Workload]:
         """Return the workloads without a parent, of one namespace or of all."""
         return [
-            each
-            for each in self._all.values()
-            if each.parent is None and (not namespace or each.key.namespace == namespace)
+            workload
+            for workload in self._all.values()
+            if workload.parent is None and (not namespace or workload.key.namespace == namespace)
         ]
 
     def selected_by(self, namespace: str, selector: Mapping[str, str]) -> set[Workload]:
         """Return the roots whose pods or templates have all these labels."""
         groups = [self._labelled.get((namespace, *pair), ()) for pair in selector.items()]
         return {
-            each.parent or each
-            for each in min(groups, key=len, default=())
-            if all(each in group for group in groups)
+            workload.parent or workload
+            for workload in min(groups, key=len, default=())
+            if all(workload in group for group in groups)
         }
 
     def add_pod(self, pod: Pod, state: State) -> None:
         """Add a new pod."""
-        workload = self._ensure(_owner_of_pod(pod))
+        workload = self._get_or_create(_owner_of_pod(pod))
         workload.pods.setdefault((state, _revision(pod)), {})[pod.metadata.name] = pod
         self._count_labels(workload, pod.metadata.labels, 1)
-        workload.changed()
+        workload.invalidate()
 
     def remove_pod(self, pod: Pod, state: State) -> None:
         """Remove a pod, exactly as it was added."""
@@ -155,44 +162,46 @@ class Workloads:
         if not workload.pods[batch]:
             del workload.pods[batch]
         self._count_labels(workload, pod.metadata.labels, -1)
-        self._release(workload)
+        self._invalidate_and_prune(workload)
 
     def replace_pod(self, old: Pod, new: Pod, state: State) -> bool:
-        """Update a pod whose state is unchanged, if it can keep its place in its batch."""
+        """Update a pod in place, given its unchanged state. Return False if it has to move."""
         owner = _owner_of_pod(old)
         if old.metadata.labels != new.metadata.labels or owner != _owner_of_pod(new):
             return False
         self._all[owner].pods[state, _revision(new)][new.metadata.name] = new
-        self._all[owner].changed()
+        self._all[owner].invalidate()
         return True
 
     def apply(self, old: Any, new: Any) -> None:
-        """Apply a change of a Deployment, Job or other workload."""
-        workload = self._ensure(Key.of(new or old))
+        """Apply a change of a Deployment, Job or other workload. Either side can be None."""
+        workload = self._get_or_create(Key.of(new or old))
         self._count_labels(workload, _template_labels(workload), -1)
         if (parent := workload.parent) is not None:
             del parent.children[workload.key]
             workload.parent = None
-            self._release(parent)
+            self._invalidate_and_prune(parent)
         workload.obj = new
         if new is not None and (owner := _parent_of(new)) is not None:
-            workload.parent = self._ensure(owner)
+            workload.parent = self._get_or_create(owner)
             workload.parent.children[workload.key] = workload
         self._count_labels(workload, _template_labels(workload), 1)
-        self._release(workload)
+        self._invalidate_and_prune(workload)
 
-    def _ensure(self, key: Key) -> Workload:
+    def _get_or_create(self, key: Key) -> Workload:
         workload = self._all.get(key)
         if workload is None:
             workload = self._all[key] = Workload(key)
         return workload
 
-    def _release(self, workload: Workload) -> None:
-        workload.changed()
+    def _invalidate_and_prune(self, workload: Workload) -> None:
+        """Invalidate a workload's summary, and forget the workload if nothing is left of it."""
+        workload.invalidate()
         if workload.obj is None and not workload.pods and not workload.children:
             del self._all[workload.key]
 
     def _count_labels(self, workload: Workload, labels: Mapping[str, str], step: int) -> None:
+        """Add labels to the index or, with a `step` of -1, remove them."""
         for key, value in labels.items():
             label = workload.key.namespace, key, value
             counts = self._labelled.get(label)
@@ -209,12 +218,16 @@ def _owner(obj: Any) -> Key | None:
     owner = controller_reference(obj)
     if owner is None:
         return None
-    return Key(owner.name, obj.metadata.namespace, owner.kind, owner.api_version.rpartition("/")[0])
+    group, _, _version = owner.api_version.rpartition("/")
+    return Key(owner.name, obj.metadata.namespace, owner.kind, group)
 
 
 def _owner_of_pod(pod: Pod) -> Key:
+    """Return a pod's workload. A bare pod is its own, as is one that a Node or a Pod owns."""
     owner = _owner(pod)
-    return Key.of(pod) if owner is None or owner[2:] in (("Node", ""), ("Pod", "")) else owner
+    if owner is None or (not owner.group and owner.kind in ("Node", "Pod")):
+        return Key.of(pod)
+    return owner
 
 
 def _parent_of(obj: Any) -> Key | None:
@@ -223,9 +236,9 @@ def _parent_of(obj: Any) -> Key | None:
     if owner is None:
         return None
     if obj.resource.kind == "Job":
-        return owner if owner[2:] == ("CronJob", "batch") else None
-    is_extension = "." in owner.group
-    is_parent = is_extension or owner[2:] == ("Deployment", "apps")
+        return owner if (owner.kind, owner.group) == ("CronJob", "batch") else None
+    is_custom_resource = "." in owner.group
+    is_parent = is_custom_resource or (owner.kind, owner.group) == ("Deployment", "apps")
     return owner if obj.resource.kind == "ReplicaSet" and is_parent else None
 
 
@@ -252,12 +265,13 @@ def _current_revision(obj: Any) -> str:
 
 
 def _deployment_revision(child: Workload) -> int:
+    """Return the revision of a Deployment's ReplicaSet; 0 for any other child."""
     if child.parent is None or child.parent.key.kind != Deployment.resource.kind:
         return 0
     text = child.obj.metadata.annotations.get(well_known.REVISION, "")
     return int(text) if text.isdecimal() and len(text) <= REVISION_DIGITS_MAX else 0
 
 
-def _creation(child: Workload) -> tuple[float, str]:
+def _creation_order(child: Workload) -> tuple[float, str]:
     created = child.obj.metadata.creation_timestamp
     return created.timestamp() if created else 0, child.key.name

@@ -46,12 +46,12 @@ def check(inquiry: Inquiry, run: ContainerRun) -> Cause | None:
     status = run.status
     waiting = status.state.waiting
     end = status.state.terminated
-    if waiting is not None and (restriction := host_restrictions.parse_waiting(waiting.message)):
+    restriction = host_restrictions.parse_waiting(waiting.message) if waiting else None
+    if waiting and restriction:
+        # `parse_waiting` has checked that the message has the form of `format_waiting`.
+        requirement, _, _ = waiting.message.partition(", but ")
         summary = f"{run.title} cannot start on its node: {restriction.cause}."
-        evidence = [
-            waiting.message.partition(", but ")[0],
-            f"{host_restrictions.WITHOUT_PRIVILEGES}.",
-        ]
+        evidence = [requirement, f"{host_restrictions.WITHOUT_PRIVILEGES}."]
         next_steps = steps.lift_restriction("Lift the restriction on the node's host", restriction)
         return Cause(
             reason="HostRestriction",

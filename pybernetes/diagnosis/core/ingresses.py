@@ -11,7 +11,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend
-from pybernetes.contracts import ingress_annotations
+from pybernetes.contracts import diagnosed_messages, ingress_annotations
 from pybernetes.contracts.ingress_annotations import CLASS, NGINX
 from pybernetes.services.proxy.core.routes import ingress as ingress_controller
 
@@ -198,7 +198,7 @@ def _check_unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]
     auth_secret = ingress.metadata.annotations.get(NGINX + "auth-secret", "")
     names.append(auth_secret.split("/")[-1])
     message_prefixes = [
-        f"Secret {ref.namespace}/{name} "
+        diagnosed_messages.secret_subject(ref.namespace, name) + " "
         for name in names
         if (ref.namespace, name) in snapshot.unread_secrets
     ]

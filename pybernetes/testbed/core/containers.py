@@ -103,14 +103,16 @@ def _flag_name(word: str) -> str:
 
 
 def _mounts(pod: Pod, container: Container) -> list[tuple[VolumeMount, Volume]]:
-    volumes = {each.name: each for each in pod.spec.volumes}
-    return [(each, volumes[each.name]) for each in container.volume_mounts if each.name in volumes]
+    volumes = {volume.name: volume for volume in pod.spec.volumes}
+    return [
+        (mount, volumes[mount.name]) for mount in container.volume_mounts if mount.name in volumes
+    ]
 
 
 def _has_generated_files(volume: Volume) -> bool:
     """Return whether we write a volume's files from API objects, as a kubelet would."""
     if volume.projected:  # a token would be of no use at the fault proxy
-        return not any(each.service_account_token for each in volume.projected.sources)
+        return not any(source.service_account_token for source in volume.projected.sources)
     return any((volume.config_map, volume.secret, volume.downward_api))
 
 
@@ -122,7 +124,7 @@ def omission_notes(pod: Pod, container: Container) -> Iterator[str]:
     program, _ = _split_command(container)
     if len(program) > 1:
         yield f"The command replaces `{shlex.join(program)}`."
-    if names := [each.name for each in container.env if each.name in HOST_VARIABLES]:
+    if names := [variable.name for variable in container.env if variable.name in HOST_VARIABLES]:
         yield f"These variables are not taken from the Deployment: {', '.join(names)}."
     for mount, volume in _mounts(pod, container):
         if not _has_generated_files(volume) and volume.empty_dir is None:
@@ -179,7 +181,7 @@ def resolve_inputs(
     missing, and into those that `serving` names.
     """
     variables = [EnvVar(name=name, value=str(value)) for name, value in overrides.items()]
-    variables += [each for each in container.env if each.name not in overrides]
+    variables += [variable for variable in container.env if variable.name not in overrides]
     env = environment.environment(
         pod, replace(container, env=tuple(variables)), references, *HOST_AND_POD_IP
     )

@@ -106,10 +106,10 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
             "Objects that are created before the operator starts are not converted, and must have"
             f" the storage version: {', '.join(converted)}."
         )
-    called = [service_port(each) for tree in webhooks for each in client_configs(tree)]
+    called = [service_port(config) for tree in webhooks for config in client_configs(tree)]
     objects += _implied_objects(objects, pod, namespace)
     order = {kind: index for index, kind in enumerate(INSTALLED_FIRST)}
-    objects.sort(key=lambda each: order.get(each["kind"], len(order)))
+    objects.sort(key=lambda obj: order.get(obj["kind"], len(order)))
     notes += containers.omission_notes(pod, container)
     ports = {port: operator_ports[port] for port in called}
     return Deploy(
@@ -139,7 +139,7 @@ def _with_a_copy(tree: Json) -> list[Json]:
     """Return a webhook configuration that matches nothing, and a copy under another name."""
     if tree["kind"] == CRD:
         return [tree]
-    inert = tree | {"webhooks": [each | {"rules": []} for each in tree["webhooks"]]}
+    inert = tree | {"webhooks": [webhook | {"rules": []} for webhook in tree["webhooks"]]}
     return [
         inert,
         copy.deepcopy(tree) | {"metadata": {"name": tree["metadata"]["name"] + COPY_SUFFIX}},
@@ -261,7 +261,7 @@ def _ports_of_operator(
     trees: Sequence[Json], pod: Pod, container: Container, namespace: str
 ) -> Iterator[tuple[ServicePort, int]]:
     """Yield the Service ports that lead to a container, each with its port there."""
-    port_by_name = {each.name: each.container_port for each in container.ports}
+    port_by_name = {port.name: port.container_port for port in container.ports}
     sidecar_ports = {
         port.container_port
         for other in pod.spec.containers
@@ -285,11 +285,11 @@ def _ports_of_operator(
 
 def _implied_objects(trees: Sequence[Json], pod: Pod, namespace: str) -> list[Json]:
     """Return the Namespaces, and the default ServiceAccount, that the objects take for granted."""
-    used = {each["metadata"].get("namespace") or namespace for each in trees} - {namespace}
+    used = {tree["metadata"].get("namespace") or namespace for tree in trees} - {namespace}
     implied = [("Namespace", {"name": name}) for name in sorted(used)]
     if pod.spec.service_account_name == "default":  # its controller may be slower than we are
         implied.append(("ServiceAccount", {"name": "default", "namespace": pod.metadata.namespace}))
-    defined = {(each["kind"], each["metadata"].get("name")) for each in trees}
+    defined = {(tree["kind"], tree["metadata"].get("name")) for tree in trees}
     return [
         {"apiVersion": "v1", "kind": kind, "metadata": metadata}
         for kind, metadata in implied

@@ -235,7 +235,9 @@ class SetFault:
     def why_not_fired(self, requests: Collection[Request]) -> str:
         """Return an error message that compares the selector with the operator's requests."""
         fault = self.fault
-        of_resource = [each for each in requests if matches(each, ANY, fault.resource, "", "")]
+        of_resource = [
+            request for request in requests if matches(request, ANY, fault.resource, "", "")
+        ]
         if self.selected:
             reason = f"it selected {self.selected} of the operator's requests"
         elif fault.action == "stale_list" and of_resource:

@@ -45,7 +45,11 @@ def current_differences(
     attempt: Attempt, reference: Reference, *, only_objects: bool = False
 ) -> list[Difference]:
     """Return an attempt's differences from a reference that may have learned more since."""
-    others = [each for each in attempt.differences if each.type not in _OBJECT_DIFFERENCES]
+    others = [
+        difference
+        for difference in attempt.differences
+        if difference.type not in _OBJECT_DIFFERENCES
+    ]
     objects = []
     if any(difference.type in _OBJECT_DIFFERENCES for difference in attempt.differences):
         objects = reference.differences(
@@ -81,7 +85,7 @@ def is_same_cause(attempt: Attempt, other: Attempt) -> bool:
 
 def _comparable_differences(attempt: Attempt) -> set[Difference]:
     """Return the differences without the later lines of their messages, which are a run's log."""
-    return {replace(each, message=each.title) for each in attempt.differences}
+    return {replace(difference, message=difference.title) for difference in attempt.differences}
 
 
 def _target(plan: Plan) -> tuple[str, str] | None:
@@ -94,7 +98,7 @@ def of_group(attempts: Sequence[Attempt], start: Start) -> Finding:
     differences = attempts[0].differences
     waited = f", still after {attempt.waited_s:.0f} s" if attempt.waited_s else ""
     timeline = (*_timeline(attempt), f"result{waited}:", *_indented_lines(differences))
-    names = tuple(str(each.plan) for each in attempts)
+    names = tuple(str(attempt.plan) for attempt in attempts)
     code = tuple(reproduction(attempt, differences[0], start))
     return Finding(title(attempt.plan, differences[0]), timeline, code, names)
 
@@ -148,7 +152,7 @@ def _heading(number: int, step: Step) -> str:
 
 def _indented_lines(items: Sequence[object]) -> list[str]:
     """Return the text of the first few items as indented lines."""
-    lines = [line for each in items[:DIFFERENCES_SHOWN] for line in str(each).splitlines()]
+    lines = [line for item in items[:DIFFERENCES_SHOWN] for line in str(item).splitlines()]
     if len(items) > DIFFERENCES_SHOWN:
         lines.append(f"and {len(items) - DIFFERENCES_SHOWN} more")
     return [f"  {line}" for line in lines]

@@ -69,7 +69,7 @@ def _is_live(obj: Json | None) -> bool:
 
 def progress_times(changes: Sequence[Change], ignores: Ignores) -> list[float]:
     """Return the times of the changes that show that a step is not over."""
-    return [each.time for each in changes if each.is_derived or each.paths(ignores)]
+    return [change.time for change in changes if change.is_derived or change.paths(ignores)]
 
 
 def pauses(times: Sequence[float], least_s: float) -> list[float]:

@@ -43,7 +43,7 @@ class Check(Struct, frozen=True, rename="camel"):
         if not (words := _split_command(expand(self.command, env))):
             raise ValueError("its variables are not set")
         flags = words[: words.index("--")] if "--" in words else words
-        if self.namespaced and not any(re.match("-n|--namespace(=|$)", each) for each in flags):
+        if self.namespaced and not any(re.match("-n|--namespace(=|$)", flag) for flag in flags):
             words += ["--namespace", env["NAMESPACE"]]
         return words
 
@@ -98,7 +98,7 @@ class TestAssert(Struct, frozen=True, rename="camel"):
     def __post_init__(self) -> None:
         if self.timeout < 0:
             raise ValueError("timeout: must not be negative")
-        if not all(each.name and each.ref for each in self.resource_refs):
+        if not all(ref.name and ref.ref for ref in self.resource_refs):
             raise ValueError("resourceRefs: each needs a name and a ref")
 
     def programs(self) -> dict[Expression, Program]:
@@ -106,7 +106,9 @@ class TestAssert(Struct, frozen=True, rename="camel"):
         environment = Environment({reference.ref: DYN for reference in self.resource_refs})
         try:
             expressions = self.assert_all + self.assert_any
-            return {each: environment.compile(each.cel_expr) for each in expressions}
+            return {
+                expression: environment.compile(expression.cel_expr) for expression in expressions
+            }
         except CompileError as error:
             raise ValueError(f"celExpr: {error}") from None
 
@@ -219,7 +221,7 @@ def violation(
     labels = ",".join(map("=".join, reference.labels.items()))
     selection = f"with labels {labels}" if labels else ""
     subject = f"{reference.kind} {reference.name or selection}".strip()
-    mismatches = [mismatch(pattern, each) for each in objects]
+    mismatches = [mismatch(pattern, obj) for obj in objects]
     if is_error:
         return "" if all(mismatches) else f"{subject} matches, but must not"
     if not objects:

@@ -79,7 +79,7 @@ class Ledger:
     @property
     def done(self) -> int:
         """The number of finished plans."""
-        return sum(each.is_finished for each in self._entries.values())
+        return sum(entry.is_finished for entry in self._entries.values())
 
     def suspect(self, plan: Plan) -> Attempt | None:
         """Return a plan's run if it differed after its fault, and belongs to no finding."""

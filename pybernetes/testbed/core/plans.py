@@ -94,12 +94,14 @@ class Activity:
     @property
     def changed(self) -> frozenset[str]:
         """The resources of the objects that anybody changed."""
-        return frozenset(each.key.resource for each in self.changes)
+        return frozenset(change.key.resource for change in self.changes)
 
     @property
     def deletions(self) -> list[Change]:
         """The changes that begin a deletion, except of objects that built-in controllers derive."""
-        return [each for each in self.changes if each.begins_deletion and not each.is_derived]
+        return [
+            change for change in self.changes if change.begins_deletion and not change.is_derived
+        ]
 
     @property
     def terminating(self) -> dict[str, int]:
@@ -189,7 +191,7 @@ class Attempt:
     @property
     def symptoms(self) -> set[object]:
         """Its differences, without the names of their objects; see `Difference.symptom`."""
-        return {each.symptom for each in self.differences}
+        return {difference.symptom for difference in self.differences}
 
 
 def is_compared_write(request: Request) -> bool:

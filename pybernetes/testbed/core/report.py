@@ -70,7 +70,7 @@ class Finding:
         """The finding as a user reads it."""
         lines = [self.title, *(indent(line, "    ") for line in self.timeline)]
         if self.plans[1:]:
-            lines += ["  The same happens with:", *(f"    {each}" for each in self.plans[1:])]
+            lines += ["  The same happens with:", *(f"    {plan}" for plan in self.plans[1:])]
         if self.replay:
             lines += ["  To replay it:", f"    {self.replay}"]
         if self.code:
@@ -107,12 +107,12 @@ class Report:
     def is_complete(self) -> bool:
         """Whether every plan was run to its end within the time limit."""
         unfinished = (Outcome.NOT_RUN, Outcome.ERROR)
-        return not any(each.is_suspect or each.outcome in unfinished for each in self.results)
+        return not any(result.is_suspect or result.outcome in unfinished for result in self.results)
 
     @property
     def summary(self) -> str:
         """One line with the number of findings, of suspects, and of each outcome."""
-        counts = Counter(each.outcome for each in self.results)
+        counts = Counter(result.outcome for result in self.results)
         outcomes = ", ".join(
             f"{counts[outcome]} {outcome.value}" for outcome in Outcome if counts[outcome]
         )
@@ -126,7 +126,7 @@ class Report:
     @property
     def text(self) -> str:
         """The report as a user reads it."""
-        blocks = [f"{number}. {each.text}" for number, each in enumerate(self.findings, 1)]
+        blocks = [f"{number}. {finding.text}" for number, finding in enumerate(self.findings, 1)]
         for category, heading in _HEADINGS.items():
             results = [
                 result for result in self.results if (result.outcome, result.is_suspect) == category
@@ -150,7 +150,7 @@ _HEADINGS = {
 
 
 def _format_results(results: list[Result]) -> list[str]:
-    names = [each.plan for each in results if not each.detail]
+    names = [result.plan for result in results if not result.detail]
     if len(names) > LISTED_MAX:
         names[LISTED_MAX:] = [f"and {len(names) - LISTED_MAX} more"]
-    return [f"{each.plan}: {each.detail}" for each in results if each.detail] + names
+    return [f"{result.plan}: {result.detail}" for result in results if result.detail] + names

@@ -36,7 +36,7 @@ class Start:
 def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list[str]:
     """Return the body of the test."""
     lines = [*start.code]
-    if any("pods" in each.changed for each in attempt.activities):
+    if any("pods" in activity.changed for activity in attempt.activities):
         lines.insert(0, '# pods need @pytest.mark.pybernetes(runtime="fake"), or their images')
     objects = _objects_expression(difference.key, start.namespace)
     uids = f'{{each["metadata"]["uid"] for each in {objects}}}'
@@ -81,7 +81,9 @@ def _fault_statement(attempt: Attempt, namespace: str) -> str:
 
 def _wait_for_probes(activity: Activity) -> list[str]:
     """Return the lines that wait for the probe delays, which only an exploration skips."""
-    pods = (each.new for each in activity.changes if each.key.resource == "pods" and each.new)
+    pods = (
+        change.new for change in activity.changes if change.key.resource == "pods" and change.new
+    )
     delays = [
         container.get(probe, {}).get("initialDelaySeconds", 0)
         for pod in pods

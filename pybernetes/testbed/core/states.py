@@ -144,7 +144,7 @@ def is_derived(obj: Json) -> bool:
     if (obj["kind"], metadata.get("name")) == ("ConfigMap", "kube-root-ca.crt"):
         return True
     owners = _DERIVED_FROM.get(obj["kind"], ())
-    return any(each["kind"] in owners for each in metadata.get("ownerReferences") or ())
+    return any(reference["kind"] in owners for reference in metadata.get("ownerReferences") or ())
 
 
 def is_observed_generation(path: Path) -> bool:
@@ -223,7 +223,7 @@ class Ignores:
 
     def hides(self, key: Key) -> bool:
         """Return whether a whole object is ignored."""
-        rules = {each.text for each in self._rules if each.field is None and each.selects(key)}
+        rules = {rule.text for rule in self._rules if rule.field is None and rule.selects(key)}
         self.unused -= rules
         return bool(rules)
 
@@ -234,7 +234,7 @@ class Ignores:
         """
         words = None
         if random_words is not None:
-            words = frozenset(each for each in random_words if len(each) >= RANDOM_LENGTH_MIN)
+            words = frozenset(word for word in random_words if len(word) >= RANDOM_LENGTH_MIN)
         cache_key = (id(obj), words)
         if cache_key not in self._cache:
             if len(self._cache) >= CACHED_MAX:
@@ -245,7 +245,7 @@ class Ignores:
         return fields
 
     def _compute_fields(self, key: Key, obj: Json, mask: Callable[[str], str]) -> Fields:
-        rules = [(each.text, each.field) for each in self._rules if each.selects(key)]
+        rules = [(rule.text, rule.field) for rule in self._rules if rule.selects(key)]
         values: dict[Path, list[str]] = {}
         metadata = {
             name: value for name, value in obj["metadata"].items() if name != "managedFields"

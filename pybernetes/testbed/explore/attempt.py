@@ -119,7 +119,7 @@ class _Driver:
         proxy.faults.listeners.append(lambda: has_fired.set() if self._has_fired else None)
         await has_fired.wait()
         self._run.note("another client has written that object")
-        await self._run.observer.touch(next(each for each in proxy.requests if each.fault))
+        await self._run.observer.touch(next(request for request in proxy.requests if request.fault))
 
     async def drive(self) -> Attempt:
         """Take steps until one differs, the scenario ends, or the fault can no longer fire."""
@@ -387,11 +387,11 @@ class _Driver:
             now = time.monotonic()
             if not differences:
                 baseline.note_retry(woke_at - began_at)
-            if not differences or any(each.type == "recreated" for each in differences):
+            if not differences or any(difference.type == "recreated" for difference in differences):
                 return differences
             # A situation that has not occurred before counts as progress.
             situation = (
-                frozenset(each.symptom for each in differences),
+                frozenset(difference.symptom for difference in differences),
                 run.restarts,
                 self._has_fired,
             )

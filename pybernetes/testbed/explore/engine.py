@@ -201,10 +201,10 @@ class _Exploration:
         call = options.operator_call_code(shared.command, baseline.pause_s(), random_namespace)
         start = Start(shared.scenario.code, call, options.namespace)
         self._ledger.judge_again()
-        groups = sorted(self._ledger.groups(), key=lambda each: [*KINDS].index(each[0].plan.kind))
+        groups = sorted(self._ledger.groups(), key=lambda group: [*KINDS].index(group[0].plan.kind))
         all_findings = (
             *baseline.findings_without_fault(),
-            *(findings.of_group(each, start) for each in groups),
+            *(findings.of_group(group, start) for group in groups),
         )
         unused = sorted(shared.ignores.unused)
         notes = [f"The ignore pattern {pattern} matched nothing." for pattern in unused]

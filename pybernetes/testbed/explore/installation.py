@@ -47,7 +47,7 @@ async def prepare(
             raise ValueError("jobs: must be 1, because the operator has fixed ports on the host")
         options = replace(options, jobs=1)
     snapshot = await _set_up(pool, origin, scenario, options, launch)
-    objects = (decode(each.key, each.value, snapshot.spec) for each in snapshot.records)
+    objects = (decode(record.key, record.value, snapshot.spec) for record in snapshot.records)
     start = dict(filter(None, objects))
     return SharedSetup(scenario, command, options, launch, pool, snapshot, start, ignores)
 
@@ -58,7 +58,7 @@ def _check_program(command: Command, options: Options) -> None:
     program = os.fspath(command[0])
     cwd = Path(options.cwd or "").absolute()
     directories = os.get_exec_path({**os.environ, **(options.env or {})})
-    path = os.pathsep.join(str(cwd / each) for each in directories)
+    path = os.pathsep.join(str(cwd / directory) for directory in directories)
     if "$(" in program + path:  # a variable gets its value only in each run
         return
     location = str(cwd / program) if "/" in program else program

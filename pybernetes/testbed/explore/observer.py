@@ -215,7 +215,7 @@ class Observer:
     def objects(self) -> list[Json]:
         """Return all objects except volatile ones. Ignored ones are as in the snapshot."""
         objects = {**self._start, **self._changed, **self._derived}
-        return [each for each in objects.values() if each is not None]
+        return [obj for obj in objects.values() if obj is not None]
 
     def end_step(self) -> None:
         """Count deletions from here."""

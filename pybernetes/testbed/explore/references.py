@@ -151,9 +151,9 @@ class Baseline:
         if options.plans:  # this time, only some of the runs may have made the request
             plans += [plan for run in runs for plan in plans_of([run], stable)]
         kinds = options.faults or KINDS
-        plans = [each for each in plans if each.kind in kinds]
-        planned = {each.kind for each in plans}
-        untried = [f"{each} needs {KINDS[each]}" for each in kinds if each not in planned]
+        plans = [plan for plan in plans if plan.kind in kinds]
+        planned = {plan.kind for plan in plans}
+        untried = [f"{kind} needs {KINDS[kind]}" for kind in kinds if kind not in planned]
         if not plans:
             raise ExploreError(f"there is no fault to try: {'; '.join(untried)}")
         if options.plans:
@@ -165,10 +165,10 @@ class Baseline:
     def judge(self, attempt: Attempt) -> list[Difference]:
         """Return the differences of an attempt that no undisturbed run so far has had."""
         return [
-            each
-            for each in findings.current_differences(attempt, self.reference)
-            if each.symptom not in self.violations
-            and not (self.repeats_writes and each.path == REPEATS)
+            difference
+            for difference in findings.current_differences(attempt, self.reference)
+            if difference.symptom not in self.violations
+            and not (self.repeats_writes and difference.path == REPEATS)
         ]
 
     def excuses(self, suspect: Attempt) -> bool:
@@ -201,9 +201,9 @@ class Baseline:
 
     def learn_from_control(self, control: Attempt) -> None:
         """Learn from an undisturbed run that has waited as long as a repetition."""
-        for each in control.differences:
-            if each.type in ("invariant", "crash", "busy", "scenario"):
-                self.violations.setdefault(each.symptom, (control.step, each))
+        for difference in control.differences:
+            if difference.type in ("invariant", "crash", "busy", "scenario"):
+                self.violations.setdefault(difference.symptom, (control.step, difference))
         if control.trace:
             earlier_races = self.reference.races
             self._add_trace(control.trace)
@@ -233,8 +233,10 @@ class Baseline:
             while True:
                 await self._record_states(runs, traces)
                 for run in runs:
-                    for each in run.violations():
-                        self.violations.setdefault(each.symptom, (len(run.activities), each))
+                    for violation in run.violations():
+                        self.violations.setdefault(
+                            violation.symptom, (len(run.activities), violation)
+                        )
                     self._record_activity(run)
                 have_next_step = await _in_all_runs(runs, Run.next_step)
                 if not all(have_next_step):
@@ -250,9 +252,9 @@ class Baseline:
         run.end_step()
         run.observer.end_step()
         kept = (
-            each
-            for each in run.activities[-1].requests
-            if each.time <= end or each.verb == "watch" or each.allows_stale
+            request
+            for request in run.activities[-1].requests
+            if request.time <= end or request.verb == "watch" or request.allows_stale
         )
         run.activities[-1] = replace(run.activities[-1], requests=tuple(kept))
 
@@ -279,7 +281,9 @@ class Baseline:
             for pattern in history.periodic_fields(run.observer.history, ignores, quiet_s):
                 ignores.add(pattern)
                 self.notes[f"Not compared, because it changes periodically: {pattern}"] = None
-        watch_times = [each.time for each in run.operator.proxy.requests if each.verb == "watch"]
+        watch_times = [
+            request.time for request in run.operator.proxy.requests if request.verb == "watch"
+        ]
         times = [began, *run.progress_times()]
         if step == 0:  # at startup, the first watch is progress too
             times += watch_times[:1]
@@ -302,7 +306,7 @@ class Baseline:
             for run, trace in zip(runs, traces, strict=True):
                 trace[step:] = [run.observer.state()]  # replaces that of the previous round
             self._rebuild_reference()
-            if not any(each.step == step for each in self.reference.races.values()):
+            if not any(race.step == step for race in self.reference.races.values()):
                 return
             left_s = deadline - time.monotonic()
             if left_s <= 0:

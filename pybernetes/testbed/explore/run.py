@@ -217,7 +217,7 @@ class Run:
         return history.progress_times(self.observer.history, self._ignores)
 
     async def outlast_pause(self, pause_s: float) -> bool:
-        """After `wait_until_idle`, wait until there has been no progress for `pause_s`. Raises Stuck.
+        """Once idle, wait until there has been no progress for `pause_s`. Raises Stuck.
 
         Returns False if the progress does not stop within the time that a step has to settle.
         """
@@ -318,7 +318,7 @@ class Run:
         return [request for text, request in by_text.items() if counts[text] >= POLLS]
 
     async def wait_for_change(self, timeout_s: float) -> None:
-        """Wait at most `timeout_s` for an object to change after `wait_until_idle`, or the operator to end."""
+        """Once idle, wait at most `timeout_s` for an object to change or the operator to end."""
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self.observer.has_changed.wait()
@@ -342,7 +342,7 @@ class Run:
             if problem:
                 path = (name, str(self._options.invariants.index(invariant)))
                 violations.append(Difference("invariant", path=path, message=message))
-        return [each for each in violations if each.symptom not in skipped]
+        return [violation for violation in violations if violation.symptom not in skipped]
 
 
 def connect(spec: ClusterSpec) -> AbstractAsyncContextManager[Connection]:

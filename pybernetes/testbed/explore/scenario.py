@@ -129,7 +129,7 @@ class Options:
             value = getattr(self, name)
             if isinstance(value, str) or not isinstance(value, Sequence):
                 raise ValueError(f"{name}: Invalid value: {value!r}: must be a list")
-        if unknown := [each for each in self.faults if each not in KINDS]:
+        if unknown := [fault for fault in self.faults if fault not in KINDS]:
             raise ValueError(
                 f"faults: Unsupported value: {unknown[0]!r}: supported values: {', '.join(KINDS)}"
             )

@@ -17,10 +17,10 @@ _VARIABLE_MARK = "\0"
 
 def setup_code(case: Case) -> Iterator[str]:
     """Yield the lines that come before the operator starts."""
-    if any(each.step.commands for each in case.steps):
+    if any(step.step.commands for step in case.steps):
         yield "import os, subprocess"
         yield "env = dict(os.environ, NAMESPACE=pyb.namespace, KUBECONFIG=str(pyb.kubeconfig))"
-    for path in dict.fromkeys(each.path for each in case.manifests):
+    for path in dict.fromkeys(manifest.path for manifest in case.manifests):
         yield f"pyb.apply({_string_literals(path)}, force=True)"
 
 
@@ -45,7 +45,7 @@ def code_of(case: Case) -> Iterator[str]:
             key = (reference.kind, reference.name, reference.namespace)
             lines.append(_apply_code(document, exists=bool(reference.name) and key in applied))
             applied.add(key)
-        lines += (f"# kuttl now checks {_string_literals(each)}" for each in step.assertion_files)
+        lines += (f"# kuttl now checks {_string_literals(file)}" for file in step.assertion_files)
         yield "\n".join(lines)
 
 
@@ -58,7 +58,7 @@ def _selection(reference: Reference) -> str:
 
 
 def _string_literals(*texts: object) -> str:
-    return ", ".join(json.dumps(str(each), ensure_ascii=False) for each in texts)
+    return ", ".join(json.dumps(str(text), ensure_ascii=False) for text in texts)
 
 
 def _kubectl_code(verb: str, reference: Reference, *arguments: str) -> str:

@@ -153,7 +153,7 @@ class Case:
         others = []
         for path in sorted(self.directory.iterdir()):
             patterns = (".*", setup.name, SUITE, *self.suite.ignore_files)
-            if any(fnmatchcase(path.name, each) for each in patterns):
+            if any(fnmatchcase(path.name, pattern) for pattern in patterns):
                 continue
             match = NAME.fullmatch(path.name)
             if not match or not match["index"]:
@@ -171,7 +171,7 @@ class Case:
 
     def _read_step(self, files: list[Path]) -> CaseStep:
         """Read a step's files, and those that its TestStep names."""
-        namesake = min(files, key=lambda each: role_of(each) != "apply")
+        namesake = min(files, key=lambda file: role_of(file) != "apply")
         step = CaseStep(str(namesake.relative_to(self.directory)))
         for path in files:
             with self._collect_problems(path):
@@ -184,8 +184,8 @@ class Case:
         unsupported = [key for key in ("kubeconfig", "context") if getattr(spec, key)]
         unsupported += [
             f"commands[{index}].background"
-            for index, each in enumerate(spec.commands)
-            if each.background
+            for index, command in enumerate(spec.commands)
+            if command.background
         ]
         self._problems += [f"{step.step_path}: {key}: not supported" for key in unsupported]
         for role, names in (("apply", spec.apply), ("assert", spec.assert_), ("error", spec.error)):
@@ -262,10 +262,10 @@ def _require_local_path(name: str) -> str:
 
 def _suite_above(directory: Path) -> Path | None:
     """Return the nearest kuttl-test.yaml within the repository."""
-    for each in (directory.resolve() / SUITE).parents:
-        if (each / SUITE).is_file():
-            return Path(os.path.relpath(each / SUITE))
-        if (each / ".git").exists():
+    for parent in (directory.resolve() / SUITE).parents:
+        if (parent / SUITE).is_file():
+            return Path(os.path.relpath(parent / SUITE))
+        if (parent / ".git").exists():
             break
     return None
 

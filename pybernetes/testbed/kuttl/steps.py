@@ -168,7 +168,7 @@ class _Run:
                 items, since = await client.list_raw_at(
                     resource, namespace, field_selector=selector
                 )
-                if all(each["metadata"]["uid"] != metadata["uid"] for each in items):
+                if all(item["metadata"]["uid"] != metadata["uid"] for item in items):
                     return
                 events = client.watch_raw(
                     resource, namespace, resource_version=since, field_selector=selector
@@ -228,11 +228,11 @@ class _Run:
         """
         try:
             for documents, is_error in ((step.asserts, False), (step.errors, True)):
-                for each in documents:
-                    tree = each.tree
-                    actual = await self._read(each.path, each.reference)
-                    if problem := violation(each.reference, tree, actual, is_error=is_error):
-                        return f"{each.path}: {problem}"
+                for document in documents:
+                    tree = document.tree
+                    actual = await self._read(document.path, document.reference)
+                    if problem := violation(document.reference, tree, actual, is_error=is_error):
+                        return f"{document.path}: {problem}"
             path = step.checks_path
             objects = {}
             for reference in step.checks.resource_refs:

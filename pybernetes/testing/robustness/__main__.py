@@ -21,8 +21,10 @@ GUARANTEES = {
     Kind.OURS: Guarantees(),
     Kind.ETCD: Guarantees(bookmarks=False, leases=False),
 }
-"""Known etcd bugs: 3.4 sends a lagging watcher progress notifications ahead of their events (issue
-15220), and a paused leader expires leases that its successor renewed (issue 15247).
+"""The guarantees to check for each store. Two are off for etcd, because of known bugs.
+
+etcd 3.4 sends a lagging watcher progress notifications ahead of their events (etcd issue 15220),
+and a paused leader expires leases that its successor renewed (etcd issue 15247).
 """
 
 
@@ -34,20 +36,19 @@ def main() -> int:
         return bool(violations)
     kind = Kind(arguments.store)
     totals: Counter[str] = Counter()
+    faults = tuple(FAULTS) if arguments.faults == "all" else tuple(arguments.faults.split(","))
     for seed in parse_seeds(arguments.seeds):
         plan = Plan(
             kind=kind,
             members=arguments.members,
             seed=seed,
             seconds=arguments.seconds,
-            faults=tuple(FAULTS)
-            if arguments.faults == "all"
-            else tuple(arguments.faults.split(",")),
+            faults=faults,
             promises=GUARANTEES[kind],
         )
         directory = Path(tempfile.mkdtemp(prefix=f"robustness-{kind.value}-{seed}-"))
         report = asyncio.run(run(plan, directory))
-        _count(totals, report)
+        _add_to_totals(totals, report)
         _print(_summary(report))
         if not report.violations and not arguments.keep:
             remove_tree(directory)
@@ -80,7 +81,7 @@ def parse_seeds(text: str) -> range:
     return range(int(first), int(last or first) + 1)
 
 
-def _count(totals: Counter[str], report: Report) -> None:
+def _add_to_totals(totals: Counter[str], report: Report) -> None:
     totals.update({f"fault_{name}": number for name, number in report.injected.items()})
     totals.update({f"calls_{name}": number for name, number in report.history.outcomes().items()})
     totals["runs"] += 1

@@ -1,6 +1,14 @@
-"""Checks a history against every guarantee of the store, and reports the violations."""
+"""Checks the history of a robustness test against every guarantee of the etcd API.
+
+1. The events of the watches on all keys give the store's content at each revision (the `World`).
+2. Every response must be right at its revision, in an order that respects real time (`revisions`).
+3. Every watch must have got exactly its events (`watches`), and no lease may end early (`leases`).
+4. A few keys are used as simple registers. A search checks that their operations are linearizable,
+   without relying on revisions.
+"""
 
 from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
@@ -64,6 +72,13 @@ class CheckResult:
     """The number of registers whose search hit the step limit."""
 
 
+class _KeyedRequest(NamedTuple):
+    """A request to the register with a key."""
+
+    key: bytes
+    request: RegisterRequest
+
+
 def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
     """Run all checks on a history."""
     recorded = record(history.watches)
@@ -80,7 +95,8 @@ def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
     try:
         world = World.of(complete)
     except Inconsistent as error:
-        return CheckResult((*violations, f"impossible: {error}"), len(complete), 0, 0)
+        violations.append(f"impossible: {error}")
+        return CheckResult(tuple(violations), revisions=len(complete), searched=0, undecided=0)
     ordered = order(history.calls, world)
     violations += ordered.violations
     for watch in history.watches:
@@ -90,43 +106,45 @@ def check_history(history: History, promises: Guarantees = ALL) -> CheckResult:
             history.calls, ordered, recorded, rate_max=promises.clock_rate_max
         )
     searched = undecided = 0
-    for operations in partition(_registers(history.calls), _key):
+    for operations in partition(_register_operations(history.calls), _keys_of):
         values: list[Operation[RegisterRequest, RegisterAnswer]] = [
-            Operation(each.request[1], each.answer, each.invoked, each.returned)
-            for each in operations
+            Operation(keyed.request.request, keyed.answer, keyed.invoked, keyed.returned)
+            for keyed in operations
         ]
         result: Result[RegisterRequest, RegisterAnswer]
         result = check(values, Register(), steps_max=SEARCH_STEPS_MAX)
         searched += len(operations)
-        undecided += result.verdict is Verdict.UNDECIDED
+        if result.verdict is Verdict.UNDECIDED:
+            undecided += 1
         if result.verdict is Verdict.VIOLATION:
             violations.append(
-                f"no order explains {_key(operations[0].request)}; the longest ends with"
+                f"no order explains {_keys_of(operations[0].request)}; the longest ends with"
                 f" {result.order[-5:]}, {len(result.order)} of {len(operations)}"
             )
     return CheckResult(tuple(violations), world.revision, searched, undecided)
 
 
-def _key(request: tuple[bytes, RegisterRequest]) -> tuple[bytes]:
-    return (request[0],)
+def _keys_of(request: _KeyedRequest) -> tuple[bytes]:
+    return (request.key,)
 
 
-def _registers(
+def _register_operations(
     calls: Iterable[Call],
-) -> Iterator[Operation[tuple[bytes, RegisterRequest], RegisterAnswer]]:
+) -> Iterator[Operation[_KeyedRequest, RegisterAnswer]]:
     """Yield the calls on register keys as register operations."""
     for call in calls:
-        register = _register(call)
+        register = _as_register_call(call)
         if register is None or call.outcome is Outcome.FAILED:
             continue
         key, request, response = register
         if call.outcome is Outcome.OK:
-            yield Operation((key, request), response, call.invoked_s, call.returned_s)
-        elif not isinstance(request, Read):
-            yield Operation((key, request), None, call.invoked_s)
+            yield Operation(_KeyedRequest(key, request), response, call.invoked_s, call.returned_s)
+        elif not isinstance(request, Read):  # a write without a response may have taken effect
+            yield Operation(_KeyedRequest(key, request), answer=None, invoked=call.invoked_s)
 
 
-def _register(call: Call) -> tuple[bytes, RegisterRequest, RegisterAnswer] | None:
+def _as_register_call(call: Call) -> tuple[bytes, RegisterRequest, RegisterAnswer] | None:
+    """Return a call's key, request and response in a register's terms; None for other calls."""
     request = call.request
     response = call.answer
     match request:

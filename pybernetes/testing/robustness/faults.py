@@ -1,4 +1,8 @@
-"""The faults injected into a store under load, and their recovery."""
+"""The faults that the robustness test injects into the members of a store under load.
+
+Each fault is a coroutine that breaks something, waits for a random time, and undoes the damage. Its
+name is the one that `--faults` accepts.
+"""
 
 import asyncio
 import signal
@@ -17,6 +21,8 @@ WATCH_S = 0.02
 GIVE_UP_S = 0.5
 """How long after its disk was full a member may still exit because of it."""
 
+ALONE_SHARE = 0.7
+"""The share of faults that end before the next one begins."""
 
 Fault = Callable[[FaultTarget], Coroutine[None, None, None]]
 
@@ -64,25 +70,25 @@ async def cut(target: FaultTarget) -> None:
     others = [member for member in target.members if member is not first]
     other = target.rng.choice(others)
     links = {
-        "both": [(one, two) for peer in others for one, two in ((first, peer), (peer, first))],
+        "both": [link for peer in others for link in ((first, peer), (peer, first))],
         "out": [(first, peer) for peer in others],
         "in": [(peer, first) for peer in others],
         "pair": [(first, other), (other, first)],
         "one-way": [(first, other)],
     }
     kind = target.rng.choice(list(links))
-    async with target.network(f"cut-{kind} {first.name} {other.name}") as wires:
+    async with target.network(f"cut-{kind} {first.name} {other.name}") as network:
         for sender, receiver in links[kind]:
-            await asyncio.to_thread(wires.cut, sender.name, receiver.name)
+            await asyncio.to_thread(network.cut, sender.name, receiver.name)
         await asyncio.sleep(target.rng.choice((0.5, 1.5, 4)))
 
 
 async def lossy(target: FaultTarget) -> None:
     """Drop a share of the packets between members."""
     share = target.rng.choice((0.05, 0.2, 0.4))
-    async with target.network(f"lossy {share}") as wires:
+    async with target.network(f"lossy {share}") as network:
         for member in target.members:
-            await asyncio.to_thread(wires.lose, member.name, share)
+            await asyncio.to_thread(network.lose, member.name, share)
         await asyncio.sleep(target.rng.uniform(0.5, 3))
 
 
@@ -90,8 +96,8 @@ async def slow(target: FaultTarget) -> None:
     """Limit a member's outgoing bandwidth."""
     member = await target.pick_member()
     rate = target.rng.choice((64, 256, 1024))
-    async with target.network(f"slow {member.name} {rate} kbit/s") as wires:
-        await asyncio.to_thread(wires.slow, member.name, rate)
+    async with target.network(f"slow {member.name} {rate} kbit/s") as network:
+        await asyncio.to_thread(network.slow, member.name, rate)
         await asyncio.sleep(target.rng.uniform(0.5, 3))
 
 
@@ -146,6 +152,7 @@ FAULTS: dict[str, Fault] = {
     "replace": replace,
     "move": move,
 }
+# The faults that need a private network, several members, small disks, or fake clocks.
 NETWORK = frozenset(("cut", "lossy", "slow"))
 NEED_OTHERS = NETWORK | {"replace", "move"}
 DISK = frozenset(("full",))
@@ -158,7 +165,7 @@ async def inject_faults(target: FaultTarget, until_s: float) -> None:
         while time.monotonic() < until_s:
             await asyncio.sleep(target.rng.uniform(0.05, 0.8))
             fault = tasks.create_task(FAULTS[target.rng.choice(target.kinds)](target))
-            if target.rng.random() < 0.7:
+            if target.rng.random() < ALONE_SHARE:
                 await fault
 
 
@@ -167,10 +174,10 @@ async def keep_alive(target: FaultTarget) -> None:
     while True:
         await asyncio.sleep(WATCH_S)
         for member in target.members:
-            expected = member.expected_exit_faults > 0
+            is_expected = member.expected_exit_faults > 0
             if not member.reap():
                 continue
-            if expected:
+            if is_expected:  # it is taken off `exits`, where it would count as a violation
                 target.note(f"{member.exits.pop()}, as it may")
             else:
                 target.note(member.exits[-1])

@@ -1,4 +1,4 @@
-"""The recorded requests, responses and watch events of all clients; the checks' only input.
+"""What the robustness test's clients have sent and received. It is the checks' only input.
 
 Times are seconds on the clients' monotonic clock. A history is saved as JSON lines, one for each
 call, watch and note, and can be loaded again.
@@ -130,36 +130,38 @@ def load(path: Path) -> History:
             if "note" in line:
                 history.notes.append((line["at_s"], line["note"]))
             elif "call" in line:
-                history.calls.append(_call(line))
+                history.calls.append(_parse_call(line))
             else:
-                history.watches.append(_watch_log(line))
+                history.watches.append(_parse_watch_log(line))
     return history
 
 
-def _call(line: dict[str, Any]) -> Call:
+def _parse_call(line: dict[str, Any]) -> Call:
     response = None
     if line["answer"] is not None:
         response = text_format.Parse(line["answer"], getattr(pb, line["answer_type"])())
     return Call(
-        line["client"],
-        line["member"],
-        text_format.Parse(line["request"], getattr(pb, line["call"])()),
-        line["invoked_s"],
-        inf if line["returned_s"] is None else line["returned_s"],
-        Outcome(line["outcome"]),
-        response,
-        line["error"],
+        client=line["client"],
+        member=line["member"],
+        request=text_format.Parse(line["request"], getattr(pb, line["call"])()),
+        invoked_s=line["invoked_s"],
+        returned_s=inf if line["returned_s"] is None else line["returned_s"],
+        outcome=Outcome(line["outcome"]),
+        answer=response,
+        error=line["error"],
     )
 
 
-def _watch_log(line: dict[str, Any]) -> WatchLog:
+def _parse_watch_log(line: dict[str, Any]) -> WatchLog:
     return WatchLog(
-        line["client"],
-        line["member"],
-        text_format.Parse(line["watch"], pb.WatchCreateRequest()),
-        line["opened_s"],
-        [(at_s, text_format.Parse(text, pb.WatchResponse())) for at_s, text in line["responses"]],
-        line["error"],
+        client=line["client"],
+        member=line["member"],
+        request=text_format.Parse(line["watch"], pb.WatchCreateRequest()),
+        opened_s=line["opened_s"],
+        responses=[
+            (at_s, text_format.Parse(text, pb.WatchResponse())) for at_s, text in line["responses"]
+        ],
+        error=line["error"],
     )
 
 

@@ -1,4 +1,4 @@
-"""Checks the lease guarantee: keys stay until the TTL has passed since the last renewal."""
+"""The robustness test's check of etcd leases: keys stay for a TTL after the last renewal."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import field
@@ -29,22 +29,26 @@ class _LeaseHistory:
 def check_leases(
     calls: Iterable[Call], ordered: Ordered, recorded: Record, *, rate_max: float = 1.0
 ) -> Iterator[str]:
-    """Yield lease violations. `rate_max` is the maximum relative rate of a member's clock."""
+    """Yield the leases that expired early, and the writes that used a revoked lease.
+
+    `ordered` says what caused each revision, and `recorded` when a watch first saw it. `rate_max`
+    is the maximum relative rate of a member's clock.
+    """
     leases = _lease_histories(calls)
     for revision, ids in ordered.lease_ends.items():
-        at_s = recorded.first_seen_s[revision]
+        seen_s = recorded.first_seen_s[revision]
         for id in ids:
             lease_history = leases.get(id)
             if lease_history is None:
                 yield f"revision {revision} ended lease {id}, which nobody was granted"
                 continue
-            if lease_history.revoked_s <= at_s:
+            if lease_history.revoked_s <= seen_s:
                 continue
             for call in lease_history.confirmed:
                 due_s = call.invoked_s + call.answer.TTL / rate_max
-                if at_s < due_s:
+                if seen_s < due_s:
                     yield (
-                        f"lease {id} ended early, at revision {revision}, seen {at_s:.4f};"
+                        f"lease {id} ended early, at revision {revision}, seen {seen_s:.4f};"
                         f" not before {due_s:.4f}: {call}"
                     )
     for revision, call in ordered.writers.items():

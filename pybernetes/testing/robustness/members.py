@@ -1,4 +1,4 @@
-"""Pybernetes store or etcd members, run as processes to inject faults into."""
+"""Runs the members of our store, or of etcd, as processes for the robustness test to break."""
 
 import os
 import shutil
@@ -17,11 +17,12 @@ from .network import MemberNetwork
 
 STOP_S = 20.0
 FILLER = "filler"
+"""The file that fills a member's disk."""
 DISK_MIB = {"ours": 96, "etcd": 320}
 """Small disk sizes; etcd preallocates files of 64 MB."""
 
 FAKETIME = Path(f"/usr/lib/{os.uname().machine}-linux-gnu/faketime/libfaketimeMT.so.1")
-OURS = """
+STORE_SCRIPT = """
 import sys
 from pybernetes.services.store.storage import limits
 if sys.argv[1] == "small":
@@ -35,6 +36,7 @@ del sys.argv[1:3]
 from pybernetes.services.store.__main__ import main
 sys.exit(main())
 """
+"""The program of one of our members. It takes the size of the limits and `sabotage` first."""
 
 
 class Kind(Enum):
@@ -52,8 +54,11 @@ class Member:
     name: str
     root: Path
     client: str
+    """The `host:port` for clients."""
     peer: str
+    """The `host:port` for other members."""
     cluster: dict[str, str]
+    """The peer addresses of all members, by name."""
     inside: tuple[str, ...] = ()
     """The command prefix that enters the member's network namespace."""
 
@@ -125,7 +130,8 @@ class Member:
 
     def kill(self) -> None:
         """Kill the process and wait for it, even while another thread is stopping it."""
-        if self.is_stopping and (process := self.process) is not None:
+        process = self.process  # the other thread may reset the attribute
+        if self.is_stopping and process is not None:
             process.kill()
             process.wait(STOP_S)
         self.signal(signal.SIGKILL)
@@ -178,20 +184,20 @@ class Member:
 
     def set_clock(self, text: str) -> None:
         """Set the wall clock, in libfaketime's syntax."""
-        self._clock.write_text(text)
+        self._clock_file.write_text(text)
 
     @property
-    def _clock(self) -> Path:
+    def _clock_file(self) -> Path:
         return self.root.parent / f"{self.name}.clock"
 
     def _environment(self) -> dict[str, str]:
         environment = {**os.environ, "GRPC_VERBOSITY": "NONE"}
         if self.has_fake_clock:
-            if not self._clock.exists():
+            if not self._clock_file.exists():
                 self.set_clock("+0")
             environment |= {
                 "LD_PRELOAD": str(FAKETIME),
-                "FAKETIME_TIMESTAMP_FILE": str(self._clock),
+                "FAKETIME_TIMESTAMP_FILE": str(self._clock_file),
                 "FAKETIME_CACHE_DURATION": "1",
                 "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             }
@@ -205,7 +211,7 @@ class Member:
             return (
                 sys.executable,
                 "-c",
-                OURS,
+                STORE_SCRIPT,
                 "small" if self.is_small else "usual",
                 self.sabotage,
                 f"--name={self.name}",
@@ -239,7 +245,7 @@ def make_members(
     kind: Kind,
     directory: Path,
     count: int,
-    wires: MemberNetwork | None,
+    network: MemberNetwork | None,
     *,
     is_small: bool,
     has_fake_clock: bool,
@@ -249,21 +255,21 @@ def make_members(
     names = [f"s{number}" for number in range(1, count + 1)]
 
     def address(name: str, port: int) -> str:
-        return f"{wires.address(name)}:{port}" if wires else f"127.0.0.1:{free_port()}"
+        return f"{network.address(name)}:{port}" if network else f"127.0.0.1:{free_port()}"
 
     cluster = {name: address(name, 2380) for name in names}
     return [
         Member(
-            kind,
-            name,
-            directory / name,
-            address(name, 2379),
-            cluster[name],
-            cluster,
-            wires.inside(name) if wires else (),
-            is_small,
-            has_fake_clock,
-            sabotage,
+            kind=kind,
+            name=name,
+            root=directory / name,
+            client=address(name, 2379),
+            peer=cluster[name],
+            cluster=cluster,
+            inside=network.inside(name) if network else (),
+            is_small=is_small,
+            has_fake_clock=has_fake_clock,
+            sabotage=sabotage,
         )
         for name in names
     ]

@@ -1,4 +1,8 @@
-"""Membership faults: replacing members with empty ones, and transferring leadership."""
+"""The robustness test's membership faults: replacing a member, and transferring leadership.
+
+Other faults may be active at the same time, so any call can fail after it has taken effect. Each
+`_ensure_*` step therefore looks at the member list first, and can be repeated.
+"""
 
 import asyncio
 import time
@@ -31,13 +35,13 @@ async def replace(target: FaultTarget) -> None:
         return  # one membership change at a time
     async with target.replacing:
         victim = await target.pick_member()
-        others = [one for one in target.endpoints if one.name != victim.name]
+        others = [endpoint for endpoint in target.endpoints if endpoint.name != victim.name]
         async with target.injecting(f"replace {victim.name}"):
             deadline_s = time.monotonic() + REPLACED_S
             old = await _retry(deadline_s, lambda: _find_member(target, others, victim))
             assert old is not None
             victim.expected_exit_faults += 1  # it exits once it learns of its removal
-            await _retry(deadline_s, lambda: _ensure_removed(target, others, victim, old.ID))
+            await _retry(deadline_s, lambda: _ensure_removed(target, others, old.ID))
             victim.is_removed = True
             victim.kill()
             victim.expected_exit_faults -= 1
@@ -49,7 +53,7 @@ async def replace(target: FaultTarget) -> None:
             victim.joins = True
             victim.is_removed = False
             victim.start()
-            await _retry(deadline_s, lambda: _ensure_promoted(target, others, victim, new.ID))
+            await _retry(deadline_s, lambda: _ensure_promoted(target, others, new.ID))
 
 
 async def _retry(deadline_s: float, attempt: Callable[[], Awaitable[Any]]) -> Any:
@@ -67,7 +71,7 @@ async def _retry(deadline_s: float, attempt: Callable[[], Awaitable[Any]]) -> An
     raise NotReplaced(error)
 
 
-async def _members(target: FaultTarget, others: Sequence[Endpoint]) -> Sequence[pb.Member]:
+async def _list_members(target: FaultTarget, others: Sequence[Endpoint]) -> Sequence[pb.Member]:
     """List the members with a linearizable read, because a lagging member's list is stale."""
     endpoint = target.rng.choice(others)
     await endpoint.kv.Range(pb.RangeRequest(key=b"members"), timeout=CALL_S)
@@ -81,16 +85,14 @@ async def _find_member(
     target: FaultTarget, others: Sequence[Endpoint], victim: Member
 ) -> pb.Member | None:
     """Return the listed member with the victim's peer address."""
-    for member in await _members(target, others):
+    for member in await _list_members(target, others):
         if member.peerURLs[0].endswith(f"//{victim.peer}"):
             return member
     return None
 
 
-async def _ensure_removed(
-    target: FaultTarget, others: Sequence[Endpoint], victim: Member, id: int
-) -> bool | None:
-    if all(id != member.ID for member in await _members(target, others)):
+async def _ensure_removed(target: FaultTarget, others: Sequence[Endpoint], id: int) -> bool | None:
+    if all(id != member.ID for member in await _list_members(target, others)):
         return True
     stub = pb_grpc.ClusterStub(target.rng.choice(others).channel)
     await stub.MemberRemove(pb.MemberRemoveRequest(ID=id), timeout=CALL_S)
@@ -109,10 +111,8 @@ async def _ensure_added(
     return response.member
 
 
-async def _ensure_promoted(
-    target: FaultTarget, others: Sequence[Endpoint], victim: Member, id: int
-) -> bool | None:
-    for member in await _members(target, others):
+async def _ensure_promoted(target: FaultTarget, others: Sequence[Endpoint], id: int) -> bool | None:
+    for member in await _list_members(target, others):
         if id == member.ID and not member.isLearner:
             return True
     stub = pb_grpc.ClusterStub(target.rng.choice(others).channel)

@@ -1,4 +1,4 @@
-"""A private network for the members: one namespace each, connected to a bridge in another.
+"""A private network for the robustness test: a namespace for each store member, and a bridge.
 
 The bridge has its own namespace so that the host's firewall does not see the traffic. The test
 reaches every member from outside, regardless of partitions. All names share one prefix, and `close`
@@ -78,57 +78,28 @@ class MemberNetwork:
 
     def cut(self, sender: str, receiver: str) -> None:
         """Drop all packets from one member to another, in that direction only."""
-        self._firewall(receiver, "-A", "INPUT", "-s", self.address(sender), "-j", "DROP")
+        self._run_iptables(receiver, "-A", "INPUT", "-s", self.address(sender), "-j", "DROP")
 
     def lose(self, name: str, share: float) -> None:
         """Drop a share of the packets from other members to this one."""
         for other in self._names:
             if other != name:
-                self._firewall(
-                    name,
-                    "-A",
-                    "INPUT",
-                    "-s",
-                    self.address(other),
-                    "-m",
-                    "statistic",
-                    "--mode",
-                    "random",
-                    "--probability",
-                    f"{share:.2f}",
-                    "-j",
-                    "DROP",
-                )
+                source = ("-s", self.address(other))
+                sample = ("-m", "statistic", "--mode", "random", "--probability", f"{share:.2f}")
+                self._run_iptables(name, "-A", "INPUT", *source, *sample, "-j", "DROP")
 
     def slow(self, name: str, kilobits_per_s: int) -> None:
         """Limit a member's outgoing bandwidth."""
-        _run_checked(
-            "ip",
-            "netns",
-            "exec",
-            self._namespace(name),
-            "tc",
-            "qdisc",
-            "replace",
-            "dev",
-            "eth0",
-            "root",
-            "tbf",
-            "rate",
-            f"{kilobits_per_s}kbit",
-            "burst",
-            "4k",
-            "latency",
-            "400ms",
-        )
+        limit = ("tbf", "rate", f"{kilobits_per_s}kbit", "burst", "4k", "latency", "400ms")
+        _run_checked(*self.inside(name), "tc", "qdisc", "replace", "dev", "eth0", "root", *limit)
 
     def heal(self) -> None:
         """Remove all partitions, packet loss and bandwidth limits."""
         for name in self._names:
-            self._firewall(name, "-F", "INPUT")
+            self._run_iptables(name, "-F", "INPUT")
             _run(*self.inside(name), "tc", "qdisc", "del", "dev", "eth0", "root")
 
-    def _firewall(self, name: str, *arguments: str) -> None:
+    def _run_iptables(self, name: str, *arguments: str) -> None:
         _run_checked(*self.inside(name), "iptables", "-w", "5", *arguments)
 
     def close(self) -> None:
@@ -141,9 +112,9 @@ class MemberNetwork:
 def remove_leaked_networks() -> None:
     """Remove networks leaked by killed processes."""
     for line in _run("ip", "netns", "list").stdout.splitlines():
-        match = re.match(r"(rb(\d+)x[0-9a-f]{2})-", line)
-        if match and not Path(f"/proc/{match[2]}").exists():
-            _run("ip", "link", "del", f"{match[1]}h")
+        match = re.match(r"(?P<prefix>rb(?P<pid>\d+)x[0-9a-f]{2})-", line)
+        if match and not Path(f"/proc/{match['pid']}").exists():
+            _run("ip", "link", "del", f"{match['prefix']}h")
             _run("ip", "netns", "del", line.split()[0])
 
 

@@ -1,9 +1,12 @@
-"""A linear-time consistency check of calls against the store's revisions.
+"""The robustness test's linear-time check of its clients' calls against the store's revisions.
 
 Every response carries its revision, so no search is needed: writes are ordered by revision, and
 reads are placed at the revision that they report. It remains to check that each response is correct
 at its revision, that each revision was caused by exactly one request, and that the order respects
 real time: no call is ordered before one that returned before it was invoked.
+
+The `World` has the store's content at every revision. Clients never write a value twice, so even a
+put whose outcome is unknown can be found there by its value.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,6 +22,9 @@ from .history import Call, Outcome
 
 KV = (pb.RangeRequest, pb.PutRequest, pb.DeleteRangeRequest, pb.TxnRequest)
 EVENTS_SHOWN = 3
+_WRITE = 0
+_READ = 1
+"""The order within one revision: the write that made it comes before the reads that saw it."""
 
 
 @dataclass(slots=True)
@@ -33,7 +39,7 @@ class Ordered:
     """The leases whose expiry or revocation caused a revision."""
 
     violations: list[str] = field(default_factory=list)
-    _reads: list[Call] = field(default_factory=list)
+    reads: list[Call] = field(default_factory=list)
 
     def add_violation(self, message: str) -> None:
         """Record a violation."""
@@ -47,25 +53,27 @@ def order(calls: Iterable[Call], world: World) -> Ordered:
     for call in calls:
         if call.outcome is Outcome.OK:
             _check_response(ordered, call)
-    by_value = {
+    revision_by_value = {
         event.kv.value: revision
         for revision, events in world.events.items()
         for event in events
         if event.type == Event.PUT
     }
     _check_values(ordered)
-    deletions = []
+    unattributed = []
     for call in calls:
         if call.outcome is Outcome.FAILED:
-            _check_refused(ordered, call, by_value)
-        elif call.outcome is Outcome.UNKNOWN and not _attribute(ordered, call, by_value):
-            deletions.append(call)
-    _attribute_rest(ordered, sorted(deletions, key=lambda call: call.invoked_s))
+            _check_refused(ordered, call, revision_by_value)
+        elif call.outcome is Outcome.UNKNOWN and not _attribute_by_value(
+            ordered, call, revision_by_value
+        ):
+            unattributed.append(call)
+    _attribute_rest(ordered, sorted(unattributed, key=lambda call: call.invoked_s))
     _check_real_time(ordered)
     return ordered
 
 
-def wrote(request: Any, response: Any) -> bool:
+def has_written(request: Any, response: Any) -> bool:
     """Return whether a successful request created a revision."""
     if isinstance(request, pb.PutRequest):
         return True
@@ -74,7 +82,7 @@ def wrote(request: Any, response: Any) -> bool:
     if isinstance(request, pb.TxnRequest):
         branch = request.success if response.succeeded else request.failure
         return any(
-            wrote(_oneof(operation, "request"), _oneof(result, "response"))
+            has_written(_oneof(operation, "request"), _oneof(result, "response"))
             for operation, result in zip(branch, response.responses, strict=False)
         )
     return False
@@ -88,31 +96,31 @@ def _oneof(union: Any, name: str) -> Any:
 def _check_response(ordered: Ordered, call: Call) -> None:
     """Check a response at the revision in its header."""
     revision = call.answer.header.revision
-    is_write = wrote(call.request, call.answer)
+    is_write = has_written(call.request, call.answer)
     if not 0 < revision <= ordered.world.revision:
         ordered.add_violation(
             f"answered at revision {revision}, but the store ended at {ordered.world.revision}:"
             f" {call}"
         )
         return
-    evaluation = Evaluation(ordered.world, revision - is_write)
+    evaluation = Evaluation(ordered.world, revision - 1 if is_write else revision)
     expected = evaluation.evaluate(call.request)
     if without_headers(call.answer) != expected:
         ordered.add_violation(f"wrong answer: {call}; right: {' '.join(str(expected).split())}")
     elif is_write:
         _attribute_revision(ordered, revision, call, evaluation)
     else:
-        ordered._reads.append(call)
+        ordered.reads.append(call)
 
 
 def _attribute_revision(
     ordered: Ordered, revision: int, call: Call, evaluation: Evaluation
 ) -> None:
-    """Attribute a revision to a call."""
+    """Record a call as the cause of a revision, if the events match and no other call claims it."""
     if tuple(evaluation.events) != ordered.world.events[revision]:
         ordered.add_violation(
             f"revision {revision} is not what was asked for: {call};"
-            f" it holds {_brief(ordered.world.events[revision])}"
+            f" it holds {_format_events(ordered.world.events[revision])}"
         )
     elif revision in ordered.writers:
         ordered.add_violation(
@@ -136,26 +144,33 @@ def _check_values(ordered: Ordered) -> None:
                 )
 
 
-def _check_refused(ordered: Ordered, call: Call, by_value: Mapping[bytes, int]) -> None:
+def _check_refused(ordered: Ordered, call: Call, revision_by_value: Mapping[bytes, int]) -> None:
+    """Check that a request that was rejected has written nothing."""
     for write in writes(call.request):
-        if isinstance(write, pb.PutRequest) and write.value in by_value:
-            ordered.add_violation(f"refused, but done at {by_value[write.value]}: {call}")
+        if isinstance(write, pb.PutRequest) and write.value in revision_by_value:
+            ordered.add_violation(f"refused, but done at {revision_by_value[write.value]}: {call}")
 
 
-def _attribute(ordered: Ordered, call: Call, by_value: Mapping[bytes, int]) -> bool:
-    """Attribute an indeterminate request by its values; return False if they are inconclusive."""
+def _attribute_by_value(
+    ordered: Ordered, call: Call, revision_by_value: Mapping[bytes, int]
+) -> bool:
+    """Find the revision of a call with an unknown outcome by the values that it puts.
+
+    Return False if none of them was written. The call may then still have deleted something.
+    """
     if isinstance(call.request, pb.RangeRequest):
         return True
-    puts = [each for each in writes(call.request) if isinstance(each, pb.PutRequest)]
-    revisions = {by_value[put.value] for put in puts if put.value in by_value}
-    for revision in sorted(revisions)[:1]:
+    puts = [write for write in writes(call.request) if isinstance(write, pb.PutRequest)]
+    revisions = {revision_by_value[put.value] for put in puts if put.value in revision_by_value}
+    if revisions:
+        revision = min(revisions)
         evaluation = Evaluation(ordered.world, revision - 1)
         evaluation.evaluate(call.request)
         _attribute_revision(ordered, revision, call, evaluation)
     return bool(revisions)
 
 
-def _attribute_rest(ordered: Ordered, deletions: list[Call]) -> None:
+def _attribute_rest(ordered: Ordered, unattributed: list[Call]) -> None:
     """Attribute the remaining revisions to lease expiries and indeterminate deletes.
 
     Revisions are processed in order, and each takes the earliest matching request: an earlier
@@ -168,51 +183,53 @@ def _attribute_rest(ordered: Ordered, deletions: list[Call]) -> None:
         if leases:
             ordered.lease_ends[revision] = leases
             continue
-        for call in deletions:
+        for call in unattributed:
             evaluation = Evaluation(ordered.world, revision - 1)
             evaluation.evaluate(call.request)
             if tuple(evaluation.events) == events:
                 ordered.writers[revision] = call
-                deletions.remove(call)
+                unattributed.remove(call)
                 break
         else:
-            ordered.add_violation(f"nobody asked for revision {revision}: {_brief(events)}")
+            ordered.add_violation(f"nobody asked for revision {revision}: {_format_events(events)}")
 
 
 def _expired_leases(world: World, revision: int, events: tuple[Event, ...]) -> tuple[int, ...]:
     """Return the leases whose expiry fully explains a revision, or none."""
-    before = [world.get(event.kv.key, revision - 1) for event in events]
+    deleted_records = [world.get(event.kv.key, revision - 1) for event in events]
     if any(event.type != Event.DELETE for event in events):
         return ()
-    leases = tuple(dict.fromkeys(each.lease for each in before if each))
+    leases = tuple(dict.fromkeys(record.lease for record in deleted_records if record))
     keys = {event.kv.key for event in events}
-    if 0 in leases or any(not world.leased(lease, revision - 1) <= keys for lease in leases):
+    if 0 in leases:  # one of the keys had no lease
+        return ()
+    if not all(world.leased(lease, revision - 1) <= keys for lease in leases):
         return ()
     return leases
 
 
 def _check_real_time(ordered: Ordered) -> None:
     """Check that no call is ordered before one that returned before it was invoked."""
-    positions = [((revision, 0, 0.0), call) for revision, call in ordered.writers.items()]
-    for call in ordered._reads:
+    positions = [((revision, _WRITE, 0.0), call) for revision, call in ordered.writers.items()]
+    for call in ordered.reads:
         revision = call.answer.header.revision
         if not getattr(call.request, "serializable", False):
-            positions.append(((revision, 1, call.invoked_s), call))
+            positions.append(((revision, _READ, call.invoked_s), call))
         elif revision in ordered.writers and call.returned_s < ordered.writers[revision].invoked_s:
             ordered.add_violation(f"read what was not written yet: {call}")
     positions.sort(key=lambda place: place[0])
-    latest: Call | None = None
+    last_invoked: Call | None = None
     for _, call in positions:
-        if latest is not None and _returned_s(call) < latest.invoked_s:
-            ordered.add_violation(f"out of order: {call} stands after {latest}")
-        if latest is None or call.invoked_s > latest.invoked_s:
-            latest = call
+        if last_invoked is not None and _returned_s(call) < last_invoked.invoked_s:
+            ordered.add_violation(f"out of order: {call} stands after {last_invoked}")
+        if last_invoked is None or call.invoked_s > last_invoked.invoked_s:
+            last_invoked = call
 
 
 def _returned_s(call: Call) -> float:
     return call.returned_s if call.outcome is Outcome.OK else inf
 
 
-def _brief(events: tuple[Event, ...]) -> str:
+def _format_events(events: tuple[Event, ...]) -> str:
     excerpt = " ".join(" ".join(str(event).split()) for event in events[:EVENTS_SHOWN])
     return excerpt + (" …" if len(events) > EVENTS_SHOWN else "")

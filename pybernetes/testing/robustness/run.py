@@ -1,4 +1,4 @@
-"""One run: a new store, clients, faults, and final reads from every member.
+"""One run of the robustness test: a new store, clients, faults, and final reads of each member.
 
 All random choices derive from one seed; process timing is not deterministic.
 """
@@ -31,23 +31,23 @@ from .watches import Record
 
 START_S = 40.0
 RECOVER_S = 40.0
-"""The time to recover after the last fault: longer than any election, restart or reconnect
-backoff.
-"""
+"""The time to recover after the last fault; longer than any election, restart or backoff."""
 
 SINGLE_MEMBER_BURST_S = 1.0
-"""A single member is allowed to recover after each burst of this length, or on a slow machine it
-would never serve.
+"""How long faults last in a store of one member before it is allowed to recover.
+
+On a slow machine it would otherwise never serve.
 """
 
 AGREE_S = 20.0
+"""How long watchers and members may take to reach the final revision."""
 POLL_S = 0.1
 LEADER_S = 0.5
+FINAL_CALL_S = 6
 LINGER_SHARE = 0.15
+"""The share of runs that wait at their end for all leases to expire."""
 LINGER_S = 11.0
-"""The share of runs that wait for all leases to expire, and for how long: the longest TTL, twice in
-case the leader changes.
-"""
+"""How long they wait: the longest TTL, twice in case the leader changes."""
 
 BUG_MARKERS = ("AssertionError", "KeyError", "TypeError", "AttributeError", "IndexError")
 """Exception names that indicate a bug when they appear in a member's log."""
@@ -95,10 +95,10 @@ async def run(plan: Plan, directory: Path) -> Report:
         for member in target.members:
             member.start()
         try:
-            await _until_served(target.members, endpoints, START_S)
+            await _wait_until_serving(target.members, endpoints, START_S)
             await _stress(plan, target, endpoints, recorded)
         except* (Violation, NotReplaced) as errors:
-            violations += _texts(errors)
+            violations += _error_messages(errors)
         for member in target.members:
             violations += member.exits
             violations += _logged_bugs(member)
@@ -106,7 +106,14 @@ async def run(plan: Plan, directory: Path) -> Report:
     judgement = await asyncio.to_thread(check_history, history, guarantees)
     violations += judgement.violations
     elapsed_s = time.monotonic() - started_s
-    return Report(plan, history, judgement, target.injected, tuple(violations), elapsed_s)
+    return Report(
+        plan=plan,
+        history=history,
+        judgement=judgement,
+        injected=target.injected,
+        violations=tuple(violations),
+        seconds=elapsed_s,
+    )
 
 
 async def _set_up(
@@ -119,15 +126,15 @@ async def _set_up(
     """Create the network, the disks and the members, without starting them."""
     kinds = pick_fault_kinds(plan, rng)
     names = [f"s{number}" for number in range(1, plan.members + 1)]
-    wires = None
+    network = None
     if NETWORK & set(kinds):
-        wires = MemberNetwork(names, rng)
-        resources.callback(wires.close)
+        network = MemberNetwork(names, rng)
+        resources.callback(network.close)
     members = make_members(
         plan.kind,
         directory,
         plan.members,
-        wires,
+        network,
         is_small=rng.random() < 0.5 or "behind" in kinds,
         has_fake_clock=bool(CLOCK & set(kinds)),
         sabotage=plan.sabotage,
@@ -144,12 +151,20 @@ async def _set_up(
         resources.push_async_callback(endpoint.channel.close, None)
 
     async def leader() -> str | None:
-        return await _leader(endpoints)
+        return await _find_leader(endpoints)
 
     has_disks = bool(DISK & set(kinds))
     has_clocks = bool(CLOCK & set(kinds))
     target = FaultTarget(
-        members, wires, leader, endpoints, history, rng, kinds, has_disks, has_clocks
+        members=members,
+        wires=network,
+        leader=leader,
+        endpoints=endpoints,
+        history=history,
+        rng=rng,
+        kinds=kinds,
+        has_disks=has_disks,
+        has_clocks=has_clocks,
     )
     target.note(f"faults: {' '.join(kinds)}; {'small' if members[0].is_small else 'usual'} limits")
     return target, endpoints
@@ -184,7 +199,8 @@ async def _stress(
         return recorded.complete_to
 
     load = Load(value_bytes=rng.choice((0, 0, 500, 4000)))
-    lingers = rng.random() < LINGER_SHARE
+    waits_for_leases = rng.random() < LINGER_SHARE
+    # The recorders watch all keys. Their events are the reference for all checks.
     recorders = [
         Watcher(client(f"recorder{index}"), history, recorded) for index in range(len(endpoints))
     ]
@@ -204,30 +220,30 @@ async def _stress(
                 await faults.inject_faults(target, min(now_s + burst_s, until_s))
                 await faults.repair_all(target)
                 target.note("all is mended")
-                await _until_served(target.members, endpoints, RECOVER_S)
+                await _wait_until_serving(target.members, endpoints, RECOVER_S)
         await faults.repair_all(target)  # restart a member that exited meanwhile
-        await _until_served(target.members, endpoints, RECOVER_S)
-        if lingers:
+        await _wait_until_serving(target.members, endpoints, RECOVER_S)
+        if waits_for_leases:
             target.note("all leases must end")
             await asyncio.sleep(LINGER_S)
         revision = await _last_write(client("last"))
-        await _until_seen(recorders, revision)
-        if lingers:
+        await _wait_until_seen(recorders, revision)
+        if waits_for_leases:
             _expect_no_leases(recorded)
-        await _compare(client("judge"), endpoints, revision)
+        await _compare_members(client("judge"), endpoints, revision)
 
 
 @asynccontextmanager
 async def _in_background(work: Iterable[Coroutine[None, None, None]]) -> AsyncIterator[None]:
     """Run coroutines in the background for the duration of the context."""
     async with TaskGroup() as group:
-        tasks = [group.create_task(each) for each in work]
+        tasks = [group.create_task(coroutine) for coroutine in work]
         yield
         for task in tasks:
             task.cancel()
 
 
-async def _leader(endpoints: Sequence[Endpoint]) -> str | None:
+async def _find_leader(endpoints: Sequence[Endpoint]) -> str | None:
     """Return the name of the first member that reports itself as leader."""
     for endpoint in endpoints:
         try:
@@ -239,7 +255,7 @@ async def _leader(endpoints: Sequence[Endpoint]) -> str | None:
     return None
 
 
-async def _until_served(
+async def _wait_until_serving(
     members: Sequence[Member], endpoints: Sequence[Endpoint], within_s: float
 ) -> None:
     """Wait until every member serves a linearizable read."""
@@ -248,7 +264,7 @@ async def _until_served(
         error = ""
         while True:
             if time.monotonic() > deadline_s:
-                logs = "\n".join(f"{member.name}: {_tail(member)}" for member in members)
+                logs = "\n".join(f"{member.name}: {_log_tail(member)}" for member in members)
                 raise Violation(f"{endpoint.name} does not serve in time: {error}\n{logs}")
             try:
                 await endpoint.kv.Range(pb.RangeRequest(key=b"ready"), timeout=2)
@@ -262,18 +278,18 @@ async def _last_write(client: Client) -> int:
     """Make a final write and return its revision."""
     for _ in range(20):
         request = pb.PutRequest(key=b"last", value=client.next_value())
-        call = await client.call(lambda member: member.kv.Put, request, 6)
+        call = await client.call(lambda member: member.kv.Put, request, FINAL_CALL_S)
         if call.outcome is Outcome.OK:
             return int(call.answer.header.revision)
     raise Violation(f"nothing can be written any more: {call.error}")
 
 
-async def _until_seen(recorders: Sequence[Watcher], revision: int) -> None:
+async def _wait_until_seen(recorders: Sequence[Watcher], revision: int) -> None:
     """Wait until all full-range watchers have received a revision."""
     deadline_s = time.monotonic() + AGREE_S
-    while late := [each for each in recorders if each.next_revision <= revision]:
+    while late := [recorder for recorder in recorders if recorder.next_revision <= revision]:
         if time.monotonic() > deadline_s:
-            positions = [each.next_revision - 1 for each in late]
+            positions = [recorder.next_revision - 1 for recorder in late]
             raise Violation(f"watchers stopped at {positions}; the store is at {revision}")
         await asyncio.sleep(POLL_S)
 
@@ -290,9 +306,10 @@ def _expect_no_leases(recorded: Record) -> None:
         raise Violation(f"leases do not end: {leased_keys}")
 
 
-async def _compare(client: Client, endpoints: Sequence[Endpoint], revision: int) -> None:
+async def _compare_members(client: Client, endpoints: Sequence[Endpoint], revision: int) -> None:
     """Check that all members have the same content at a revision."""
     deadline_s = time.monotonic() + AGREE_S
+    # These reads only go into the history, which is checked afterwards.
     for _ in endpoints:
         for serializable in (False, True):
             await client.call(
@@ -300,7 +317,7 @@ async def _compare(client: Client, endpoints: Sequence[Endpoint], revision: int)
                 pb.RangeRequest(
                     key=b"\0", range_end=b"\0", revision=revision, serializable=serializable
                 ),
-                6,
+                FINAL_CALL_S,
             )
         client.move()
     while True:
@@ -313,6 +330,7 @@ async def _compare(client: Client, endpoints: Sequence[Endpoint], revision: int)
 
 
 async def _hash(endpoint: Endpoint, revision: int) -> tuple[int, int] | None:
+    """Return a member's hash of its keys and its compacted revision; None if the call fails."""
     try:
         response = await endpoint.maintenance.HashKV(pb.HashKVRequest(revision=revision), timeout=5)
     except grpc.aio.AioRpcError:
@@ -325,21 +343,19 @@ def _logged_bugs(member: Member) -> list[str]:
     if not member.log.exists():
         return []
     lines = member.log.read_text(errors="replace").splitlines()
-    matches = [
-        index for index, line in enumerate(lines) if any(each in line for each in BUG_MARKERS)
-    ]
-    return [
-        f"{member.name} said: {' / '.join(lines[index : index + 30])[-2500:]}"
-        for index in matches[:1]
-    ]
+    for index, line in enumerate(lines):
+        if any(marker in line for marker in BUG_MARKERS):
+            excerpt = " / ".join(lines[index : index + 30])[-2500:]
+            return [f"{member.name} said: {excerpt}"]
+    return []
 
 
-def _tail(member: Member) -> str:
+def _log_tail(member: Member) -> str:
     return member.log.read_text(errors="replace")[-1500:] if member.log.exists() else ""
 
 
-def _texts(errors: BaseExceptionGroup[Exception]) -> list[str]:
+def _error_messages(errors: BaseExceptionGroup[Exception]) -> list[str]:
     texts = []
     for error in errors.exceptions:
-        texts += _texts(error) if isinstance(error, BaseExceptionGroup) else [str(error)]
+        texts += _error_messages(error) if isinstance(error, BaseExceptionGroup) else [str(error)]
     return texts

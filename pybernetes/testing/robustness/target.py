@@ -1,4 +1,4 @@
-"""The target of faults: the members, their network, and the current leader."""
+"""The store into which the robustness test injects faults: its members, network and leader."""
 
 import asyncio
 import random
@@ -22,6 +22,7 @@ class FaultTarget:
 
     members: Sequence[Member]
     wires: MemberNetwork | None
+    """The members' private network; None if no network fault is enabled."""
     leader: Callable[[], Awaitable[str | None]]
     """Returns the name of the current leader."""
 
@@ -32,12 +33,15 @@ class FaultTarget:
     """The enabled fault kinds."""
 
     has_disks: bool = False
+    """Whether each member has a small disk of its own, which can be filled."""
     has_clocks: bool = False
+    """Whether the members' wall clocks can be set."""
     injected: Counter[str] = field(default_factory=Counter)
+    """How many faults of each kind have been injected."""
     replacing: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held during a membership change."""
 
-    _cuts: int = 0
+    _active_network_faults: int = 0
 
     async def pick_member(self) -> Member:
         """Pick a member, choosing the leader half of the time."""
@@ -75,10 +79,10 @@ class FaultTarget:
         """Wrap a network fault; the network is repaired when the last such fault ends."""
         assert self.wires is not None
         async with self.injecting(description):
-            self._cuts += 1
+            self._active_network_faults += 1
             try:
                 yield self.wires
             finally:
-                self._cuts -= 1
-                if not self._cuts:
+                self._active_network_faults -= 1
+                if not self._active_network_faults:
                     await asyncio.to_thread(self.wires.heal)

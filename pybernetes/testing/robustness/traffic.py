@@ -1,4 +1,4 @@
-"""Clients that send all kinds of requests concurrently and record the responses.
+"""The robustness test's clients, which send random etcd requests and record the responses.
 
 Every value is written only once, so a value identifies its write. A client stays with one member as
 long as that member responds.
@@ -69,6 +69,10 @@ class Endpoint:
         self.maintenance = pb_grpc.MaintenanceStub(self.channel)
 
 
+_PlannedCall = tuple[Callable[[Endpoint], Any], Any]
+"""A function that picks the gRPC method of a member, and the request for that method."""
+
+
 class Client:
     """Makes calls and records them in the history."""
 
@@ -79,32 +83,35 @@ class Client:
         self.rng = rng
         self._endpoints = endpoints
         self._history = history
-        self._at = rng.randrange(len(endpoints))
-        self._values = 0
+        self._endpoint_index = rng.randrange(len(endpoints))
+        self._value_count = 0
         self.mod_revisions: dict[bytes, int] = {}
+        """The revision at which each key was last read; `values` has its value."""
         self.values: dict[bytes, bytes] = {}
 
     @property
     def endpoint(self) -> Endpoint:
         """The member currently in use."""
-        return self._endpoints[self._at]
+        return self._endpoints[self._endpoint_index]
 
     def move(self) -> None:
         """Switch to the next member."""
-        self._at = (self._at + 1) % len(self._endpoints)
+        self._endpoint_index = (self._endpoint_index + 1) % len(self._endpoints)
 
     def next_value(self, padding: int = 0) -> bytes:
         """Return a unique value."""
-        self._values += 1
-        return b"%s.%d " % (self.name.encode(), self._values) + b"x" * padding
+        self._value_count += 1
+        return b"%s.%d " % (self.name.encode(), self._value_count) + b"x" * padding
 
     async def call(
         self, pick: Callable[[Endpoint], Any], request: Any, deadline_s: float | None = None
     ) -> Call:
-        """Make a call and record its request and outcome."""
+        """Call the method that `pick` selects, and record the request and its outcome."""
         endpoint = self.endpoint
         timeout_s = deadline_s or self.rng.choice(DEADLINES_S)
-        call = Call(self.name, endpoint.name, request, time.monotonic())
+        call = Call(
+            client=self.name, member=endpoint.name, request=request, invoked_s=time.monotonic()
+        )
         self._history.calls.append(call)
         try:
             call.answer = await pick(endpoint)(request, timeout=timeout_s)
@@ -127,7 +134,7 @@ class Client:
 async def run_kv_load(client: Client, load: Load) -> None:
     """Send random key-value requests until cancelled."""
     rng = client.rng
-    kinds: list[Callable[[Client, Load], tuple[Callable[[Endpoint], Any], Any]]] = []
+    kinds: list[Callable[[Client, Load], _PlannedCall]] = []
     for kind, weight in (
         (_put, 5),
         (_delete, 2),
@@ -151,15 +158,15 @@ async def run_kv_load(client: Client, load: Load) -> None:
 def _remember_reads(client: Client, call: Call) -> None:
     """Remember the values and revisions read, for later comparisons."""
     if isinstance(call.answer, pb.RangeResponse) and not call.request.count_only:
-        for one in call.answer.kvs:
-            client.mod_revisions[one.key] = one.mod_revision
-            if one.value:
-                client.values[one.key] = one.value
+        for record in call.answer.kvs:
+            client.mod_revisions[record.key] = record.mod_revision
+            if record.value:
+                client.values[record.key] = record.value
         if not call.answer.kvs and not call.request.range_end:
             client.values.pop(call.request.key, None)
 
 
-def _put(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _put(client: Client, load: Load) -> _PlannedCall:
     rng = client.rng
     return lambda member: member.kv.Put, pb.PutRequest(
         key=rng.choice(KEYS),
@@ -168,7 +175,7 @@ def _put(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     )
 
 
-def _delete(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _delete(client: Client, load: Load) -> _PlannedCall:
     rng = client.rng
     first, second = sorted(rng.sample(KEYS, 2))
     return lambda member: member.kv.DeleteRange, pb.DeleteRangeRequest(
@@ -178,7 +185,7 @@ def _delete(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]
     )
 
 
-def _compare_and_put(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _compare_and_put(client: Client, load: Load) -> _PlannedCall:
     """Put a key if its mod revision is the last one read; otherwise read it."""
     key = client.rng.choice(KEYS)
     return lambda member: member.kv.Txn, pb.TxnRequest(
@@ -192,24 +199,24 @@ def _compare_and_put(client: Client, load: Load) -> tuple[Callable[[Endpoint], A
     )
 
 
-def _write_many(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _write_many(client: Client, load: Load) -> _PlannedCall:
     """Write several keys and read them back in one transaction."""
-    one, two, three = client.rng.sample(KEYS, 3)
+    first, second, third = client.rng.sample(KEYS, 3)
     everything = pb.RequestOp(request_range=pb.RangeRequest(key=b"key/", range_end=b"key0"))
     return lambda member: member.kv.Txn, pb.TxnRequest(
         compare=[
-            pb.Compare(target=pb.Compare.VERSION, result=pb.Compare.GREATER, key=one, version=0),
-            pb.Compare(target=pb.Compare.CREATE, result=pb.Compare.NOT_EQUAL, key=two),
+            pb.Compare(target=pb.Compare.VERSION, result=pb.Compare.GREATER, key=first, version=0),
+            pb.Compare(target=pb.Compare.CREATE, result=pb.Compare.NOT_EQUAL, key=second),
         ],
         success=[
-            pb.RequestOp(request_delete_range=pb.DeleteRangeRequest(key=one, prev_kv=True)),
-            pb.RequestOp(request_put=_put_request(client, load, three)),
+            pb.RequestOp(request_delete_range=pb.DeleteRangeRequest(key=first, prev_kv=True)),
+            pb.RequestOp(request_put=_put_request(client, load, third)),
             everything,
         ],
         failure=[
-            pb.RequestOp(request_put=_put_request(client, load, one)),
-            pb.RequestOp(request_put=_put_request(client, load, two)),
-            pb.RequestOp(request_range=pb.RangeRequest(key=one)),
+            pb.RequestOp(request_put=_put_request(client, load, first)),
+            pb.RequestOp(request_put=_put_request(client, load, second)),
+            pb.RequestOp(request_range=pb.RangeRequest(key=first)),
         ],
     )
 
@@ -218,7 +225,7 @@ def _put_request(client: Client, load: Load, key: bytes) -> pb.PutRequest:
     return pb.PutRequest(key=key, value=client.next_value(load.value_bytes), prev_kv=True)
 
 
-def _read_many(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _read_many(client: Client, load: Load) -> _PlannedCall:
     first, second = client.rng.sample(KEYS, 2)
     return lambda member: member.kv.Txn, pb.TxnRequest(
         compare=[pb.Compare(target=pb.Compare.VERSION, key=first, version=0)],
@@ -230,7 +237,7 @@ def _read_many(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], A
     )
 
 
-def _range(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _range(client: Client, load: Load) -> _PlannedCall:
     rng = client.rng
     request = pb.RangeRequest(serializable=rng.random() < 0.4)
     if rng.random() < 0.5:
@@ -244,7 +251,7 @@ def _range(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
     return lambda member: member.kv.Range, request
 
 
-def _historical_range(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _historical_range(client: Client, load: Load) -> _PlannedCall:
     latest = max(client.mod_revisions.values(), default=1)
     revision = max(1, latest - client.rng.randrange(40))
     return lambda member: member.kv.Range, pb.RangeRequest(
@@ -252,18 +259,18 @@ def _historical_range(client: Client, load: Load) -> tuple[Callable[[Endpoint], 
     )
 
 
-def _register_read(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _register_read(client: Client, load: Load) -> _PlannedCall:
     return lambda member: member.kv.Range, pb.RangeRequest(key=client.rng.choice(REGISTER_KEYS))
 
 
-def _register_write(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _register_write(client: Client, load: Load) -> _PlannedCall:
     key = client.rng.choice(REGISTER_KEYS)
     if client.rng.random() < 0.3:
         return lambda member: member.kv.DeleteRange, pb.DeleteRangeRequest(key=key)
     return lambda member: member.kv.Put, pb.PutRequest(key=key, value=client.next_value())
 
 
-def _register_swap(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any], Any]:
+def _register_swap(client: Client, load: Load) -> _PlannedCall:
     key = client.rng.choice(REGISTER_KEYS)
     expected = client.values.get(key)
     compare = pb.Compare(target=pb.Compare.VERSION, key=key, version=0)
@@ -276,9 +283,7 @@ def _register_swap(client: Client, load: Load) -> tuple[Callable[[Endpoint], Any
 
 
 async def lease(client: Client) -> None:
-    """Attach keys to leases, renew them for a while, then revoke or abandon them; until
-    cancelled.
-    """
+    """Until cancelled, attach keys to leases, renew them a while, and revoke or abandon them."""
     rng = client.rng
     number = 0
     while True:
@@ -297,9 +302,8 @@ async def lease(client: Client) -> None:
             await client.call(lambda member: member.kv.Put, put)
         for _ in range(rng.randrange(6)):
             await asyncio.sleep(ttl_s / 3)
-            renewed = await client.call(
-                lambda member: _keep_alive(member), pb.LeaseKeepAliveRequest(ID=id), 1.5
-            )
+            renewal = pb.LeaseKeepAliveRequest(ID=id)
+            renewed = await client.call(_keep_alive, renewal, deadline_s=1.5)
             if renewed.outcome is Outcome.OK and renewed.answer.TTL <= 0:
                 break
         if rng.random() < 0.4:
@@ -321,7 +325,7 @@ def _keep_alive(endpoint: Endpoint) -> Callable[..., Any]:
 
 
 async def compact(client: Client, complete_to: Callable[[], int]) -> None:
-    """Periodically compact up to a revision that the recorders have received, until cancelled."""
+    """Compact periodically until cancelled, but never beyond what the watches have recorded."""
     rng = client.rng
     while True:
         await asyncio.sleep(rng.uniform(0.5, 3))

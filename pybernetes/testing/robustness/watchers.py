@@ -1,4 +1,4 @@
-"""Watch clients: some watch all keys for the whole run, others a few keys for a while."""
+"""The robustness test's watch clients: some watch all keys all the time, others a few briefly."""
 
 import asyncio
 import time
@@ -47,34 +47,38 @@ class Watcher:
             resumed = pb.WatchCreateRequest()
             resumed.CopyFrom(request)
             resumed.start_revision = self.next_revision
-            watched = WatchLog(
-                self._client.name, self._client.endpoint.name, resumed, time.monotonic()
+            log = WatchLog(
+                client=self._client.name,
+                member=self._client.endpoint.name,
+                request=resumed,
+                opened_s=time.monotonic(),
             )
-            self._history.watches.append(watched)
+            self._history.watches.append(log)
             try:
-                await self._stream(watched, bookmarks=bookmarks)
+                await self._stream(log, bookmarks=bookmarks)
             except grpc.aio.AioRpcError as error:
-                watched.error = f"{error.code().name}: {error.details()}"
+                log.error = f"{error.code().name}: {error.details()}"
             except (TimeoutError, asyncio.InvalidStateError) as error:
-                watched.error = repr(error)
+                log.error = repr(error)
             await asyncio.sleep(AFTER_ERROR_S)
             self._client.move()
 
-    async def _stream(self, watched: WatchLog, *, bookmarks: bool) -> None:
+    async def _stream(self, log: WatchLog, *, bookmarks: bool) -> None:
+        """Record the responses of one watch stream until it ends."""
         call = self._client.endpoint.watch.Watch()
         try:
             async with asyncio.timeout(IDLE_S):
-                await call.write(pb.WatchRequest(create_request=watched.request))
+                await call.write(pb.WatchRequest(create_request=log.request))
             while True:
                 async with asyncio.timeout(IDLE_S):
                     response = await call.read()
                 if not isinstance(response, pb.WatchResponse):
-                    watched.error = "the stream ended"
+                    log.error = "the stream ended"
                     return
                 at_s = time.monotonic()
-                watched.responses.append((at_s, response))
+                log.responses.append((at_s, response))
                 if self._record is not None:
-                    self._record.add(at_s, response, str(watched))
+                    self._record.add(at_s, response, str(log))
                 if response.canceled:
                     self.next_revision = max(self.next_revision, response.compact_revision)
                     return
@@ -114,14 +118,15 @@ def _random_watch(client: Client, complete_to: int) -> pb.WatchCreateRequest:
     rng = client.rng
     request = pb.WatchCreateRequest(prev_kv=rng.random() < 0.5)
     request.progress_notify = rng.random() < 0.5
-    kind = rng.random()
-    if kind < 0.4:
+    draw = rng.random()
+    if draw < 0.4:
         request.key = rng.choice((*KEYS, *REGISTER_KEYS))
-    elif kind < 0.7:
+    elif draw < 0.7:
         request.key = b"key/"
         request.range_end = b"key0"
     else:
-        request.key, request.range_end = LEASED, LEASED[:-1] + b"0"
+        request.key = LEASED
+        request.range_end = LEASED[:-1] + b"0"  # "0" follows "/", so this ends the prefix
     if rng.random() < 0.3:
         request.filters.append(rng.choice((Filter.NOPUT, Filter.NODELETE)))
     if rng.random() < 0.7:
@@ -140,7 +145,9 @@ async def _watch_together(
     try:
         for id, request in enumerate(requests, 1):
             request.watch_id = id
-            watches[id] = WatchLog(client.name, endpoint.name, request, time.monotonic())
+            watches[id] = WatchLog(
+                client=client.name, member=endpoint.name, request=request, opened_s=time.monotonic()
+            )
             history.watches.append(watches[id])
             await call.write(pb.WatchRequest(create_request=request))
         while watches:
@@ -148,10 +155,10 @@ async def _watch_together(
             if not isinstance(response, pb.WatchResponse):
                 return
             at_s = time.monotonic()
-            for id, watched in watches.items():
-                is_for_all = response.watch_id == ALL_WATCHES and watched.responses
+            for id, log in watches.items():
+                is_for_all = response.watch_id == ALL_WATCHES and log.responses
                 if response.watch_id == id or is_for_all:
-                    watched.responses.append((at_s, response))
+                    log.responses.append((at_s, response))
             if response.canceled:
                 watches.pop(response.watch_id, None)
             elif rng.random() < PROGRESS_SHARE:
@@ -159,6 +166,7 @@ async def _watch_together(
                 await call.write(pb.WatchRequest(progress_request=progress))
             elif watches and rng.random() < CANCEL_SHARE:
                 id = rng.choice(list(watches))
+                # This marks the end of the watch for the check, which ignores what follows.
                 watches[id].responses.append((at_s, pb.WatchResponse(canceled=True)))
                 del watches[id]
                 cancel = pb.WatchCancelRequest(watch_id=id)

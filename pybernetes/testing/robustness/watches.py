@@ -1,19 +1,23 @@
-"""Checks the watch guarantees: ordered, unique, reliable, atomic, resumable, bookmarkable.
+"""The robustness test's check of etcd's watch guarantees.
 
-Full-range watches also provide the reference history: all other checks use their combined events.
+A watch must be ordered, unique, reliable, atomic, resumable and bookmarkable. The watches on all
+keys (full-range watches) also provide the reference: their combined events are the `Record`, from
+which all checks know the store's content at each revision (the `World`).
 """
 
 from collections.abc import Iterable, Iterator
 from dataclasses import field
+from itertools import groupby
 
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
-from ..etcd_model import Event, World, covers
+from ..etcd_model import FIRST_REVISION, Event, World, covers
 from .history import WatchLog
 from .revisions import Ordered
 
 Filter = pb.WatchCreateRequest.FilterType
+_FILTERED_TYPES = {Filter.NOPUT: Event.PUT, Filter.NODELETE: Event.DELETE}
 
 
 @dataclass(slots=True)
@@ -36,7 +40,7 @@ class Record:
             if existing != stripped_events:
                 self.violations.append(
                     f"watches disagree about revision {revision}: {watcher} saw"
-                    f" {_brief(stripped_events)}, another {_brief(existing)}"
+                    f" {_format_events(stripped_events)}, another {_format_events(existing)}"
                 )
         while self.complete_to + 1 in self.events:
             self.complete_to += 1
@@ -59,12 +63,8 @@ def record(watches: Iterable[WatchLog]) -> Record:
 
 def by_revision(events: Iterable[Event]) -> list[tuple[int, list[Event]]]:
     """Group consecutive events by revision."""
-    groups: list[tuple[int, list[Event]]] = []
-    for event in events:
-        if not groups or groups[-1][0] != event.kv.mod_revision:
-            groups.append((event.kv.mod_revision, []))
-        groups[-1][1].append(event)
-    return groups
+    groups = groupby(events, key=lambda event: event.kv.mod_revision)
+    return [(revision, list(group)) for revision, group in groups]
 
 
 def check_watch(watch: WatchLog, ordered: Ordered, *, bookmarks: bool = True) -> Iterator[str]:
@@ -82,23 +82,23 @@ def check_watch(watch: WatchLog, ordered: Ordered, *, bookmarks: bool = True) ->
         if not response.events:
             if bookmarks:
                 progress_revision = response.header.revision
-                yield from _missed(watch, world, next_revision, progress_revision)
+                yield from _check_skipped(watch, world, next_revision, progress_revision)
                 next_revision = max(next_revision, progress_revision + 1)
             continue
         for revision, events in by_revision(response.events):
             if revision < next_revision:
                 yield f"revision {revision} after {next_revision - 1}: {watch}"
                 return
-            yield from _missed(watch, world, next_revision, revision - 1)
+            yield from _check_skipped(watch, world, next_revision, revision - 1)
             yield from _check_revision(watch, ordered, at_s, revision, events)
             next_revision = revision + 1
         if response.header.revision < next_revision - 1:
             yield f"a header older than its events, {response.header.revision}: {watch}"
 
 
-def _missed(watch: WatchLog, world: World, first: int, last: int) -> Iterator[str]:
-    """Yield a violation for the first skipped revision."""
-    for revision in range(max(first, 2), min(last, world.revision) + 1):
+def _check_skipped(watch: WatchLog, world: World, first: int, last: int) -> Iterator[str]:
+    """Yield a violation if the watch should have got a revision from `first` to `last`."""
+    for revision in range(max(first, FIRST_REVISION + 1), min(last, world.revision) + 1):
         if _expected_events(watch.request, world, revision):
             yield f"revision {revision} was left out (before {last}): {watch}"
             return
@@ -107,14 +107,14 @@ def _missed(watch: WatchLog, world: World, first: int, last: int) -> Iterator[st
 def _check_revision(
     watch: WatchLog, ordered: Ordered, at_s: float, revision: int, events: list[Event]
 ) -> Iterator[str]:
+    """Yield what is wrong with the events of one revision, which arrived at `at_s`."""
     world = ordered.world
     if revision > world.revision:
         yield f"revision {revision} never happened: {watch}"
         return
-    if [_without_previous(event) for event in events] != _expected_events(
-        watch.request, world, revision
-    ):
-        yield f"revision {revision} came as {_brief(events)}: {watch}"
+    received = [_without_previous(event) for event in events]
+    if received != _expected_events(watch.request, world, revision):
+        yield f"revision {revision} came as {_format_events(events)}: {watch}"
     writer = ordered.writers.get(revision)
     if writer is not None and at_s < writer.invoked_s:
         yield f"revision {revision} was seen before it was asked for: {watch}"
@@ -124,14 +124,12 @@ def _check_revision(
             if event.HasField("prev_kv"):
                 yield f"an unwanted previous value at {revision}: {watch}"
         elif event.HasField("prev_kv") and event.prev_kv != previous:
-            yield f"a wrong previous value at {revision}: {_brief([event])}: {watch}"
+            yield f"a wrong previous value at {revision}: {_format_events([event])}: {watch}"
 
 
 def _expected_events(request: pb.WatchCreateRequest, world: World, revision: int) -> list[Event]:
     """Return the events of a revision that a watch should receive."""
-    unwanted = {
-        {Filter.NOPUT: Event.PUT, Filter.NODELETE: Event.DELETE}[each] for each in request.filters
-    }
+    unwanted = {_FILTERED_TYPES[watch_filter] for watch_filter in request.filters}
     return [
         event
         for event in world.events[revision]
@@ -145,5 +143,5 @@ def _without_previous(event: Event) -> Event:
     return Event(type=event.type, kv=event.kv)
 
 
-def _brief(events: Iterable[Event]) -> str:
+def _format_events(events: Iterable[Event]) -> str:
     return " ".join(" ".join(str(event).split()) for event in events)[:600]

@@ -81,7 +81,7 @@ def test_a_rollback_restores_the_template_of_the_previous_revision():
     old["spec"]["template"] = template | {
         "metadata": {"labels": {"v": "1", "pod-template-hash": "h"}}
     }
-    history = revisions.numbered(WEB, [old, stranger, replica_set(WEB, 2)])
+    history = revisions.history_of(WEB, [old, stranger, replica_set(WEB, 2)])
     assert revisions.rollback(WEB, history, 0)[1][0]["value"] == template
     stored = {"data": {"spec": {"template": template}}}
     assert revisions.rollback(WEB, {1: stored}, 1) == (revisions.STRATEGIC_PATCH, stored["data"])

@@ -58,7 +58,7 @@ def test_all_expressions_of_assert_all_and_one_of_assert_any_must_be_true() -> N
         assert_all=(kuttl.Expression("o.x < 2"),),
         assert_any=(kuttl.Expression("o.y"), kuttl.Expression("o.x > 0")),
     )
-    assert [checks.untrue(checks.programs(), {"o": {"x": x}}) for x in range(3)] == [
+    assert [checks.describe_failures(checks.programs(), {"o": {"x": x}}) for x in range(3)] == [
         "assertAny: o.y: no such key: y; o.x > 0 is not true",
         "",
         "assertAll: o.x < 2 is not true",
