@@ -68,7 +68,8 @@ def run(arguments: argparse.Namespace, kind: str, name: str) -> str:
 async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
     async with AsyncExitStack() as resources:
         connection, spec = await _connect(arguments, resources)
-        namespace = arguments.namespace or (connection.access.namespace if name else "")
+        default_namespace = connection.access.namespace if name else ""
+        namespace = arguments.namespace or default_namespace
         try:
             if arguments.to is not None:
                 from .connection import Query, evaluate

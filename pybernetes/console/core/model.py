@@ -82,7 +82,9 @@ class Model:
 
         If none is selected and the user may not list all pods, it is the user's own.
         """
-        return selected or ("" if self.snapshot.has_read(Pod) else own_namespace)
+        if selected:
+            return selected
+        return "" if self.snapshot.has_read(Pod) else own_namespace
 
     def pod_states(self, namespace: str) -> Mapping[State, int]:
         """Return how many pods have each state, in one namespace or in all."""

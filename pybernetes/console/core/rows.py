@@ -192,7 +192,8 @@ class Rows:
 
     def page(self, params: Listing) -> Json:
         """Return the rows that match, and how many there are. Raises BadRequest."""
-        sort = params.sort or ("Age" if self._of_events else "")
+        default_sort = "Age" if self._of_events else ""
+        sort = params.sort or default_sort
         ordered = self._sorted(sort) if self._rows else ()
         # the smallest age is the latest timestamp
         is_reversed = params.descending != (sort == "Age")

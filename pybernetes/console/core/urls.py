@@ -76,7 +76,8 @@ def _of_route(snapshot: Snapshot, route: GatewayObject) -> Iterator[str]:
             port = listener.get("port")
             is_attached = None in sections or listener.get("name") in sections
             if is_attached and scheme in _PORTS and isinstance(port, int):
-                default = listener.get("hostname") or ("localhost" if service else "")
+                builtin_host = "localhost" if service else ""
+                default = listener.get("hostname") or builtin_host
                 for host in list_in(route.spec, "hostnames") or [default]:
                     yield from _url(scheme, str(host), port, path, service)
 

@@ -88,7 +88,7 @@ class Workload:
         return "ok" in self.counts()
 
     def any_pod(self) -> Pod | None:
-        """Return one of its pods."""
+        """Return any pod of the workload; None if it has none."""
         return next((pod for batch in self.batches() for pod in batch.pods.values()), None)
 
     def batches(self) -> Iterator[Batch]:

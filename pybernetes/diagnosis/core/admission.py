@@ -2,6 +2,8 @@
 
 The controller copies the API server's error into an event or a condition. The patterns here parse
 those errors, which are worded as in Kubernetes.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
 """
 
 import re

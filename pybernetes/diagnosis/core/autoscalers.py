@@ -1,4 +1,8 @@
-"""The rules of `pybernetes why` for HPAs that cannot find their target or its metrics."""
+"""The rules of `pybernetes why` for HPAs that cannot find their target or its metrics.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
+`fallback_for` is shown only if no better cause affects that object.
+"""
 
 from collections.abc import Iterator
 from datetime import timedelta

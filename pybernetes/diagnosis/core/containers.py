@@ -2,6 +2,8 @@
 
 `pods` calls `check` for each container. A container that cannot start at all is passed on to
 `start_errors`, and one that runs to `probes`.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
 """
 
 import signal

@@ -1,4 +1,9 @@
-"""The rules of `pybernetes why` for objects and Namespaces that stay in Terminating."""
+"""The rules of `pybernetes why` for objects and Namespaces that stay in Terminating.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
+`fallback_for` is shown only if no better cause affects that object. Harmless states are reported
+only if the user asked about that object (`wants_details`).
+"""
 
 import re
 from collections.abc import Iterator

@@ -1,6 +1,9 @@
 """The rules of `pybernetes why` for NetworkPolicies that keep pods from reaching cluster DNS.
 
 Policies are evaluated with the same code that enforces them in the proxy.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
+states are reported only if the user asked about that object (`wants_details`).
 """
 
 from collections.abc import Iterator, Mapping, Sequence

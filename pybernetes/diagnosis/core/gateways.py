@@ -2,6 +2,9 @@
 
 They report Gateways, listeners and routes with an unhealthy condition, and routes without a
 Gateway.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
+`fallback_for` is shown only if no better cause affects that object.
 """
 
 from collections.abc import Iterator

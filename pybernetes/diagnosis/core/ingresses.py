@@ -3,6 +3,9 @@
 They report a missing class, Service, port, Secret or address, and the problems that the built-in
 Ingress controller has with an Ingress. That controller "closes" an Ingress, and answers all its
 requests with 403, if an annotation that it does not support may restrict access.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
+states are reported only if the user asked about that object (`wants_details`).
 """
 
 from collections.abc import Iterator
@@ -114,7 +117,7 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
                 report_after=report_after,
             )
         elif inquiry.wants_details:
-            yield waiting_cause(ref, f"{summary} yet.", (), next_steps)
+            yield waiting_cause(ref, f"{summary} yet.", next_steps=next_steps)
 
 
 def _check_controller_problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:

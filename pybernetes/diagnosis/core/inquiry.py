@@ -33,7 +33,7 @@ _SECONDS_MAX: Final = 1 << 31
 NAMES_SHOWN: Final = 3
 """How many names or messages a finding lists before it cuts the list short."""
 WAITING: Final = "Waiting"
-"""The reason for a state that is not a fault. Only `explain` reports it."""
+"""The reason for a state that is not a fault. Only `diagnose.explain` reports it."""
 _COMBINED: Final = "(combined from similar events): "
 """Kubernetes' prefix for the message of an aggregated event."""
 
@@ -53,7 +53,7 @@ class Cause(NamedTuple):
     next_steps: Steps = ()
     severity: Severity = ERROR
     report_after: datetime = EPOCH
-    """The end of the grace period; until then only `explain` reports the cause, as a warning."""
+    """The end of the grace period; until then the cause is a warning, shown only on request."""
     log: LogRequest | None = None
     """The container log to show as evidence."""
     fallback_for: Ref | None = None
@@ -168,7 +168,7 @@ def creation_time(obj: Object) -> datetime:
 
 
 def find_condition(obj: Any, type_: str) -> Any:
-    """Return one of an object's status conditions, or None."""
+    """Return an object's status condition of this type, or None."""
     for status_condition in obj.status.conditions:
         if status_condition.type == type_:
             return status_condition

@@ -1,6 +1,9 @@
 """The rules of `pybernetes why` for Jobs and CronJobs.
 
 They report a Job that has failed, is retrying, cannot create pods, or is kept running by a sidecar.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
+states are reported only if the user asked about that object (`wants_details`).
 """
 
 from collections.abc import Iterator
@@ -46,7 +49,7 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
             next_steps = steps.kubectl(
                 "Resume the Job", "patch", ref, "-p", patch, field=steps.SUSPEND
             )
-            yield waiting_cause(ref, f"{ref.title} is suspended.", (), next_steps)
+            yield waiting_cause(ref, f"{ref.title} is suspended.", next_steps=next_steps)
         return
     if status.active < _desired_pods(job):
         yield from workloads.check_failed_create(inquiry, job)

@@ -1,4 +1,8 @@
-"""The rules of `pybernetes why` for nodes that are not ready, or under pressure."""
+"""The rules of `pybernetes why` for nodes that are not ready, or under pressure.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. Harmless
+states are reported only if the user asked about that object (`wants_details`).
+"""
 
 from collections.abc import Iterator
 from typing import Final
@@ -51,11 +55,14 @@ def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
                 next_steps=next_steps,
                 severity=WARNING,
             )
-    if inquiry.wants_details and (status := node.metadata.annotations.get(SCALE_DOWN_STATUS)):
+    status = node.metadata.annotations.get(SCALE_DOWN_STATUS)
+    if status and inquiry.wants_details:
         ref = Ref.of(node)
         next_steps = steps.kubectl("See its pods and their requests", "describe", ref)
         yield waiting_cause(
-            ref, f'The autoscaler has not removed node "{ref.name}": {status}.', (), next_steps
+            ref,
+            f'The autoscaler has not removed node "{ref.name}": {status}.',
+            next_steps=next_steps,
         )
 
 

@@ -2,6 +2,9 @@
 
 They judge an object by its conventional conditions, such as Ready, and by its Warning events. This
 module also reports sync errors: the failed reconciles that our controllers list over gRPC.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
+`fallback_for` is shown only if no better cause affects that object.
 """
 
 from collections.abc import Iterator

@@ -3,6 +3,10 @@
 `check` follows a pod's life (its PVCs, scheduling, containers and readiness), and reports the first
 stage that has a problem. The scheduler's message, which some rules parse, is worded as in
 Kubernetes.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
+`fallback_for` is shown only if no better cause affects that object. Harmless states are reported
+only if the user asked about that object (`wants_details`).
 """
 
 import re

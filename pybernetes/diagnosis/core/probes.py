@@ -3,6 +3,8 @@
 A pod's status does not record probe results. The rules infer them from the times and counts of
 `Unhealthy` events, whose messages are worded as the kubelet's. The `kind` of a probe is the first
 word of such a message: "Readiness", "Liveness" or "Startup".
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
 """
 
 import shlex

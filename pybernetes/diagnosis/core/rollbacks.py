@@ -2,6 +2,9 @@
 
 Automatic rollback is a feature of Pybernetes for Deployments, StatefulSets and DaemonSets. Its
 controller restores the previous pod template, and records that in a condition and an annotation.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One that
+`spares_dependents` does not affect the Services in front of its object.
 """
 
 from collections.abc import Iterator

@@ -3,6 +3,10 @@
 They report a Service without endpoints or an address, a wrong target port, and a port on which the
 proxy cannot listen. The proxy, our kube-proxy, listens on each address of a Service in user space,
 and reports each such listener as a route.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
+`fallback_for` is shown only if no better cause affects that object. Harmless states are reported
+only if the user asked about that object (`wants_details`).
 """
 
 from collections.abc import Iterator
@@ -108,7 +112,7 @@ def _check_external_ip(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
             report_after=report_after,
         )
     elif inquiry.wants_details:
-        yield waiting_cause(ref, summary, (), next_steps)
+        yield waiting_cause(ref, summary, next_steps=next_steps)
 
 
 def _check_scaled_to_zero(

@@ -2,6 +2,8 @@
 
 Pybernetes can run several nodes on one machine. The scheduler treats their host ports as separate,
 but they are all that machine's, so the second pod that listens on a port fails.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
 """
 
 import re

@@ -2,6 +2,8 @@
 
 They recognize the message in its status: a failed image pull, a missing ConfigMap or Secret, a
 volume that cannot be mounted, a field that needs root, or a wrong command.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
 """
 
 import re

@@ -1,6 +1,8 @@
 """The rules of `pybernetes why` for PVCs that are missing, unbound or lost.
 
 The events whose messages they parse are worded as in Kubernetes.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault.
 """
 
 import json

@@ -3,6 +3,9 @@
 An Event outlives the repair of its cause, and expires although the cause remains. The other rules
 therefore decide from the objects' state wherever they can, and the events that they cover are
 ignored here.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
+`fallback_for` is shown only if no better cause affects that object.
 """
 
 from collections.abc import Iterable, Iterator

@@ -5,6 +5,9 @@ Our API server keeps a Warning event for each such webhook, with these fields:
 - `involvedObject` is the object that configures the webhook: a webhook configuration or a CRD.
 - `involvedObject.fieldPath` is `webhooks{NAME}` for an admission webhook, and empty otherwise.
 - `related` has the kind and the namespace of the object in the failed request.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One that
+`spares_dependents` does not affect the Services in front of its object.
 """
 
 from collections.abc import Iterator

@@ -1,6 +1,10 @@
 """The rules of `pybernetes why` for Deployments, ReplicaSets, StatefulSets and DaemonSets.
 
 They report pods that cannot be created, and stuck rollouts. Existing pods are examined separately.
+
+A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
+`fallback_for` is shown only if no better cause affects that object. Harmless states are reported
+only if the user asked about that object (`wants_details`).
 """
 
 from collections.abc import Iterator

@@ -192,8 +192,9 @@ def selector_problem(verb: str, resource: str) -> str:
 
 def matches(request: Request, verb: str, resource: str, name: str, namespace: str) -> bool:
     """Return whether a request is for a resource and fits a selector, as in `Fault`."""
+    has_verb = request.is_write if verb == WRITE else verb in (ANY, request.verb)
     return (
-        (request.is_write if verb == WRITE else verb in (ANY, request.verb))
+        has_verb
         and bool(request.resource)
         and resource in (ANY, request.target)
         and fnmatchcase(request.name, name or ANY)

@@ -115,7 +115,7 @@ class Plan:
     """One fault, which begins before step `first`. A downtime or stale view ends after `last`."""
 
     kind: str
-    """One of `KINDS`, or "control" for a run without a fault."""
+    """A key of `KINDS`, or "control" for a run without a fault."""
     first: int
     last: int
     fault: Fault | None = None

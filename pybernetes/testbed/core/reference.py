@@ -227,12 +227,10 @@ class Reference:
         unchanged = self._view(State({}), only_written_here)
         views = [view | unchanged for view in self._views[step]]
         actual = self._view(state, self._touched)
-        expected_deletions = {
-            self._masked_key(key)
-            for run in self._runs
-            for later_state in run[previous + 1 : step + 1]
-            for key in later_state.deleted
-        }
+        expected_deletions: set[Key] = set()
+        for run in self._runs:
+            for later_state in run[previous + 1 : step + 1]:
+                expected_deletions.update(map(self._masked_key, later_state.deleted))
         unexpected_deletions = set(map(self._masked_key, state.deleted)) - expected_deletions
         differences: list[Difference] = []
         for key in sorted({key for view in (*views, actual) for key in view}):

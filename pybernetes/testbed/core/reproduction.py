@@ -84,10 +84,10 @@ def _wait_for_probes(activity: Activity) -> list[str]:
     pods = (
         change.new for change in activity.changes if change.key.resource == "pods" and change.new
     )
+    containers = (container for pod in pods for container in pod["spec"]["containers"])
     delays = [
         container.get(probe, {}).get("initialDelaySeconds", 0)
-        for pod in pods
-        for container in pod["spec"]["containers"]
+        for container in containers
         for probe in ("startupProbe", "readinessProbe")
     ]
     return [f"time.sleep({max(delays)})  # initialDelaySeconds", SETTLE] if any(delays) else []

@@ -49,7 +49,16 @@ async def prepare(
     snapshot = await _set_up(pool, origin, scenario, options, launch)
     objects = (decode(record.key, record.value, snapshot.spec) for record in snapshot.records)
     start = dict(filter(None, objects))
-    return SharedSetup(scenario, command, options, launch, pool, snapshot, start, ignores)
+    return SharedSetup(
+        scenario=scenario,
+        command=command,
+        options=options,
+        launch=launch,
+        pool=pool,
+        snapshot=snapshot,
+        start=start,
+        ignores=ignores,
+    )
 
 
 def _check_program(command: Command, options: Options) -> None:

@@ -96,7 +96,8 @@ class Baseline:
     def pause_s(self, step: int | None = None) -> float:
         """Return a time that outlasts every pause of a step, or of all steps; 0 without any."""
         steps = [*self._pauses] if step is None else [step]
-        pauses = (pause for number in steps for run in self._pauses[number] for pause in run)
+        runs = (run for number in steps for run in self._pauses[number])
+        pauses = (pause for run in runs for pause in run)
         return max(pauses, default=0) * RETRY_MARGIN
 
     @property

@@ -372,7 +372,15 @@ async def open_run(shared: SharedSetup, stage: Stage) -> AsyncIterator[Run]:
         if operator.webhooks:
             await components.settle(ignore_blocked=True)
         observer = await enter(open_observer(spec, shared.start, shared.ignores))
-        run = Run(shared, spec, connection, components, observer, operator, stage)
+        run = Run(
+            shared,
+            spec=spec,
+            connection=connection,
+            components=components,
+            observer=observer,
+            operator=operator,
+            stage=stage,
+        )
         await enter(aclosing(run.steps))
         await enter(in_background(run.supervise()))
         yield run
