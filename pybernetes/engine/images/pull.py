@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from pybernetes.contracts import diagnosed_messages
 from pybernetes.logs import get_logger
 from pybernetes.uninterrupted import in_thread
 
@@ -77,7 +78,7 @@ class Puller:
                 log.info(
                     "skipping registry mirror", image=str(image), mirror=str(mirror), why=cause
                 )
-                failures.append(f"mirror {mirror}: {cause}")
+                failures.append(diagnosed_messages.format_mirror_failure(str(mirror), cause))
         try:
             return await self._try_logins(None, image, logins or (None,))
         except ImageError as error:

@@ -18,7 +18,7 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref
 from pybernetes.diagnosis.core.steps import on_host, with_cause
 from pybernetes.machinery import errors
-from pybernetes.machinery.host_restrictions import NAMESPACES, RESTART, USE_FULL, Restriction
+from pybernetes.machinery.host_restrictions import RESTART, USE_FULL, Restriction
 
 NO_DNS: Final = "pods share the host's network, and have no cluster DNS or `kubernetes` Service"
 
@@ -81,12 +81,10 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
 
 def _with_local_fix(finding: Finding, spec: ClusterSpec) -> Finding:
     """Replace the general fix for forbidden namespaces with the one for this cluster."""
-    for restriction in NAMESPACES:
-        if finding.next.endswith(f"host: {restriction.fix}"):
-            advice = finding.next.removesuffix(f": {restriction.fix}")
-            steps = on_host(advice, _fix_with_restart(restriction, spec))
-            finding = replace(finding, steps=tuple(map(str, steps)))
-    return finding
+    if (fix := finding.host_fix) is None:
+        return finding
+    steps = on_host(fix.advice, _fix_with_restart(fix.restriction, spec))
+    return replace(finding, steps=tuple(map(str, steps)))
 
 
 def moved_ports(spec: ClusterSpec, service: Service) -> Iterator[str]:

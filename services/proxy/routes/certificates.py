@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from pybernetes.api.core_v1 import Secret
+from pybernetes.contracts import diagnosed_messages
 from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
 from pybernetes.transport import key_pairs
@@ -49,7 +50,7 @@ def parse_secret(secret: Secret) -> TlsSecret | str:
         x509.UnsupportedGeneralNameType,
     ) as error:
         cause = getattr(error, "reason", None) or "not valid PEM"
-        subject = f"Secret {secret.metadata.namespace}/{secret.metadata.name}"
+        subject = diagnosed_messages.secret_subject(secret.metadata.namespace, secret.metadata.name)
         return f"{subject} has no usable certificate and key: {cause.lower().replace('_', ' ')}"
     return TlsSecret(certificate, tuple(names))
 

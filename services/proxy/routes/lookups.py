@@ -13,6 +13,7 @@ from typing import Any
 
 from pybernetes.api.core_v1 import Namespace, Secret, Service
 from pybernetes.client.informer import Informer, Informers
+from pybernetes.contracts import diagnosed_messages
 from pybernetes.machinery import well_known
 
 from ..core.routes.authentication import Unread
@@ -136,7 +137,8 @@ class Lookups:
         self.depend_on(key)
         secret = self._tls_secrets.get(namespace, name)
         if secret is None:
-            return f"Secret {namespace}/{name} of type {well_known.TLS_SECRET} not found"
+            subject = diagnosed_messages.secret_subject(namespace, name)
+            return f"{subject} of type {well_known.TLS_SECRET} not found"
         if key not in self._parsed_tls_secrets:
             self._parsed_tls_secrets[key] = parse_secret(secret)
         return self._parsed_tls_secrets[key]

@@ -13,6 +13,7 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.apiextensions_v1 import CustomResourceDefinition
 from pybernetes.api.storagemigration_v1 import StorageVersionMigration
+from pybernetes.contracts import diagnosed_messages
 from pybernetes.machinery import conditions
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
@@ -128,7 +129,9 @@ def _progress_message(rewritten: RewriteProgress) -> str:
         text += f", {total - rewritten.done}/{total} objects not yet migrated"
     elif total is not None:
         text += f", {total} objects verified migrated"
-    return f"{text}; transient error: {rewritten.error}" if rewritten.error else text
+    if not rewritten.error:
+        return text
+    return f"{text}; {diagnosed_messages.TRANSIENT_MIGRATION_ERROR}: {rewritten.error}"
 
 
 def _report(observed: Observed, message: str) -> Iterator[Action]:

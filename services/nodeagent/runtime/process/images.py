@@ -18,6 +18,7 @@ from threading import Lock, Thread, Timer
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
+from pybernetes.contracts import diagnosed_messages
 from pybernetes.engine.core.configuration import anonymous_volumes, architecture_of, arguments
 from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.manifests import ImageError
@@ -148,7 +149,7 @@ class LocalImages:
         They stay locked until `locks` is closed.
         """
         if self._mode == NEVER:
-            text = f"volume {config.name}: this node does not use images"
+            text = f"volume {config.name}: {diagnosed_messages.NO_IMAGE_VOLUMES}"
             raise StartError("CreateContainerError", f"{text}; start it with --images=auto")
         image = await self._acquire(config, locks, emit)
         return tuple(map(self.store.layer, image.layers))

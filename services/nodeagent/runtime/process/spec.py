@@ -7,6 +7,7 @@ the host's file system.
 import os
 from typing import Final
 
+from pybernetes.contracts import diagnosed_messages
 from pybernetes.engine.host import user_namespace
 from pybernetes.engine.spec import STANDARD_PATH, Mode, Mount, Spec
 from pybernetes.engine.stopping import number_of
@@ -90,7 +91,8 @@ def _without_image(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
     if not config.command:
         raise StartError(
             "CreateContainerError",
-            "this node runs containers on the host's file system, so no image provides a command:"
+            "this node runs containers on the host's file system,"
+            f" so {diagnosed_messages.NO_IMAGE_COMMAND}:"
             f" set `command` of container {config.name}, or use images: {USE_FULL}",
         )
     is_other_host_user = not spec.mode.has_mounts and config.user not in (None, os.getuid())

@@ -10,6 +10,7 @@ from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Network
 from typing import Final
 
+from pybernetes.contracts import diagnosed_messages
 from pybernetes.contracts.ingress_annotations import source_ranges
 
 from ..gateway import passwords, variables
@@ -85,7 +86,7 @@ def _parse_basic_auth(read: Reader, namespace: str, secrets: Secrets) -> BasicAu
     realm = read("auth-realm", str, "")
     secret_type = read("auth-secret-type", str, "auth-file")
     data = secrets(namespace, name)
-    subject = f"Secret {namespace}/{name}"
+    subject = diagnosed_messages.secret_subject(namespace, name)
     if data is None:
         raise Invalid(f"{subject} of auth-secret not found", "InvalidSecret")
     if secret_type == "auth-map":
