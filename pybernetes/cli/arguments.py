@@ -153,7 +153,7 @@ def _is_running(directory: Path) -> bool:
     return container.of(directory).is_running()
 
 
-def existing(arguments: argparse.Namespace) -> ClusterSpec:
+def existing_cluster(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster. Raises ClusterError."""
     directory = data_dir(arguments)
     spec = data_dirs.cluster_in(directory)
@@ -176,13 +176,13 @@ def has_selection(arguments: argparse.Namespace) -> bool:
 
 
 def selected_or_none(arguments: argparse.Namespace) -> ClusterSpec | None:
-    """Like `existing`, but return None if nothing is selected and there is no default cluster."""
+    """Like `existing_cluster`, but return None if nothing is selected and there is no default cluster."""
     if has_selection(arguments) or data_dirs.exists(data_dir(arguments)):
-        return existing(arguments)
+        return existing_cluster(arguments)
     return None
 
 
-def own_clusters(arguments: argparse.Namespace, words: Sequence[str]) -> str:
+def running_clusters_hint(arguments: argparse.Namespace, words: Sequence[str]) -> str:
     """Return a hint that repeats the command `words` for each running cluster of the user.
 
     The hint is empty if no cluster runs, or if the user has chosen a directory.
@@ -215,9 +215,9 @@ def sudo_hint(arguments: argparse.Namespace) -> str:
     return ""
 
 
-def control_plane(arguments: argparse.Namespace) -> ClusterSpec:
+def running_control_plane(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster. Raises ClusterError if it is down, or on a worker."""
-    require_control_plane(existing(arguments))
+    require_control_plane(existing_cluster(arguments))
     return running_cluster(arguments)
 
 
@@ -230,7 +230,7 @@ def require_control_plane(spec: ClusterSpec) -> ClusterSpec:
 
 def running_cluster(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster if it is up. Raises ClusterError."""
-    spec = existing(arguments)
+    spec = existing_cluster(arguments)
     if run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run):
         raise NotRunningError(
             f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`"

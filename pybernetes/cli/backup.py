@@ -6,7 +6,7 @@ import os
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.operations.backup import locations
 
-from .arguments import Commands, existing, require_control_plane
+from .arguments import Commands, existing_cluster, require_control_plane
 
 NO_VOLUMES = "The data of volumes is not in a backup."
 
@@ -37,7 +37,7 @@ def archive_location(spec: ClusterSpec, destination: str) -> tuple[str, str]:
 def _backup(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.backup import destinations, history, progress, saving, settings
 
-    spec = require_control_plane(existing(arguments))
+    spec = require_control_plane(existing_cluster(arguments))
     progress.refuse_half_restored(spec.data_dir)
     requested = arguments.destination or spec.backup_to or "."
     location, name = archive_location(spec, requested)

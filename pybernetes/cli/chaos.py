@@ -3,7 +3,7 @@
 import argparse
 import os
 
-from .arguments import Commands, control_plane
+from .arguments import Commands, running_control_plane
 
 
 def add_command(commands: Commands) -> None:
@@ -22,4 +22,6 @@ def _chaos(arguments: argparse.Namespace) -> int:
     seed = int.from_bytes(os.urandom(2)) if arguments.seed is None else arguments.seed
     kinds = arguments.faults.split(",")
     targets = arguments.targets.split(",") if arguments.targets else []
-    return run(control_plane(arguments), seed, arguments.seconds, kinds, targets, arguments.url)
+    return run(
+        running_control_plane(arguments), seed, arguments.seconds, kinds, targets, arguments.url
+    )

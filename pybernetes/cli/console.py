@@ -11,7 +11,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery.names import PORT_MAX
 
-from .arguments import Commands, control_plane
+from .arguments import Commands, running_control_plane
 
 if TYPE_CHECKING:
     from pybernetes.client.kubeconfig import Access
@@ -45,7 +45,7 @@ def _console(arguments: argparse.Namespace) -> int:
     if arguments.kubeconfig is None:
         if arguments.context:
             raise ClusterError("--context needs --kubeconfig")
-        spec = control_plane(arguments)
+        spec = running_control_plane(arguments)
         credentials = _admin_access(spec)
     elif arguments.name is not None or arguments.data_dir is not None:
         raise ClusterError("--kubeconfig cannot be combined with --name or --data-dir")

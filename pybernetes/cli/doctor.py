@@ -5,7 +5,7 @@ import argparse
 from pybernetes.cluster.spec import load
 from pybernetes.machinery.names import PORT_MAX
 
-from .arguments import Commands, data_dir, existing
+from .arguments import Commands, data_dir, existing_cluster
 
 
 def add_command(commands: Commands) -> None:
@@ -27,5 +27,5 @@ def _doctor(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.doctor.report import run
 
     is_named = arguments.name is not None or arguments.data_dir is not None
-    spec = existing(arguments) if is_named or load(data_dir(arguments)) else None
+    spec = existing_cluster(arguments) if is_named or load(data_dir(arguments)) else None
     return run(spec, arguments.outside, as_json=arguments.json)

@@ -11,7 +11,7 @@ from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local
 from pybernetes.operations.purge import purge
 
-from .arguments import Commands, data_dir, existing, own_clusters, sudo_hint
+from .arguments import Commands, data_dir, existing_cluster, running_clusters_hint, sudo_hint
 
 
 def add_command(commands: Commands) -> None:
@@ -31,10 +31,10 @@ def _down(arguments: argparse.Namespace) -> int:
         print("The duplicate is deleted.")
         return 0
     if saved is None:
-        hint = sudo_hint(arguments) + own_clusters(arguments, ["down"])
+        hint = sudo_hint(arguments) + running_clusters_hint(arguments, ["down"])
         print(f"There is no cluster in {directory}; nothing to stop.{hint}")
         return 0
-    spec = existing(arguments)
+    spec = existing_cluster(arguments)
     supervisor = run_dir.locked_by(spec.run)
     stop(spec, supervisor, remove_pods=arguments.purge)
     if arguments.purge:
@@ -50,6 +50,6 @@ def _down(arguments: argparse.Namespace) -> int:
             raise ClusterError(f"cannot delete {error.filename}: {lost_access}") from error
         print("The cluster is down.")
     else:
-        hint = "" if supervisor else own_clusters(arguments, ["down"])
+        hint = "" if supervisor else running_clusters_hint(arguments, ["down"])
         print(f"The cluster is down. Data directory: {spec.data_dir}{hint}")
     return 0

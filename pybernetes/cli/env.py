@@ -5,7 +5,7 @@ import shlex
 
 from pybernetes.cluster import plan
 
-from .arguments import Commands, existing, require_control_plane
+from .arguments import Commands, existing_cluster, require_control_plane
 
 
 def add_command(commands: Commands) -> None:
@@ -16,7 +16,7 @@ def add_command(commands: Commands) -> None:
 
 def _env(arguments: argparse.Namespace) -> int:
     """Print the variables for kubectl, client libraries, envtest and gRPC clients."""
-    spec = require_control_plane(existing(arguments))
+    spec = require_control_plane(existing_cluster(arguments))
     variables = {"KUBECONFIG": str(spec.kubeconfig), "USE_EXISTING_CLUSTER": "true"}
     for name, value in plan.grpc_access(spec).items():
         variables[f"PYBERNETES_GRPC_{name.upper()}"] = value

@@ -19,7 +19,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 
-from pybernetes.cluster.spec import RELEASE, ClusterError
+from pybernetes.cluster.settings import RELEASE
+from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery import releases
 from pybernetes.testbed.core.report import Outcome
 

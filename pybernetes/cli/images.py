@@ -7,7 +7,14 @@ from typing import TYPE_CHECKING
 
 from pybernetes.operations.table import table
 
-from .arguments import Commands, data_dir, existing, has_selection, own_clusters, selected_or_none
+from .arguments import (
+    Commands,
+    data_dir,
+    existing_cluster,
+    has_selection,
+    running_clusters_hint,
+    selected_or_none,
+)
 
 if TYPE_CHECKING:
     from pybernetes.engine.images.store import ImageEntry, Store
@@ -59,7 +66,7 @@ def _images(arguments: argparse.Namespace) -> int:
     if not (stores.cluster or stores.user):
         _print_table(())
         note = f"There is no cluster in {data_dir(arguments)}, and no image was built without one."
-        print(note + own_clusters(arguments, ["images"]), file=sys.stderr)
+        print(note + running_clusters_hint(arguments, ["images"]), file=sys.stderr)
     return 0
 
 
@@ -106,7 +113,7 @@ def _remove(arguments: argparse.Namespace) -> int:
 def _prune(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.stored_images import prune_images
 
-    spec = existing(arguments) if arguments.all else selected_or_none(arguments)
+    spec = existing_cluster(arguments) if arguments.all else selected_or_none(arguments)
     prune_user_images(arguments)
     print(f"Freed {_format_size(prune_images(spec, with_names=arguments.all))}")
     return 0

@@ -19,7 +19,8 @@ from tempfile import TemporaryFile
 from typing import IO
 
 from pybernetes.cluster import data_dirs, hints, platforms, run_dir
-from pybernetes.cluster.spec import LOOPBACK, ClusterError, load
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterError, load
 from pybernetes.linux import IS_LINUX
 from pybernetes.operations.backup import locations
 from pybernetes.operations.backup.destinations import Directory
@@ -29,7 +30,13 @@ from pybernetes.operations.in_docker.container import HOST_FILES, Container, Fai
 from pybernetes.operations.purge import purge
 
 from . import backup, build, docker_flags, images, in_docker_up, logs
-from .arguments import data_dir, existing, has_selection, selected_or_none, without_selection
+from .arguments import (
+    data_dir,
+    existing_cluster,
+    has_selection,
+    selected_or_none,
+    without_selection,
+)
 from .load import print_note
 
 ON_HOST = ("env", "kubeconfig", "console")
@@ -152,7 +159,7 @@ def _build(container: Container, arguments: argparse.Namespace, _: list[str]) ->
         return 0
     from pybernetes.operations.build import build_archive_for_load, temporary_build_directory
 
-    spec = existing(arguments)
+    spec = existing_cluster(arguments)
     with temporary_build_directory() as directory:
         archive = directory / "image.tar"
         build.run_build(arguments, lambda job: build_archive_for_load(job, spec, archive))
@@ -207,7 +214,7 @@ def _write_archive(source: str, archive: IO[bytes]) -> None:
 
         is_archive = local_images.is_archive(path)
         if not is_archive and (image := local_images.choose(source, None, print_note)):
-            with local_images.saved(image) as saved, saved.open("rb") as file:
+            with local_images.temporary_archive(image) as saved, saved.open("rb") as file:
                 shutil.copyfileobj(file, archive)
             return
     if path.is_dir():
@@ -220,7 +227,7 @@ def _write_archive(source: str, archive: IO[bytes]) -> None:
 
 
 def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
-    spec = replace(existing(arguments), name=containers.name_of(container.directory))
+    spec = replace(existing_cluster(arguments), name=containers.name_of(container.directory))
     location, name = backup.archive_location(spec, arguments.destination or os.curdir)
     if location.startswith(locations.S3):
         raise ClusterError("a cluster in Docker cannot write to S3; name a directory")

@@ -186,7 +186,7 @@ def _host_ports(
 ) -> dict[str, Any]:
     """Return the API and Ingress ports of a cluster that is down. Raises ClusterError."""
     others = (cluster.spec for cluster in data_dirs.find() if cluster.directory != directory)
-    used_ports = {port for other in others for port in ports.fixed(other)}
+    used_ports = {port for other in others for port in ports.reserved_ports(other)}
     if api_port is None:
         api_port = saved.api_port if saved else ports.choose(DEFAULTS.api_port, None, used_ports)
     host_ports = ingress_ports.parse(ingress)

@@ -8,12 +8,13 @@ import sys
 from pathlib import Path
 
 from pybernetes.cluster import data_dirs, launch, run_dir
-from pybernetes.cluster.spec import CONTEXT, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import CONTEXT
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.operations.machines import local
 from pybernetes.operations.systemd import service, unit
 from pybernetes.operations.up import bring_up, require_spare_member
 
-from .arguments import Commands, add_timeout, data_dir, existing
+from .arguments import Commands, add_timeout, data_dir, existing_cluster
 
 
 def add_command(commands: Commands) -> None:
@@ -42,7 +43,7 @@ def require_systemd(command: str) -> None:
 def _install(arguments: argparse.Namespace) -> int:
     require_systemd("install")
     service.require_root_only(data_dir(arguments))
-    spec = existing(arguments)
+    spec = existing_cluster(arguments)
     directory = spec.data_dir
     record = launch.read(spec)
     if (directory / "cluster.json").stat().st_uid != 0:

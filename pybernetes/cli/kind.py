@@ -400,7 +400,7 @@ def _load_images_with_sudo(arguments: Arguments) -> int:
     for source in arguments.sources:
         image = local_images.choose(source, None, print_note)
         if isinstance(image, BuiltImage):
-            with local_images.saved(image) as archive:
+            with local_images.temporary_archive(image) as archive:
                 code = sudo.run(["load", "image-archive", *flags, "--", str(archive)])
         else:
             code = sudo.run(["load", "docker-image", *flags, "--", source])

@@ -2,7 +2,7 @@
 
 import argparse
 
-from .arguments import Commands, existing, require_control_plane
+from .arguments import Commands, existing_cluster, require_control_plane
 
 
 def add_command(commands: Commands) -> None:
@@ -13,5 +13,5 @@ def add_command(commands: Commands) -> None:
 def _kubeconfig(arguments: argparse.Namespace) -> int:
     from pybernetes.cluster.kubeconfig import render
 
-    print(render(require_control_plane(existing(arguments))), end="")
+    print(render(require_control_plane(existing_cluster(arguments))), end="")
     return 0

@@ -7,7 +7,7 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.down import stop
 from pybernetes.operations.machines import local
 
-from .arguments import Commands, existing, run_async
+from .arguments import Commands, existing_cluster, run_async
 
 
 def add_command(commands: Commands) -> None:
@@ -18,7 +18,7 @@ def add_command(commands: Commands) -> None:
 def _leave(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.machines import leave
 
-    spec = existing(arguments)
+    spec = existing_cluster(arguments)
     if not spec.machine:
         raise ClusterError("this machine has not joined a cluster; `pybernetes down` stops it")
     is_member = local.servers_file(spec).exists() and not (spec.data_dir / local.REMOVED).exists()

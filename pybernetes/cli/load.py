@@ -8,7 +8,7 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.linux import IS_LINUX
 from pybernetes.operations import activity
 
-from .arguments import Commands, existing
+from .arguments import Commands, existing_cluster
 
 
 def add_command(commands: Commands) -> None:
@@ -27,7 +27,7 @@ def add_command(commands: Commands) -> None:
 def _load(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.images import load_image
 
-    spec = existing(arguments)
+    spec = existing_cluster(arguments)
     warn_of_image_store(spec)
     for source in arguments.sources:
         activity.doing(f"loading {source}")

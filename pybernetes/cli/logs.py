@@ -12,7 +12,7 @@ from pathlib import Path
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations import logs
 
-from .arguments import Commands, existing
+from .arguments import Commands, existing_cluster
 
 POLL_S = 0.1
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
@@ -46,7 +46,9 @@ def _parse_line_count(text: str) -> int:
 
 
 def _logs(arguments: argparse.Namespace) -> int:
-    show(existing(arguments).logs, arguments.service, arguments.tail, follow=arguments.follow)
+    show(
+        existing_cluster(arguments).logs, arguments.service, arguments.tail, follow=arguments.follow
+    )
     return 0
 
 

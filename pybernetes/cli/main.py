@@ -16,7 +16,7 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.linux.descriptors import USUAL_LIMIT, raise_descriptor_limit
 from pybernetes.operations import activity
 
-from .arguments import Commands, NotRunningError, data_dir, follow_kubeconfig, own_clusters
+from .arguments import Commands, NotRunningError, data_dir, follow_kubeconfig, running_clusters_hint
 from .parser import Parser
 
 GROUPS = {
@@ -97,7 +97,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             if "data_dir" in arguments:
                 message = hints.for_cluster(message, data_dir(arguments))
         if isinstance(error, NotRunningError):
-            message += own_clusters(arguments, words)
+            message += running_clusters_hint(arguments, words)
         print(f"pybernetes: {message}", file=sys.stderr)
         return 1
     except BrokenPipeError:  # as in `pybernetes list | head -1`

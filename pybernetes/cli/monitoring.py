@@ -5,11 +5,12 @@ import shlex
 from typing import Final
 
 from pybernetes.cluster import data_dirs, plan
-from pybernetes.cluster.spec import LOOPBACK, ClusterError
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.names import PORT_MAX
 
-from .arguments import Commands, control_plane
+from .arguments import Commands, running_control_plane
 
 GRAFANA_PORT: Final = 3_000
 
@@ -35,7 +36,7 @@ def _monitoring(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.monitoring.configuration import CA, TOKEN
     from pybernetes.operations.monitoring.directory import Directory, check_path
 
-    spec = control_plane(arguments)
+    spec = running_control_plane(arguments)
     port = arguments.prometheus_port
     if not 0 < port <= PORT_MAX:
         raise ClusterError(f"--prometheus-port: Invalid value: {port}: must be 1 to {PORT_MAX}")

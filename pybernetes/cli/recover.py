@@ -2,7 +2,7 @@
 
 import argparse
 
-from .arguments import Commands, add_timeout, existing, require_control_plane
+from .arguments import Commands, add_timeout, existing_cluster, require_control_plane
 from .restore import exec_up
 
 
@@ -18,6 +18,6 @@ def _recover(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.backup import recovering
 
     spec = recovering.recover(
-        require_control_plane(existing(arguments)), is_confirmed=arguments.yes
+        require_control_plane(existing_cluster(arguments)), is_confirmed=arguments.yes
     )
     exec_up(spec, arguments.timeout)

@@ -2,7 +2,7 @@
 
 import argparse
 
-from .arguments import Commands, control_plane, require_multi_machine, run_async
+from .arguments import Commands, require_multi_machine, run_async, running_control_plane
 
 
 def add_command(commands: Commands) -> None:
@@ -14,7 +14,7 @@ def add_command(commands: Commands) -> None:
 def _remove(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.machines import leave
 
-    spec = require_multi_machine(control_plane(arguments))
+    spec = require_multi_machine(running_control_plane(arguments))
     run_async(leave.remove(spec, arguments.machine, force=arguments.force))
     print(f"Removed {arguments.machine}.")
     return 0

@@ -9,7 +9,7 @@ from pybernetes.cluster.pki import phases, renewal, rotation_state
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError
 
-from .arguments import Commands, control_plane, data_dir, seconds
+from .arguments import Commands, data_dir, running_control_plane, seconds
 
 if TYPE_CHECKING:
     from pybernetes.operations.rotation.procedure import Procedure
@@ -69,7 +69,9 @@ def _start(arguments: argparse.Namespace) -> int:
             ]
             copied = ""
             if secret_names:
-                copied = f", or were copied from the Secrets {dependents.names(secret_names)}"
+                copied = (
+                    f", or were copied from the Secrets {dependents.format_names(secret_names)}"
+                )
             print(f"- Replace tokens that came from `kubectl create token`{copied}.")
         print(hints.for_cluster("- Run `pybernetes rotate finish`.", spec.data_dir))
         return 0
@@ -96,7 +98,7 @@ def _finish(arguments: argparse.Namespace) -> int:
 
 
 def _rotatable_cluster(arguments: argparse.Namespace) -> ClusterSpec:
-    spec = control_plane(arguments)
+    spec = running_control_plane(arguments)
     if renewal.has_expired({"ca": renewal.expiry(spec)["ca_expires"]}):
         raise ClusterError("a CA has expired; replace the CAs offline (docs/security.md)")
     return spec

@@ -7,7 +7,7 @@ import signal
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.backup import locations
 
-from .arguments import Commands, existing
+from .arguments import Commands, existing_cluster
 
 
 def add_command(commands: Commands) -> None:
@@ -23,7 +23,7 @@ def add_command(commands: Commands) -> None:
 def _save(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.backup import destinations, outside, progress, saving
 
-    spec = existing(arguments)
+    spec = existing_cluster(arguments)
     progress.refuse_half_restored(spec.data_dir)
     file = locations.parse(arguments.file)
     location, name = locations.split(file)

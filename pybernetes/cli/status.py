@@ -12,7 +12,13 @@ from pybernetes.operations import status
 from pybernetes.operations.backup import history
 from pybernetes.operations.machines import local
 
-from .arguments import Commands, existing, own_clusters, require_control_plane, run_async
+from .arguments import (
+    Commands,
+    existing_cluster,
+    require_control_plane,
+    run_async,
+    running_clusters_hint,
+)
 
 
 def add_command(commands: Commands) -> None:
@@ -23,11 +29,11 @@ def add_command(commands: Commands) -> None:
 
 
 def _status(arguments: argparse.Namespace) -> int:
-    spec = existing(arguments)
+    spec = existing_cluster(arguments)
     cluster_status = status.observe(spec)
     if cluster_status is None:
         print("The cluster is down.")
-        if others := own_clusters(arguments, ["status"]):
+        if others := running_clusters_hint(arguments, ["status"]):
             print(others.lstrip(), file=sys.stderr)
         local.require_member(spec)
         return 1

@@ -14,7 +14,7 @@ from pybernetes.operations.preparation import prepare
 from pybernetes.operations.supervising import supervise
 from pybernetes.operations.systemd import service, unit
 
-from .arguments import Commands, data_dir, existing
+from .arguments import Commands, data_dir, existing_cluster
 
 
 def add_command(commands: Commands) -> None:
@@ -28,11 +28,11 @@ def _supervise(arguments: argparse.Namespace) -> int:
     if arguments.systemd:
         try:
             service.enter(data_dir(arguments))
-            local.require_member(existing(arguments))
+            local.require_member(existing_cluster(arguments))
         except ClusterError as error:
             print(hints.for_cluster(f"pybernetes: {error}", data_dir(arguments)), file=sys.stderr)
             return unit.REFUSED
-    saved = existing(arguments)
+    saved = existing_cluster(arguments)
     if (supervisor := run_dir.locked_by(saved.run)) is not None:
         if not arguments.systemd:
             raise ClusterError(f"{saved.data_dir}: this cluster is already running")

@@ -12,7 +12,7 @@ from pybernetes.machinery import durations
 from pybernetes.operations.machines import local
 from pybernetes.operations.table import table
 
-from .arguments import Commands, control_plane, require_multi_machine, run_async
+from .arguments import Commands, require_multi_machine, run_async, running_control_plane
 
 if TYPE_CHECKING:
     from pybernetes.client.objects import ObjectsClient
@@ -60,14 +60,14 @@ def _run_as_admin(spec: ClusterSpec, work: Callable[["ObjectsClient"], Awaitable
 def _print_bootstrap_kubeconfig(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.joining import create_bootstrap_kubeconfig
 
-    print(run_async(create_bootstrap_kubeconfig(control_plane(arguments))), end="")
+    print(run_async(create_bootstrap_kubeconfig(running_control_plane(arguments))), end="")
     return 0
 
 
 def _create(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.machines import tokens
 
-    spec = require_multi_machine(control_plane(arguments))
+    spec = require_multi_machine(running_control_plane(arguments))
     role = tokens.CONTROL_PLANE if arguments.control_plane else tokens.WORKER
     token = _run_as_admin(spec, lambda client: tokens.create(client, spec, role, arguments.ttl))
     print(token)
@@ -81,7 +81,9 @@ def _create(arguments: argparse.Namespace) -> int:
 def _list(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.machines import tokens
 
-    valid_tokens = _run_as_admin(require_multi_machine(control_plane(arguments)), tokens.valid)
+    valid_tokens = _run_as_admin(
+        require_multi_machine(running_control_plane(arguments)), tokens.valid
+    )
     rows = ((token.id, token.role, token.expiration) for token in valid_tokens)
     print(*table(("ID", "ROLE", "EXPIRES"), rows), sep="\n")
     return 0
@@ -90,7 +92,7 @@ def _list(arguments: argparse.Namespace) -> int:
 def _revoke(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.machines import tokens
 
-    spec = require_multi_machine(control_plane(arguments))
+    spec = require_multi_machine(running_control_plane(arguments))
     id = arguments.id.partition(".")[0]
     _run_as_admin(spec, lambda client: tokens.revoke(client, id))
     print(f"Revoked the token {id}.")

@@ -7,7 +7,7 @@ from pybernetes.cluster import hints, run_dir
 from pybernetes.operations.systemd import service
 from pybernetes.operations.up import bring_up, require_spare_member
 
-from .arguments import Commands, data_dir, existing
+from .arguments import Commands, data_dir, existing_cluster
 from .install import add_restart_flags, require_systemd
 
 
@@ -28,7 +28,7 @@ def _uninstall(arguments: argparse.Namespace) -> int:
     is_up = supervisor is not None or bool(run_dir.running_pids(directory / "run"))
     os.environ.update({**service.saved_environment(directory), **os.environ})
     if is_up and not arguments.force:
-        require_spare_member(existing(arguments))
+        require_spare_member(existing_cluster(arguments))
     if supervisor is not None:
         run_dir.end([supervisor], grace_s=0)  # SIGTERM would make the supervisor stop the pods
     service.remove(directory)

@@ -22,7 +22,7 @@ from pybernetes.component import config as configuration
 from pybernetes.component.clock import cluster_clock
 from pybernetes.contracts.node_groups import NodeGroup
 from pybernetes.engine.host import container_files
-from pybernetes.linux.rootless_network import RootlessNetwork, moved
+from pybernetes.linux.rootless_network import RootlessNetwork, relocate_subnet
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.services.nodeagent.config import Config
@@ -206,5 +206,5 @@ def _has_subnet(spec: ClusterSpec, node: Node, number: int) -> bool:
     """
     cidr = node.spec.pod_cidr
     if "." in cidr and not spec.privileged:
-        cidr = moved(cidr, IPv4Network(spec.pod_cidr))
+        cidr = relocate_subnet(cidr, IPv4Network(spec.pod_cidr))
     return cidr == spec.node_cidr(number)

@@ -11,7 +11,8 @@ from pathlib import Path
 from pybernetes.primitives.dataclass import dataclass
 
 from . import run_dir
-from .spec import CLUSTERS, CONTEXT, ISOLATED, ClusterError, ClusterSpec, load
+from .settings import CONTEXT, ISOLATED
+from .spec import CLUSTERS, ClusterError, ClusterSpec, load
 
 VARIABLE = "PYBERNETES_DATA_DIR"
 DEFAULT = "default"
@@ -143,10 +144,10 @@ def cidrs_taken() -> list[str]:
 
 def networks_last_used() -> dict[str, float]:
     """Return when each pod network was last used by a cluster of this user, in any directory."""
-    from pybernetes.services.nodeagent.host.private_dirs import registered
+    from pybernetes.services.nodeagent.host.private_dirs import registered_directories
 
     used: dict[str, float] = {}
-    for directory in registered():
+    for directory in registered_directories():
         with suppress(ClusterError, OSError):  # not a cluster of `up`, or just removed
             if (spec := load(directory)) is not None:
                 used[spec.pod_cidr] = max(spec.run.stat().st_mtime, used.get(spec.pod_cidr, 0.0))

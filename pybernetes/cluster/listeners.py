@@ -5,7 +5,8 @@ import socket
 from pybernetes.linux.sockets import allow_any_address
 
 from .plan import Process
-from .spec import LOOPBACK, ClusterError
+from .settings import LOOPBACK
+from .spec import ClusterError
 
 BACKLOG = 1_024
 

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 from pybernetes.linux import IS_LINUX
 
-from .spec import HOST, ClusterError, ClusterSpec
+from .settings import HOST
+from .spec import ClusterError, ClusterSpec
 
 USUAL_TRANSPORT = "grpcio" if IS_LINUX else "h2"
 """The default transport of a cluster without simulated nodes."""

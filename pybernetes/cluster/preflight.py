@@ -18,8 +18,8 @@ from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems
 from .plan import host_of
-from .settings import DEFAULTS, flag_of
-from .spec import SCALE_DOWN, ClusterError, ClusterSpec
+from .settings import DEFAULTS, SCALE_DOWN, flag_of
+from .spec import ClusterError, ClusterSpec
 
 SIOCGIFFLAGS = 0x8913
 IFF_UP = 1

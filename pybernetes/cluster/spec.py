@@ -19,17 +19,7 @@ from pybernetes.primitives.dataclass import dataclass
 
 from .errors import ClusterError as ClusterError
 from .setting_types import Changes
-from .settings import BACKUP_SCHEDULE as BACKUP_SCHEDULE
-from .settings import CONTEXT as CONTEXT
-from .settings import HOST as HOST
-from .settings import IMAGES as IMAGES
-from .settings import ISOLATED as ISOLATED
-from .settings import LOOPBACK as LOOPBACK
-from .settings import NODE_SIZE as NODE_SIZE
-from .settings import RELEASE as RELEASE
-from .settings import ROOTLESS_NETWORKS as ROOTLESS_NETWORKS
-from .settings import SCALE_DOWN as SCALE_DOWN
-from .settings import SETTINGS, ClusterSettings, flag_of
+from .settings import ISOLATED, LOOPBACK, SETTINGS, ClusterSettings, flag_of
 
 FORMAT = 1
 """Version of cluster.json."""

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from pybernetes.linux.files import stop_inheritance
 from pybernetes.linux.machine import boot_id
-from pybernetes.linux.pids import gone, start_time
+from pybernetes.linux.pids import start_time, wait_until_gone
 from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.uninterrupted import in_thread
 
@@ -229,4 +229,4 @@ async def _kill(pids: Iterable[int]) -> None:
     for pid in pids:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
-            await gone(pid)
+            await wait_until_gone(pid)

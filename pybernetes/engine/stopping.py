@@ -9,7 +9,7 @@ import re
 import signal
 from contextlib import suppress
 
-from pybernetes.linux.pids import gone, read_proc_file
+from pybernetes.linux.pids import read_proc_file, wait_until_gone
 
 from .container import Container
 from .spec import Started
@@ -46,10 +46,10 @@ async def stop(container: Container, grace_s: float) -> None:
         _signal_container(state, stop_signal, whole_group=whole_group)
         with suppress(TimeoutError):
             async with asyncio.timeout(grace_s):
-                await gone(state.shim)
+                await wait_until_gone(state.shim)
                 return
     _signal_container(state, signal.SIGKILL, whole_group=whole_group)
-    await gone(state.shim)
+    await wait_until_gone(state.shim)
 
 
 def ignores_stop_signal(container: Container) -> bool:

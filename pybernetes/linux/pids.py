@@ -169,7 +169,7 @@ def _wait_for_child(pid: int) -> bool:
     return False
 
 
-async def gone(pid: int) -> None:
+async def wait_until_gone(pid: int) -> None:
     """Wait until a process exits; return at once if it does not exist."""
     try:
         descriptor = exit_descriptor(pid)
@@ -195,7 +195,7 @@ async def terminate(pid: int, grace_s: float) -> None:
         try:
             os.kill(pid, number)
             async with asyncio.timeout(wait_s):
-                await gone(pid)
+                await wait_until_gone(pid)
         except ProcessLookupError:
             return
         except TimeoutError:

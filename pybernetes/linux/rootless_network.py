@@ -57,7 +57,7 @@ def failure(directory: Path | None) -> str:
         return ""
 
 
-def moved(subnet: str, network: IPv4Network) -> str:
+def relocate_subnet(subnet: str, network: IPv4Network) -> str:
     """Return the subnet that is at the same position in `network`. Raises ValueError."""
     old = IPv4Network(subnet, strict=False)
     offset = int(old.network_address) & int(network.hostmask)

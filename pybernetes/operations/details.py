@@ -7,7 +7,8 @@ import grpc
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 
-from pybernetes.cluster.spec import LOOPBACK, ClusterSpec
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.resource import Json

@@ -100,7 +100,7 @@ def _load_local_image(
         new_name = local_images.qualified_name(name) if name else image.name
         if _share_layers(spec, image, new_name):
             return [new_name]
-    with local_images.saved(image) as archive:
+    with local_images.temporary_archive(image) as archive:
         names = _load_archive(spec, runtime, archive, name)
     if name or not names:
         return names

@@ -174,7 +174,7 @@ def is_archive(path: Path) -> bool:
 
 
 @contextmanager
-def saved(image: BuiltImage | EngineImage) -> Iterator[Path]:
+def temporary_archive(image: BuiltImage | EngineImage) -> Iterator[Path]:
     """Yield a temporary archive of an image. Raises ClusterError."""
     with temporary_directory() as directory:
         archive = directory / "image.tar"

@@ -18,7 +18,7 @@ _BY_CODE: dict[grpc.StatusCode, type[ApiError]] = {
 }
 
 
-def translated(error: grpc.aio.AioRpcError, node_name: str = "", address: str = "") -> ApiError:
+def to_api_error(error: grpc.aio.AioRpcError, node_name: str = "", address: str = "") -> ApiError:
     """Convert a node agent's gRPC error into an ApiError."""
     for key, value in error.trailing_metadata() or ():
         if key == STATUS_METADATA_KEY:

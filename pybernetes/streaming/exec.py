@@ -20,7 +20,7 @@ from pybernetes.tasks import TaskGroup
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected, MessageTooBig
 
-from .agent_errors import translated
+from .agent_errors import to_api_error
 from .console import Console, WebSocketConsole
 from .idle import CALL_S, Idle
 from .spdy_console import SpdyConsole
@@ -84,7 +84,7 @@ class Session:
             if isinstance(error, MessageTooBig):  # the official clients ignore the close code
                 status = channels.exit_status(self._start.command, code=1, error=str(error))
             elif isinstance(error, grpc.aio.AioRpcError):
-                status = translated(error).to_status()
+                status = to_api_error(error).to_status()
             else:
                 raise error from None
             await console.finish(status)

@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from pybernetes.client.connection import Connection
-from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.formats.terminal import strip_escapes
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json

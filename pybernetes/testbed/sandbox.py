@@ -18,10 +18,10 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.component import yaml_text
 from pybernetes.linux.temporary import temporary_directory
-from pybernetes.services.nodeagent.runtime.localhost import connected
+from pybernetes.services.nodeagent.runtime.localhost import connect_or_close
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
 
@@ -164,7 +164,7 @@ class Sandbox:
                 raise ConnectionRefusedError
             self._channel.send(b".")
             sock = await _receive_socket(self._channel)
-        return await connected(sock, LOOPBACK, port)
+        return await connect_or_close(sock, LOOPBACK, port)
 
     async def _forward(self, listener: socket.socket, connect: Connect) -> None:
         listener.setblocking(False)
@@ -174,7 +174,7 @@ class Sandbox:
 
 
 async def _connect_on_host(port: int) -> socket.socket:
-    return await connected(socket.socket(), LOOPBACK, port)
+    return await connect_or_close(socket.socket(), LOOPBACK, port)
 
 
 async def _relay(client: socket.socket, connect: Connect) -> None:

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 from pybernetes.client.settle import TIMEOUT_S, Components, components
 from pybernetes.cluster.plan import processes
-from pybernetes.cluster.spec import LOOPBACK, ClusterSpec
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.tls import TlsFiles
 
 SYNCHRONOUS_COMPONENTS = ("store-", "apiserver")

@@ -12,7 +12,7 @@ from functools import cache
 from typing import Any
 
 from pybernetes.client.objects import ObjectsClient, PatchType
-from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.linux.temporary import temporary_directory
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource

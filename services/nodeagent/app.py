@@ -24,7 +24,7 @@ from pybernetes.component.rpc.progress import Progress, serve_progress
 from pybernetes.component.rpc.server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S
 from pybernetes.component.run import Service as Running
-from pybernetes.linux.rootless_network import RootlessNetwork, moved
+from pybernetes.linux.rootless_network import RootlessNetwork, relocate_subnet
 
 from .boundaries import run_with_retries
 from .cgroups.pods import PodGroups, open_groups
@@ -201,7 +201,7 @@ def _with_rootless_ranges(config: Config) -> Config:
     if holder is None:
         return config
     pods = holder.pods
-    return replace(config, cluster_cidr=str(pods), pod_cidr=moved(config.pod_cidr, pods))
+    return replace(config, cluster_cidr=str(pods), pod_cidr=relocate_subnet(config.pod_cidr, pods))
 
 
 def _build_actions(

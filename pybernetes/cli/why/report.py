@@ -22,7 +22,8 @@ from pybernetes.client.kubeconfig import Access, KubeconfigError
 from pybernetes.client.resources import UnknownResource
 from pybernetes.cluster import data_dirs, hints
 from pybernetes.cluster.current import is_same_cluster, local_cluster
-from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.trust import TlsFiles
 from pybernetes.diagnosis import evidence, lookup, report
 from pybernetes.diagnosis.core.findings import (
@@ -42,7 +43,7 @@ from pybernetes.operations.doctor import pasting
 from pybernetes.operations.doctor.findings import moved_ports, of_host, with_hint
 from pybernetes.rpc.scheduling.v1_pb2 import ExplainReply
 
-from ..arguments import control_plane
+from ..arguments import running_control_plane
 from . import scheduling
 
 COMPONENTS = ("scheduler", "controller", "proxy")
@@ -144,13 +145,13 @@ async def _connect(
 ) -> tuple[Connection, ClusterSpec | None]:
     """Connect with the user's kubeconfig if a flag asks for that; otherwise as the local admin."""
     if arguments.kubeconfig is None and not arguments.context:
-        spec = control_plane(arguments)
+        spec = running_control_plane(arguments)
         admin = Access(
             f"{spec.api_address}:{spec.api_port}", TlsFiles.of_admin(spec.pki), "default"
         )
         return await resources.enter_async_context(connection_to(admin)), spec
     is_named = arguments.name is not None or arguments.data_dir is not None
-    named_cluster = control_plane(arguments) if is_named else None
+    named_cluster = running_control_plane(arguments) if is_named else None
     opening = open_connection(arguments.kubeconfig, context=arguments.context)
     connection = await resources.enter_async_context(opening)
     if named_cluster and not is_same_cluster(named_cluster, connection.access):

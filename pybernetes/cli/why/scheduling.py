@@ -9,7 +9,8 @@ from collections.abc import Iterator, Sequence
 
 import grpc
 
-from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.rpc.channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.operations.table import table

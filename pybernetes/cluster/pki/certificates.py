@@ -22,7 +22,8 @@ from pybernetes.linux.files import replace_file
 
 from .. import forks
 from ..plan import CA_NAMES, ROTATION, SIGNING_KEY
-from ..spec import LOOPBACK, ClusterError, ClusterSpec
+from ..settings import LOOPBACK
+from ..spec import ClusterError, ClusterSpec
 from .subjects import certificates
 
 CHECK_FILE = "checked.json"

@@ -16,7 +16,8 @@ from ..plan import (
     listeners,
     member_name,
 )
-from ..spec import LOOPBACK, ClusterSpec
+from ..settings import LOOPBACK
+from ..spec import ClusterSpec
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pybernetes.linux import capabilities, mounting
 from pybernetes.linux.files import read_if_present
-from pybernetes.linux.pids import gone
+from pybernetes.linux.pids import wait_until_gone
 from pybernetes.uninterrupted import finish, in_thread
 
 from .. import spec
@@ -147,7 +147,7 @@ async def _show_output_until_exit(container: Container, progress: Progress) -> N
             if running is None:
                 return
             with suppress(TimeoutError):
-                await asyncio.wait_for(gone(running.shim), POLL_S)
+                await asyncio.wait_for(wait_until_gone(running.shim), POLL_S)
 
 
 def _require_success(container: Container) -> None:

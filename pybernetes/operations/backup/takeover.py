@@ -9,7 +9,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from pybernetes.cluster.spec import BACKUP_SCHEDULE, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import BACKUP_SCHEDULE
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
 from ..machines import core

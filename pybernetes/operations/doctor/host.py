@@ -20,7 +20,8 @@ from pybernetes.cluster import (
     preflight,
     rootless,
 )
-from pybernetes.cluster.spec import ISOLATED, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import ISOLATED
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux import apparmor
 from pybernetes.linux.libc import libc
 from pybernetes.machinery.host_restrictions import (

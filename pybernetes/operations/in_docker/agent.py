@@ -17,7 +17,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from pybernetes.cluster import data_dirs, run_dir
-from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.linux import mounting
 from pybernetes.linux.descriptors import raise_descriptor_limit
 

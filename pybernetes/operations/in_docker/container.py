@@ -23,7 +23,8 @@ from tempfile import TemporaryFile
 from typing import IO, Any
 
 from pybernetes.cluster import data_dirs, hints, launch
-from pybernetes.cluster.spec import CLUSTERS, LOOPBACK, ClusterError
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import CLUSTERS, ClusterError
 from pybernetes.contracts.dns_names import HOST_NAMES
 from pybernetes.linux.files import replace_file
 from pybernetes.machinery.host_restrictions import Restriction

@@ -16,7 +16,8 @@ from functools import partial
 from pathlib import Path
 
 from pybernetes.cluster import data_dirs, kubeconfig, run_dir
-from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.descriptors import raise_descriptor_limit
 from pybernetes.linux.files import replace_file
 
@@ -96,7 +97,7 @@ class Forwarder:
         report = json.loads(line)
         if report["files"] != self._files:
             self._copy(report["files"])
-        desired_ports = [*ports.fixed(self._spec), *report["ports"]]
+        desired_ports = [*ports.reserved_ports(self._spec), *report["ports"]]
         for port in self._servers.keys() - desired_ports:
             self._servers.pop(port).close()
         for port in desired_ports:

@@ -9,7 +9,8 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.contracts import ingress_ports
 from pybernetes.linux.files import replace_file
 from pybernetes.linux.rootless_network import port_on_host
@@ -20,7 +21,7 @@ ALTERNATIVES = 100
 """How many ports after the default one are tried."""
 
 
-def fixed(spec: ClusterSpec | None) -> list[int]:
+def reserved_ports(spec: ClusterSpec | None) -> list[int]:
     """Return the ports that stay reserved on the host even without a listener in the container."""
     return [spec.api_port, *ingress_ports.parse(spec.ingress).values()] if spec else []
 

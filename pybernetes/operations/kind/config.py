@@ -14,7 +14,8 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from pybernetes.cluster.spec import LOOPBACK, ClusterError
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterError
 from pybernetes.component import yaml_text
 from pybernetes.machinery import names
 from pybernetes.machinery.json_values import without_nulls

@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.cluster import ports, preflight
-from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import ISOLATED, LOOPBACK
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.netlink import Netlink
 from pybernetes.machinery import releases
 from pybernetes.machinery.errors import ApiError

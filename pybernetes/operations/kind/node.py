@@ -23,7 +23,7 @@ from pybernetes.rules.host_ports import Claim
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import settings_of
-from pybernetes.services.nodeagent.core.pods.mirrors import mirrors
+from pybernetes.services.nodeagent.core.pods.mirrors import is_mirror_of
 from pybernetes.services.nodeagent.core.pods.status import status_patch
 from pybernetes.services.nodeagent.pods.reporter import MirrorReporter
 from pybernetes.services.nodeagent.runtime.protocol import LogLine
@@ -163,7 +163,9 @@ class KindNode:
         now = SystemClock().now().replace(microsecond=0)
         for name, pod in self._pods:
             cached_pod = pods.get(pod.metadata.namespace, pod.metadata.name)
-            mirror = cached_pod if cached_pod is not None and mirrors(cached_pod, pod) else None
+            mirror = (
+                cached_pod if cached_pod is not None and is_mirror_of(cached_pod, pod) else None
+            )
             desired_status = status_of(
                 mirror or pod, self._processes[name], self._exit_codes.get(name), self._node_ip, now
             )

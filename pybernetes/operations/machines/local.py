@@ -17,7 +17,8 @@ from typing import Final
 
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.ports import MACHINES_PORT
-from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import LOOPBACK
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.linux.files import replace_file
 
 JOINING: Final = "join.partial"

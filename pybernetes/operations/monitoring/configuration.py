@@ -9,7 +9,7 @@ from typing import Final
 import yaml
 
 from pybernetes.cluster import hints
-from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.cluster.settings import LOOPBACK
 from pybernetes.contracts.metrics_targets import Target
 from pybernetes.machinery.resource import Json
 

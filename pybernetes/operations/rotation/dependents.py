@@ -28,7 +28,7 @@ the file.
 NAMES_MAX: Final = 10
 
 
-def names(object_names: Sequence[str]) -> str:
+def format_names(object_names: Sequence[str]) -> str:
     """Return a list of names that fits into a message."""
     more = f" and {len(object_names) - NAMES_MAX} more" if len(object_names) > NAMES_MAX else ""
     return ", ".join(sorted(object_names)[:NAMES_MAX]) + more
@@ -84,30 +84,30 @@ def find(
         if stale := _joined_with_old_ca(state, set(own_nodes), nodes):
             yield (
                 "Nodes that joined with a bootstrap kubeconfig, whose agent and proxy have the old"
-                f" CA: {names(stale)}. Join them again with a new `pybernetes token`."
+                f" CA: {format_names(stale)}. Join them again with a new `pybernetes token`."
             )
         if stale := [
             _name(pod) for pod in pods if _mounts_ca(pod) and _has_started_before(pod, since)
         ]:
             yield (
                 f"Pods that started before {state.since}, and may have read ca.crt only once:"
-                f" {names(stale)}. Restart those that call the API."
+                f" {format_names(stale)}. Restart those that call the API."
             )
     if TOKEN_KEY in state.keys:
         new_key_id = key_id(state)
         if stale := [node.metadata.name for node in with_old_tokens(nodes, new_key_id)]:
             yield (
-                f"Nodes that have not replaced their pods' tokens: {names(stale)}. Start or upgrade"
+                f"Nodes that have not replaced their pods' tokens: {format_names(stale)}. Start or upgrade"
                 " their agents, or delete the Nodes."
             )
         if stale := [_name(secret) for secret in secrets if has_old_token(secret, new_key_id)]:
-            yield f"Immutable Secrets with an old token: {names(stale)}. Create them again."
+            yield f"Immutable Secrets with an old token: {format_names(stale)}. Create them again."
         stale = [
             _name(pod) for pod in pods if _mounts_token(pod) and _has_started_before(pod, since)
         ]
         if stale and now < since + TOKEN_RELOAD:
             yield (
-                f"Pods that may not have read their new token yet: {names(stale)}. Wait until"
+                f"Pods that may not have read their new token yet: {format_names(stale)}. Wait until"
                 f" {timestamps.format(since + TOKEN_RELOAD)}."
             )
 

@@ -31,7 +31,7 @@ from pybernetes.services.controller.core.certificates import account_tokens
 from pybernetes.transport.ca_bundles import CHECK_S
 
 from . import dependents, keys
-from .dependents import names
+from .dependents import format_names
 from .peers import Peers
 
 POLL_S: Final = 0.25
@@ -127,7 +127,7 @@ class Procedure:
         self._state = await self._peers.synchronize(proposed)
         behind = await self._peers.behind(self._state)
         advice = "if one is down, start it, or remove it with `pybernetes remove`"
-        return f"machines to install the keys: {names(behind)} ({advice})" if behind else ""
+        return f"machines to install the keys: {format_names(behind)} ({advice})" if behind else ""
 
     async def _check_ca_published(self) -> str:
         """Check that the new CA is published; containers that start in the next phase need it."""
@@ -148,7 +148,7 @@ class Procedure:
         stale_namespaces = sorted(active.intersection(old))
         if not stale_namespaces:
             return ""
-        return f"the controller to update {dependents.ROOT_CA} in {names(stale_namespaces)}"
+        return f"the controller to update {dependents.ROOT_CA} in {format_names(stale_namespaces)}"
 
     async def _reissue_tokens(self) -> None:
         if TOKEN_KEY in self._state.keys:
@@ -192,7 +192,7 @@ class Procedure:
         pending_nodes = sorted(local_nodes.intersection(pending_nodes))
         if not pending_nodes:
             return ""
-        return f"nodes to replace their pods' tokens: {names(pending_nodes)}"
+        return f"nodes to replace their pods' tokens: {format_names(pending_nodes)}"
 
     async def _remove_extension_trust(self) -> str:
         """Remove old CAs from the extension API servers' ConfigMap, which otherwise only grows."""

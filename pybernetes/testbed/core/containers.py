@@ -18,7 +18,7 @@ from pybernetes.api.core_v1 import Container, EnvVar, Pod, Secret, Volume, Volum
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.services.nodeagent.core.pods import environment
 from pybernetes.services.nodeagent.core.pods.environment import ConfigError, References
-from pybernetes.services.nodeagent.core.volumes.written import written
+from pybernetes.services.nodeagent.core.volumes.written import written_volume
 
 HOST_AND_POD_IP = ("127.0.0.1", "127.0.0.1")
 """The values of `status.hostIP` and `status.podIP` in the downward API."""
@@ -191,7 +191,7 @@ def resolve_inputs(
     for mount, volume in _mounts(pod, container):
         try:
             content = (
-                written(pod, volume, references, HOST_AND_POD_IP)
+                written_volume(pod, volume, references, HOST_AND_POD_IP)
                 if _has_generated_files(volume)
                 else None
             )

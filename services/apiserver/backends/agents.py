@@ -11,7 +11,7 @@ from pybernetes.component.rpc.transports import default_pair
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import errors
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
-from pybernetes.streaming.agent_errors import translated
+from pybernetes.streaming.agent_errors import to_api_error
 from pybernetes.transport.limits import Limits
 
 from ..core.scrape_targets import agent_address
@@ -70,7 +70,7 @@ class Nodes:
             yield channel
             is_healthy = True
         except grpc.aio.AioRpcError as error:
-            raise translated(error, node_name, address) from None
+            raise to_api_error(error, node_name, address) from None
         finally:
             await self._release(address, channel, is_healthy=is_healthy)
 

@@ -12,7 +12,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.rpc.node import v1_pb2 as pb
-from pybernetes.streaming.agent_errors import translated
+from pybernetes.streaming.agent_errors import to_api_error
 from pybernetes.streaming.tunnels import tunnel
 from pybernetes.transport.pipes import Pipe
 
@@ -64,7 +64,7 @@ async def connect_upstream(upstream: Upstream, nodes: Nodes) -> AsyncGenerator[P
             async with tunnel(agent, upstream.start) as connection:
                 yield connection
         except grpc.aio.AioRpcError as error:
-            text = f"error trying to reach service: {translated(error).message}"
+            text = f"error trying to reach service: {to_api_error(error).message}"
             raise Unavailable(text) from None
 
 

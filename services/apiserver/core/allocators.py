@@ -120,7 +120,7 @@ def static_band(size: int, minimum: int, maximum: int, step: int) -> int:
     return min(max(size // step, minimum), maximum)
 
 
-def unallocated(subject: str, why: str = "range is full") -> ApiError:
+def allocation_error(subject: str, why: str = "range is full") -> ApiError:
     """Return the API error for a value that cannot be allocated."""
     text = f"failed to allocate {subject}: {why}"
     return Internal(f"Internal error occurred: {text}", details={"causes": [{"message": text}]})

@@ -66,7 +66,7 @@ def waiting(now_s: Callable[[], float]) -> Iterator[None]:
         notes.waited_s += now_s() - started_s
 
 
-def throttled() -> None:
+def mark_throttled() -> None:
     """Record that APF rejected the request."""
     (current() or begin()).is_throttled = True
 

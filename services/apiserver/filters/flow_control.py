@@ -156,5 +156,5 @@ class FlowControl:
 
     def _reject(self, flow: Flow, reason: str) -> TooManyRequests:
         flow.rejected[reason] = flow.rejected.get(reason, 0) + 1
-        request_notes.throttled()
+        request_notes.mark_throttled()
         return TooManyRequests(THROTTLED, details={"retryAfterSeconds": 1})

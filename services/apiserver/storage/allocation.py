@@ -21,7 +21,13 @@ from pybernetes.machinery import errors, timestamps, well_known
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
-from ..core.allocators import ClusterIps, NodePorts, RangeFullError, address_problem, unallocated
+from ..core.allocators import (
+    ClusterIps,
+    NodePorts,
+    RangeFullError,
+    address_problem,
+    allocation_error,
+)
 from ..core.resources import service_rules, services
 from ..core.rules import checks, ips
 from . import paths
@@ -89,7 +95,7 @@ class _Ports:
             else:
                 number = max(self._taken, default=_BEFORE_PLACEHOLDER_PORTS) + 1
         except RangeFullError:
-            raise unallocated(subject) from None
+            raise allocation_error(subject) from None
         self._taken.add(number)
         return number
 
@@ -154,7 +160,7 @@ class Allocation:
         if not (number := services.health_port(new)):
             new["spec"]["healthCheckNodePort"] = ports.take_free("a HealthCheck NodePort 0")
         elif not services.health_port(old) and (why := ports.take(number)):
-            raise unallocated(f"requested HealthCheck NodePort {number}", why)
+            raise allocation_error(f"requested HealthCheck NodePort {number}", why)
 
     def _allocate_addresses(
         self, new: Json, old: Json | None, used: Container[str], rng: random.Random | None
@@ -185,7 +191,7 @@ class Allocation:
                 return ip_range.allocate(used, rng, self._avoided)
             except RangeFullError:
                 continue
-        raise unallocated(f'a serviceIP for Service "{trees.name_of(new)}"')
+        raise allocation_error(f'a serviceIP for Service "{trees.name_of(new)}"')
 
     def claims_of(self, service: Json | None) -> dict[str, Callable[[], bytes]]:
         """Return the key of each claim, with a function that builds its value."""

@@ -74,7 +74,7 @@ def register(directory: Path) -> None:
         )
 
 
-def registered() -> list[Path]:
+def registered_directories() -> list[Path]:
     """Return the registered directories that still hold data."""
     return [link.resolve() for link in _links() if is_private(link)]
 

@@ -14,7 +14,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, BadRequest
 from pybernetes.rpc.node import v1_pb2 as pb
-from pybernetes.streaming.agent_errors import translated
+from pybernetes.streaming.agent_errors import to_api_error
 from pybernetes.streaming.console import PROTOCOL_HEADER
 from pybernetes.transport.http.opening import HttpOpening
 from pybernetes.transport.http.query import Query
@@ -106,7 +106,7 @@ class Streams:
                 for stream in outputs:
                     outputs[stream] += getattr(output, stream)
         except grpc.aio.AioRpcError as error:
-            raise RequestError(500, translated(error).message) from None
+            raise RequestError(500, to_api_error(error).message) from None
         finally:
             call.cancel()
         exit_status = output.exit

@@ -13,7 +13,7 @@ from pybernetes.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 
 from ..core.pods.container_status import Report
-from ..core.pods.mirrors import mirror_of, mirrors
+from ..core.pods.mirrors import is_mirror_of, mirror_of
 from ..core.pods.observed import ContainerRun
 from ..core.pods.plan import Inputs, Plan
 from ..core.pods.resize import resize, resize_events
@@ -131,7 +131,7 @@ class MirrorReporter(Reporter):
         except (NotFound, Forbidden):  # the Node authorizer returns Forbidden for a missing pod
             node = await self._client.get(Node, pod.spec.node_name)
             return await self._client.create(Pod, mirror_of(pod, node), pod.metadata.namespace)
-        if mirrors(mirror, pod):
+        if is_mirror_of(mirror, pod):
             return mirror
         await super().delete(mirror)
         return await self._ensure_mirror(pod)

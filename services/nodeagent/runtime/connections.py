@@ -9,7 +9,7 @@ from typing import Any
 from pybernetes.tasks import TaskGroup
 from pybernetes.transport.pipes import SocketPipe, relay
 
-from .localhost import connected
+from .localhost import connect_or_close
 
 SocketFor = Callable[[str], Awaitable[socket.socket | None]]
 """Returns a socket that can reach a host; None if an ordinary one can."""
@@ -22,7 +22,7 @@ async def open_connection(socket_for: SocketFor, host: str, port: int, **options
     if sock is None:
         return await asyncio.open_connection(host, port, **options)
     name = host if options.get("ssl") else None
-    sock = await connected(sock, host, port)
+    sock = await connect_or_close(sock, host, port)
     return await asyncio.open_connection(sock=sock, server_hostname=name, **options)
 
 
@@ -39,7 +39,10 @@ async def reachable_address(
     if sock is None:
         yield f"{host}:{port}"
         return
-    with await connected(sock, host, port) as pod, socket.create_server(("127.0.0.1", 0)) as front:
+    with (
+        await connect_or_close(sock, host, port) as pod,
+        socket.create_server(("127.0.0.1", 0)) as front,
+    ):
         front.setblocking(False)
         async with TaskGroup() as tasks:
             serving = tasks.create_task(_serve_one(front, pod))

@@ -27,7 +27,7 @@ async def dial(
     for host, family in FAMILIES.items():
         try:
             sock = await asyncio.to_thread(create or socket_inside, namespace, family)
-            return await connected(sock, host, port)
+            return await connect_or_close(sock, host, port)
         except OSError as error:
             if family == socket.AF_INET:  # if both fail, the IPv4 error is reported
                 failure = error
@@ -40,14 +40,14 @@ async def dial_first(hosts: Sequence[str], port: int) -> socket.socket:
     for host in hosts:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         try:
-            return await connected(socket.socket(family, socket.SOCK_STREAM), host, port)
+            return await connect_or_close(socket.socket(family, socket.SOCK_STREAM), host, port)
         except OSError as error:
             if host == hosts[0]:
                 failure = error
     raise failure
 
 
-async def connected(sock: socket.socket, host: str, port: int) -> socket.socket:
+async def connect_or_close(sock: socket.socket, host: str, port: int) -> socket.socket:
     """Connect a socket and return it; close it on failure."""
     sock.setblocking(False)
     is_connected = False

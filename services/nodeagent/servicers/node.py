@@ -214,7 +214,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         if sandbox is None:
             raise ConnectionRefusedError("the pod has no address")
         if sock := await self._runtime.socket_for(sandbox.ip):
-            return await localhost.connected(sock, sandbox.ip, start.port)
+            return await localhost.connect_or_close(sock, sandbox.ip, start.port)
         return await localhost.dial_first((sandbox.ip,), start.port)
 
     async def _find(self, namespace: str, name: str, uid: str) -> Pod:

@@ -16,7 +16,7 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.kinds import key_of
 from pybernetes.component.rpc.progress import Progress
-from pybernetes.linux.rootless_network import moved
+from pybernetes.linux.rootless_network import relocate_subnet
 from pybernetes.logs import get_logger
 from pybernetes.machinery import well_known
 from pybernetes.rules import host_ports
@@ -288,7 +288,7 @@ def _in_pod_network(info: NodeInfo, pods: IPv4Network) -> NodeInfo:
     That range can change while the cluster is down, but a Node's podCIDR cannot.
     """
     if info.address.startswith("127.") and "." in info.pod_cidr:
-        return msgspec.structs.replace(info, pod_cidr=moved(info.pod_cidr, pods))
+        return msgspec.structs.replace(info, pod_cidr=relocate_subnet(info.pod_cidr, pods))
     return info
 
 

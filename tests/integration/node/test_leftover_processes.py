@@ -8,7 +8,7 @@ import pytest
 
 from pybernetes.engine.client import Engine
 from pybernetes.engine.spec import PLAIN, Spec
-from pybernetes.linux.pids import gone, start_time
+from pybernetes.linux.pids import start_time, wait_until_gone
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.quick, pytest.mark.invariant, pytest.mark.needs("setsid")]
@@ -39,7 +39,7 @@ async def test_a_background_process_ends_with_its_container(tmp_path, start, sta
     state = container.started()
     assert start_time(leftover)
     os.kill(state.pid, signal.SIGKILL)
-    await gone(state.shim)
+    await wait_until_gone(state.shim)
     await eventually(lambda: not Path(f"/proc/{leftover}").exists())
     assert container.exited().code == 137
 
@@ -54,4 +54,4 @@ async def test_a_shim_reaps_the_orphans_of_a_running_container(tmp_path):
     await eventually((tmp_path / "pid").exists)
     await eventually(lambda: not Path("/proc", (tmp_path / "pid").read_text().strip()).exists())
     os.kill((state := container.running()).pid, signal.SIGKILL)
-    await gone(state.shim)
+    await wait_until_gone(state.shim)

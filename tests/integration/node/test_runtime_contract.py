@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.linux.pids import gone
+from pybernetes.linux.pids import wait_until_gone
 from pybernetes.services.nodeagent.core.pods.observed import Limits, Observed, Phase
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
 from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench
@@ -90,7 +90,7 @@ async def test_container_and_exec_run_as_the_configured_user(
     if bench.runtime.name == "process":
         assert run is not None
         os.kill(int(Path(f"/proc/{run.pid}/stat").read_text().split()[3]), signal.SIGKILL)
-        await gone(run.pid)  # a container dies with its shim, whichever user it runs as
+        await wait_until_gone(run.pid)  # a container dies with its shim, whichever user it runs as
         assert not (await bench.until_ended()).running()
 
 

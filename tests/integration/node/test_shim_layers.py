@@ -12,7 +12,7 @@ from pybernetes.engine.client import Engine, shims
 from pybernetes.engine.core.manifests import LAYERS_MAX
 from pybernetes.engine.shim.protocol import RUN, SERVE
 from pybernetes.engine.spec import ROOT, Spec, StartError
-from pybernetes.linux.pids import gone
+from pybernetes.linux.pids import wait_until_gone
 
 BUSYBOX = shutil.which("busybox")
 PRINT_IDENTITY = "id -u; id -g; id -G; echo $HOME; cat /etc/motd; cat /etc/hosts; ls /hidden; pwd"
@@ -66,7 +66,7 @@ async def run(server: Engine, directory: Path, layers: list[str], **more: object
     """Run a container to completion and return its log lines and exit status."""
     container = await server.create(directory, spec_of(layers)._replace(**more))
     await server.start(container)
-    await gone(container.started().shim)
+    await wait_until_gone(container.started().shim)
     lines = [line.split(" ", 3)[3] for line in container.log.read_text().splitlines()]
     return lines, container.exited()
 

@@ -41,7 +41,7 @@ def is_static(pod: Pod) -> bool:
     return HASH in pod.metadata.annotations and not is_mirror(pod)
 
 
-def mirrors(mirror: Pod, pod: Pod) -> bool:
+def is_mirror_of(mirror: Pod, pod: Pod) -> bool:
     """Return whether a mirror pod matches the current version of a static pod.
 
     Kubernetes: `IsMirrorPodOf`.

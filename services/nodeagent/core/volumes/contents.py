@@ -15,7 +15,7 @@ from ..pods.environment import ConfigError, NotMounted, References
 from .ephemeral import all_containers
 from .kinds import Content, Csi, Empty, Host, Image, Remote, Written
 from .pvc import resolve_pvc, setup_error, unmounted_error
-from .written import written
+from .written import written_volume
 
 HUGE_PAGES = "hugepages-"
 MEMORY = "Memory"
@@ -79,7 +79,7 @@ def _content(pod: Pod, volume: Volume, references: References, ips: tuple[str, s
         return remote(name, volume.nfs, (), read_only=volume.nfs.read_only)
     if volume.csi is not None:
         return _inline_csi(pod, volume)
-    content = written(pod, volume, references, ips)
+    content = written_volume(pod, volume, references, ips)
     if content is None:
         raise _unsupported_error(volume)
     return content

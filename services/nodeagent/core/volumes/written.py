@@ -38,7 +38,7 @@ TOKEN_LIFETIME_S = 3600
 """The default `expirationSeconds` of a service account token."""
 
 
-def written(
+def written_volume(
     pod: Pod, volume: Volume, references: References, ips: tuple[str, str]
 ) -> Written | None:
     """Return the files of a volume; None if the agent does not write this volume type."""

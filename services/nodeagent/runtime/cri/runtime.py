@@ -18,7 +18,7 @@ import grpc
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.linux.pids import gone
+from pybernetes.linux.pids import wait_until_gone
 from pybernetes.rpc.cri import v1_pb2 as pb
 from pybernetes.tasks import TaskGroup
 from pybernetes.uninterrupted import finish, in_thread
@@ -218,7 +218,7 @@ class CriRuntime(ContainerRuntime):
                     send_signal(pid, container.id, signal.Signals[stop_signal])
                     wait_s = 0
                     async with asyncio.timeout(grace_s):
-                        await gone(pid)
+                        await wait_until_gone(pid)
             request = pb.StopContainerRequest(container_id=container.id, timeout=wait_s)
             await self._client.stub.StopContainer(request, timeout=wait_s + CALL_TIMEOUT_S)
 

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 from contextlib import suppress
 from typing import Any
 
-from pybernetes.linux.pids import gone
+from pybernetes.linux.pids import wait_until_gone
 from pybernetes.tasks import TaskGroup
 
 from ..container_process import send_signal
@@ -92,7 +92,7 @@ class DockerExec:
             state = await self._state()
             if state["Running"]:
                 send_signal(state["Pid"], state["ContainerID"], signal.SIGKILL, to_group=True)
-                await gone(state["Pid"])
+                await wait_until_gone(state["Pid"])
         await self._stream.close()
 
     async def _state(self) -> Any:

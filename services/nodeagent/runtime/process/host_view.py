@@ -108,7 +108,11 @@ def with_host_view(spec: Spec, node: Config, config: ContainerConfig) -> Spec:
 def _masked_paths(node: Config) -> list[Path]:
     credentials = [home / name for home in _own_homes() for name in CREDENTIALS]
     credential_dirs = [path.resolve() for path in credentials if os.path.isdir(path)]
-    return [*private_dirs.own_directories(node), *private_dirs.registered(), *credential_dirs]
+    return [
+        *private_dirs.own_directories(node),
+        *private_dirs.registered_directories(),
+        *credential_dirs,
+    ]
 
 
 def _own_homes() -> frozenset[Path]:

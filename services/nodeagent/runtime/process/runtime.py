@@ -415,7 +415,7 @@ class ProcessRuntime(ContainerRuntime):
         if port_link.is_symlink():
             host = str(port_link.readlink())
             sock = await self.socket_for(host) or socket.socket()
-            return await localhost.connected(sock, host, port)
+            return await localhost.connect_or_close(sock, host, port)
         hosts = ("127.0.0.1", "::1") if self._privileged else (str(sandbox["ip"]), "127.0.0.1")
         return await localhost.dial_first(hosts, port)
 

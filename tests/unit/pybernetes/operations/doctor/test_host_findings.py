@@ -2,7 +2,8 @@
 
 import pytest
 
-from pybernetes.cluster.spec import ISOLATED, ClusterSpec
+from pybernetes.cluster.settings import ISOLATED
+from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.diagnosis.core.findings import ERROR, Finding
 from pybernetes.linux import high_ports
 from pybernetes.machinery.host_restrictions import USE_FULL

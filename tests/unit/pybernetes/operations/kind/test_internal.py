@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.cluster.spec import ISOLATED, ClusterError, ClusterSpec
+from pybernetes.cluster.settings import ISOLATED
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.operations.kind.internal import kubeconfig_tree
 
 ROOTLESS = {"privileged": False, "pod_cidr": "127.244.0.0/16"}

@@ -23,14 +23,17 @@ def test_joined_node_data_directory_is_made_private_and_registered(tmp_path: Pat
     data_dir.mkdir(mode=0o755)
     for _ in range(2):
         private_dirs.protect(Config(data_dir=data_dir))
-    assert (data_dir.stat().st_mode & 0o777, private_dirs.registered()) == (0o700, [data_dir])
+    assert (data_dir.stat().st_mode & 0o777, private_dirs.registered_directories()) == (
+        0o700,
+        [data_dir],
+    )
 
 
 def test_recreated_directory_is_unregistered(tmp_path: Path, registry: Path) -> None:
     private_dirs.protect(Config(data_dir=tmp_path / "old"))
     shutil.rmtree(tmp_path / "old")
     (tmp_path / "old").mkdir()
-    assert private_dirs.registered() == []
+    assert private_dirs.registered_directories() == []
     private_dirs.protect(Config(data_dir=tmp_path / "new"))
     assert [each.resolve() for each in registry.iterdir()] == [tmp_path / "new"]
 

@@ -6,7 +6,12 @@ import pytest
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.services.nodeagent.core.pods.mirrors import is_mirror, is_static, mirror_of, mirrors
+from pybernetes.services.nodeagent.core.pods.mirrors import (
+    is_mirror,
+    is_mirror_of,
+    is_static,
+    mirror_of,
+)
 from pybernetes.services.nodeagent.core.pods.static import static_pod
 
 
@@ -46,8 +51,8 @@ def test_mirror_pod_is_owned_by_the_node() -> None:
         False,
         True,
     )
-    assert mirrors(mirror, pod)
-    assert not mirrors(mirror, static_pod(tree(), "other.yaml", "n"))
+    assert is_mirror_of(mirror, pod)
+    assert not is_mirror_of(mirror, static_pod(tree(), "other.yaml", "n"))
 
 
 @pytest.mark.parametrize(
