@@ -176,7 +176,7 @@ def has_selection(arguments: argparse.Namespace) -> bool:
 
 
 def selected_or_none(arguments: argparse.Namespace) -> ClusterSpec | None:
-    """Like `existing_cluster`, but return None if nothing is selected and there is no default cluster."""
+    """Like `existing_cluster`, but return None if no flag selects one and there is no default."""
     if has_selection(arguments) or data_dirs.exists(data_dir(arguments)):
         return existing_cluster(arguments)
     return None

@@ -14,8 +14,9 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend
-from pybernetes.contracts import diagnosed_messages, ingress_annotations
+from pybernetes.contracts import ingress_annotations
 from pybernetes.contracts.ingress_annotations import CLASS, NGINX
+from pybernetes.machinery import diagnosed_messages
 from pybernetes.services.proxy.core.routes import ingress as ingress_controller
 
 from . import ingress_problems, network_policies, steps

@@ -12,7 +12,8 @@ from datetime import timedelta
 from typing import Any, Final
 
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Service
-from pybernetes.contracts import diagnosed_messages, webhook_events
+from pybernetes.contracts import webhook_events
+from pybernetes.machinery import diagnosed_messages
 from pybernetes.machinery.resource import Json
 
 from . import deletion, steps

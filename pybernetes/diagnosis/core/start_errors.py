@@ -15,8 +15,7 @@ from pybernetes.api.core_v1 import (
     Pod,
     Secret,
 )
-from pybernetes.contracts import diagnosed_messages
-from pybernetes.machinery import host_restrictions, names
+from pybernetes.machinery import diagnosed_messages, host_restrictions, names
 from pybernetes.rules import pod_configuration
 
 from . import changes, steps

@@ -6,8 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from pybernetes.contracts import diagnosed_messages
 from pybernetes.logs import get_logger
+from pybernetes.machinery import diagnosed_messages
 from pybernetes.uninterrupted import in_thread
 
 from ..core import manifests

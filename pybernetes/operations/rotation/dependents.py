@@ -97,7 +97,8 @@ def find(
         new_key_id = key_id(state)
         if stale := [node.metadata.name for node in with_old_tokens(nodes, new_key_id)]:
             yield (
-                f"Nodes that have not replaced their pods' tokens: {format_names(stale)}. Start or upgrade"
+                f"Nodes that have not replaced their pods' tokens: {format_names(stale)}."
+                " Start or upgrade"
                 " their agents, or delete the Nodes."
             )
         if stale := [_name(secret) for secret in secrets if has_old_token(secret, new_key_id)]:
@@ -107,7 +108,8 @@ def find(
         ]
         if stale and now < since + TOKEN_RELOAD:
             yield (
-                f"Pods that may not have read their new token yet: {format_names(stale)}. Wait until"
+                f"Pods that may not have read their new token yet: {format_names(stale)}."
+                " Wait until"
                 f" {timestamps.format(since + TOKEN_RELOAD)}."
             )
 

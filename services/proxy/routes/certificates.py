@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from pybernetes.api.core_v1 import Secret
-from pybernetes.contracts import diagnosed_messages
 from pybernetes.linux.files import replace_file
 from pybernetes.logs import get_logger
+from pybernetes.machinery import diagnosed_messages
 from pybernetes.transport import key_pairs
 
 from ..core.gateway.model import Certificate

@@ -13,8 +13,7 @@ from typing import Any
 
 from pybernetes.api.core_v1 import Namespace, Secret, Service
 from pybernetes.client.informer import Informer, Informers
-from pybernetes.contracts import diagnosed_messages
-from pybernetes.machinery import well_known
+from pybernetes.machinery import diagnosed_messages, well_known
 
 from ..core.routes.authentication import Unread
 from ..core.routes.objects import Object

@@ -13,8 +13,7 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.apiextensions_v1 import CustomResourceDefinition
 from pybernetes.api.storagemigration_v1 import StorageVersionMigration
-from pybernetes.contracts import diagnosed_messages
-from pybernetes.machinery import conditions
+from pybernetes.machinery import conditions, diagnosed_messages
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.primitives.dataclass import dataclass
 

@@ -18,7 +18,6 @@ from threading import Lock, Thread, Timer
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
-from pybernetes.contracts import diagnosed_messages
 from pybernetes.engine.core.configuration import anonymous_volumes, architecture_of, arguments
 from pybernetes.engine.core.logins import Login, matching
 from pybernetes.engine.core.manifests import ImageError
@@ -28,6 +27,7 @@ from pybernetes.engine.images.layer_store import is_recorded
 from pybernetes.engine.images.store import DamagedImage, StoredImage, UnpackingStore
 from pybernetes.engine.spec import STANDARD_PATH, Spec
 from pybernetes.logs import get_logger
+from pybernetes.machinery import diagnosed_messages
 from pybernetes.primitives.cached import cached_property
 from pybernetes.primitives.dataclass import dataclass
 from pybernetes.uninterrupted import in_thread

@@ -7,10 +7,10 @@ the host's file system.
 import os
 from typing import Final
 
-from pybernetes.contracts import diagnosed_messages
 from pybernetes.engine.host import user_namespace
 from pybernetes.engine.spec import STANDARD_PATH, Mode, Mount, Spec
 from pybernetes.engine.stopping import number_of
+from pybernetes.machinery import diagnosed_messages
 from pybernetes.machinery.host_restrictions import USE_FULL, format_needs_root
 
 from ...config import Config

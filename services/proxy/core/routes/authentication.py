@@ -10,8 +10,8 @@ from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Network
 from typing import Final
 
-from pybernetes.contracts import diagnosed_messages
 from pybernetes.contracts.ingress_annotations import source_ranges
+from pybernetes.machinery import diagnosed_messages
 
 from ..gateway import passwords, variables
 from ..gateway.messages import HOP_BY_HOP
