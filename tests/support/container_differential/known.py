@@ -129,7 +129,7 @@ DEVICES = "/dev/(null|zero|full|random|urandom|tty)"
 EVERYWHERE = (
     # Each cluster has its own Service network.
     Rule("env KUBERNETES_(SERVICE_HOST|PORT|PORT_443_TCP|PORT_443_TCP_ADDR)", _both_have_it),
-    # docs/runtimes.md, "The process runtime"
+    # docs/runtimes.md, "Differences between the process runtime and containerd"
     Rule(r"limit \d+", _is_our_soft_limit),
     Rule("status SigIgn", _ours_is("0" * 16)),  # the reference inherits what make ignores
     Rule("mount (noexec|nosuid) /dev/shm", _ours_is("1")),
