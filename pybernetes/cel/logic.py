@@ -69,7 +69,10 @@ def _two_terms(left: Run, right: Run, right_cost: int, *, stop_at: bool) -> Run:
 
 
 def choice(test: Run, yes: Operand, no: Operand, *, is_bool: bool) -> tuple[Run, int]:
-    """Compile `test ? yes : no`; return its closure and the cost of the cheaper branch."""
+    """Compile `test ? yes : no`; return its closure and the cost of the cheaper branch.
+
+    The caller charges that cost. The closure charges only what the chosen branch costs beyond it.
+    """
     run_test = test if is_bool else lambda frame: require_bool(test(frame))
     run_yes = yes.run
     run_no = no.run

@@ -3,6 +3,12 @@
 An operator's name has `_` for each operand, as in `_+_`. `_==_`, `_!=_`, `@in`, `_[_]` and `_[?_]`
 are here for the checker only; the compiler implements them.
 
+An `Overload` has a name, parameter types, a result type and an implementation. With `member` it is
+called as a method, as in `text.size()`. Kubernetes limits the cost of expressions: `cost` computes
+that of a call from its result and arguments, and `estimate` predicts it from the arguments' sizes
+before anything runs. `TRAVERSAL` is the cost per character of a string, and `PATTERN` that per
+character of a regular expression.
+
 Source: cel-go common/stdlib/standard.go.
 """
 
@@ -34,6 +40,7 @@ from .types import (
 )
 from .values import NONE, Duration, Optional, Timestamp
 
+# Type parameters, as in `list(A)` and `map(A, B)`.
 _A: Final = parameter("A")
 _B: Final = parameter("B")
 _LIST: Final = list_of(_A)
@@ -175,6 +182,7 @@ def _comparisons(name: str, compare: Callable[[Any, Any], bool]) -> tuple[Overlo
 
 
 def _unused(*_: Any) -> None:
+    """Stand in for a function that the compiler implements itself."""
     raise AssertionError
 
 
@@ -197,13 +205,20 @@ def _contains_cost(result: Any, left: str, right: str) -> int:
     return traversal(left) * traversal(right)
 
 
+def _contains_estimate(text: Any, part: Any) -> Estimate:
+    text_cost = Size(0, text.size.times(TRAVERSAL))
+    part_cost = Size(0, part.size.times(TRAVERSAL))
+    return Estimate(text_cost.product(part_cost).most)
+
+
 def _match_cost(result: Any, text: str, pattern: str) -> int:
     return ceil((1 + len(text)) * TRAVERSAL) * traversal(pattern, PATTERN)
 
 
 def _match_estimate(text: Any, pattern: Any) -> Estimate:
-    length = text.size.plus(Size(1, 1)).times(TRAVERSAL)
-    return Estimate(Size(0, length).product(Size(0, pattern.size.times(PATTERN))).most)
+    text_cost = Size(0, text.size.plus(Size(1, 1)).times(TRAVERSAL))
+    pattern_cost = Size(0, pattern.size.times(PATTERN))
+    return Estimate(text_cost.product(pattern_cost).most)
 
 
 _STRINGS: Final = (
@@ -214,9 +229,7 @@ _STRINGS: Final = (
         operator.contains,
         member=True,
         cost=_contains_cost,
-        estimate=lambda text, part: Estimate(
-            Size(0, text.size.times(TRAVERSAL)).product(Size(0, part.size.times(TRAVERSAL))).most
-        ),
+        estimate=_contains_estimate,
     ),
     *(
         Overload(

@@ -45,7 +45,8 @@ def _backup(arguments: argparse.Namespace) -> int:
     target = destinations.destination(location, spec.data_dir)
     is_named_by_user = name in requested
     replacement_note = saving.check_replaceable(target, name) if is_named_by_user else ""
-    # A store that does not run is read from its files.
+    # A store that does not run is read from its files. It is "fenced" if the cluster has been
+    # restored without this machine.
     is_offline = spec.stores and (saving.is_down(spec) or spec.fenced_by)
     state = saving.read_offline(spec).state if is_offline else None
     saved = saving.save(spec, target, name, state)

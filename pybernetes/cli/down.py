@@ -24,7 +24,7 @@ def _down(arguments: argparse.Namespace) -> int:
     directory = data_dir(arguments)
     try:
         saved = load(directory)
-    except DisplacedError as error:
+    except DisplacedError as error:  # the data directory has been moved or copied
         if not (arguments.purge and error.is_duplicate):
             raise
         purge(directory)  # the processes and containers that it names are the original's
@@ -41,6 +41,8 @@ def _down(arguments: argparse.Namespace) -> int:
         if spec.machine and not (spec.data_dir / local.REMOVED).exists():
             print(f"If other machines remain, run `pybernetes remove {spec.machine}` on one.")
         activity.doing("deleting the data directory")
+        # A rootless cluster's files may belong to subordinate user IDs that the user can no longer
+        # use. That would explain a failure.
         lost_access = subordinate_data.restriction(spec)
         try:
             purge(spec.data_dir)

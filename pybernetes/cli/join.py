@@ -83,6 +83,7 @@ def _join(arguments: argparse.Namespace) -> int:
     overrides = given_values(arguments, SPEC_FIELDS)
     systemd.before_up(directory, None)  # a rejoin may kill the supervisor
     saved = load(directory)
+    # A machine also counts as new if it has been removed, or if its last join did not finish.
     markers = (directory / local.REMOVED, directory / local.JOINING)
     is_new = saved is None or any(marker.exists() for marker in markers)
     spec = _spec_to_register(arguments, saved, overrides, is_new=is_new)
@@ -149,13 +150,15 @@ def _spec_to_register(
             " its role or its cluster, first run `pybernetes leave`, or `pybernetes down --purge`"
             " to delete a cluster that has only this machine"
         )
-    if saved is None or is_new:
+    if saved is not None and not is_new:
+        base = saved
+    else:
         try:
             address = overrides.get("api_address") or networks.address_towards(host)
         except OSError as error:
             raise ClusterError(f"cannot reach {host}: {error.strerror}") from error
         machine = overrides.get("machine", local.default_name())
-        saved = ClusterSpec(
+        base = ClusterSpec(
             directory,
             name=cluster_name(arguments),
             machine=machine,
@@ -164,15 +167,12 @@ def _spec_to_register(
             ports=saved.ports if saved else {},
         )
     # If the cluster has an external etcd, the reply sets `stores` to 0.
-    spec = replace(saved, **overrides, worker=worker, stores=0 if worker else 1)
+    spec = replace(base, **overrides, worker=worker, stores=0 if worker else 1)
     validate(spec)
     preflight.check_flags(spec, overrides)
     preflight.check_address(spec, "--address")
-    if (
-        is_new
-        and "api_port" not in overrides
-        and not ports.is_free(spec.api_port, spec.api_address)
-    ):
+    may_choose_port = is_new and "api_port" not in overrides
+    if may_choose_port and not ports.is_free(spec.api_port, spec.api_address):
         spec = replace(spec, api_port=ports.free_port())
     return replace(spec, ports={**ports.choose(spec), **spec.ports})
 

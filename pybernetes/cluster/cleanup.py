@@ -44,7 +44,9 @@ def clean(
     if flag == REMOVE:  # a killed pod needs nothing
         with_services = []
         after_services = agents
-    elif spec.privileged and len(agents) > 1:  # all pods reach the API server at node 1's IP
+    elif spec.privileged and len(agents) > 1:
+        # All pods reach the API server at node 1's IP. So the nodes keep their addresses until
+        # every pod has stopped, and a second run removes them.
         with_services = _agents(spec, numbers, KEEP_ADDRESS, flag)
         after_services = agents
     else:
@@ -58,7 +60,7 @@ def clean(
         _run_cleanups(
             spec, [*after_services, proxy] if has_proxy else after_services, close_inherited
         )
-    if spec.privileged:  # last: both the agents and the proxy had rules in it
+    if spec.privileged:  # last, because both the agents and the proxy had iptables rules
         from pybernetes.services.proxy.firewall.host_firewall import remove_unused_iptables
 
         remove_unused_iptables()

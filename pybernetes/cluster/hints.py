@@ -52,7 +52,8 @@ COMMANDS = (
 """The commands that have --name and --data-dir; subcommands precede their parent."""
 
 _COMMAND = (
-    rf"""(?<![-.\w])pybernetes[)"']* (?>{"|".join(COMMANDS)})(?![-/\w])"""  # also a quoted path
+    r"""(?<![-.\w])pybernetes[)"']* """  # the program, which may end a quoted path
+    rf"(?>{'|'.join(COMMANDS)})(?![-/\w])"  # a whole command, without falling back to its parent
     r"(?! --name\b| --data-dir\b)"  # unless it selects a cluster already
     r"(?![^`\n]*` (there|on)\b)"  # or is meant for another machine
 )

@@ -50,9 +50,7 @@ from .spec import ClusterError, ClusterSpec, load
 STOP_GRACE_S = 8.0
 """The grace period between SIGTERM and SIGKILL; longer than a service's own drain."""
 CLOSED_FROM_S = 0.5
-"""With a longer restart delay, the listeners are closed so that clients fail over and do
-not wait.
-"""
+"""From this restart delay on, a child's listeners are closed, so that its clients fail over."""
 PIPE_BYTES = 65_536
 STATES = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
 
@@ -132,8 +130,8 @@ class Supervisor:
     def _start_all(self, issuing: Issuing) -> None:
         """Fork all processes, as soon as their programs and certificates are there."""
         *others, last = self._processes.to_start()
-        # The slowest step runs while the other programs load: the stores' election, or with a
-        # single store the API server's bootstrap.
+        # The processes start in two waves, so that the slowest step runs while the other programs
+        # load: the stores' election, or with a single store the API server's bootstrap.
         early_count = max(self._spec.stores, 2)
         early = others[:early_count]
         rest = others[early_count:]
@@ -247,8 +245,10 @@ class Supervisor:
             self._fail_start(child, str(error))
             return
         read_end, write_end = nonblocking_pipe()
-        gc.freeze()  # pages stay shared if the GC does not visit them,
-        _clear_type_cache()  # and if this cache's thousands of names are not freed later
+        # Memory stays shared with the fork only until either writes to it. The GC would do so by
+        # visiting objects, and the type cache by freeing its thousands of names later.
+        gc.freeze()
+        _clear_type_cache()
         handoff = Activation(
             sockets | connections,
             partial(_report_state, forks.Descriptor(write_end)),
@@ -305,7 +305,8 @@ class Supervisor:
         """In a new fork, run the child's program, and return its exit code."""
         spec = self._spec
         plan = child.plan
-        try:  # while this fork still shares the lock, so the next supervisor finds every process
+        # Write the pid while this fork shares the lock, so the next supervisor finds every process.
+        try:
             run_dir.write_pid(spec.run, plan.name, os.getpid())
         except OSError as error:
             print(f"{plan.name}: cannot write its pid file: {error.strerror}")

@@ -3,7 +3,7 @@
 Source: client-go util/workqueue, and Kubernetes' component-base/metrics/prometheus/workqueue.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
@@ -18,38 +18,34 @@ def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Met
     """Yield the metrics of work queues, labelled by name."""
     labeled_queues = [((name,), queue) for name, queue in queues]
     now_s = monotonic()
-    running_s = [
-        (name, [now_s - since for since in queue.working_since_s()])
-        for name, queue in labeled_queues
-    ]
-    for suffix, help, values in (
-        (
-            "depth",
-            "Current depth of the work queue.",
-            [(name, len(queue)) for name, queue in labeled_queues],
-        ),
-        (
-            "adds_total",
-            "Keys added to the work queue.",
-            [(name, queue.adds) for name, queue in labeled_queues],
-        ),
-        (
-            "retries_total",
+
+    def metric(name: str, help: str, value_of: Callable[[WorkQueue[Any]], float]) -> "Metric":
+        values = [(labels, value_of(queue)) for labels, queue in labeled_queues]
+        return labelled(name, help, ("name",), values)
+
+    def running_s(queue: WorkQueue[Any]) -> list[float]:
+        """Return for how long each key in progress has been processed."""
+        return [now_s - since for since in queue.working_since_s()]
+
+    yield from (
+        metric("workqueue_depth", "Current depth of the work queue.", len),
+        metric("workqueue_adds_total", "Keys added to the work queue.", lambda queue: queue.adds),
+        metric(
+            "workqueue_retries_total",
             "Retries handled by the work queue.",
-            [(name, queue.retried) for name, queue in labeled_queues],
+            lambda queue: queue.retried,
         ),
-        (
-            "unfinished_work_seconds",
+        metric(
+            "workqueue_unfinished_work_seconds",
             "Total seconds of work in progress.",
-            [(name, sum(durations_s)) for name, durations_s in running_s],
+            lambda queue: sum(running_s(queue)),
         ),
-        (
-            "longest_running_processor_seconds",
+        metric(
+            "workqueue_longest_running_processor_seconds",
             "Duration of the longest-running work item.",
-            [(name, max(durations_s, default=0)) for name, durations_s in running_s],
+            lambda queue: max(running_s(queue), default=0),
         ),
-    ):
-        yield labelled(f"workqueue_{suffix}", help, ("name",), values)
+    )
     yield labelled_histogram(
         "workqueue_queue_duration_seconds",
         "Time that a key waits in the work queue.",

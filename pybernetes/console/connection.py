@@ -43,6 +43,7 @@ class ConnectionState:
     """Probes /readyz, which also fails when the store has no quorum."""
 
     def __init__(self, rest: Rest, hint: Callable[[str], str]) -> None:
+        """`hint` adds the flag that selects this cluster to the commands in a message."""
         self.connected = True
         self.message = ""
         """Why the API server is unavailable; "" while it is available."""
@@ -78,7 +79,7 @@ class ConnectionState:
         if problem == self.message:
             return
         if problem and self.connected:
-            while self._guarded:
+            while self._guarded:  # an outage begins: abort the running reads
                 self._guarded.pop().reschedule(0)
         self.connected = not problem
         self.message = problem

@@ -1,8 +1,11 @@
 """Keeps the web console's model of the cluster current, for its health, map and relations views.
 
 All pages share one `Watcher`, which has a feed (a set of informers) for each kind, and caches the
-findings of the diagnosis. `Live` starts it for the first view, and stops it a minute after the
-last. Changes of RBAC and of the served kinds are not watched; a periodic recheck finds them.
+findings: the problems that the diagnosis sees in the model. `Live` starts it for the first view,
+and stops it a minute after the last. Changes of RBAC and of the served kinds are not watched; a
+periodic recheck finds them.
+Tasks wake each other with `Changes`, a counter: `notify` raises its version, and `after(version,
+timeout)` waits for a later one.
 """
 
 import asyncio
@@ -113,10 +116,11 @@ class Watcher:
             namespace = self.model.scope(selected, self._sources.clients.access.namespace)
             diagnosis = self._diagnoses.of(namespace)
             yield namespace, diagnosis.findings
-            tick_s = diagnosis.expires_s - self._sources.clock.monotonic_s()
-            await self.changes.after(diagnosis.version, tick_s)
+            expires_in_s = diagnosis.expires_s - self._sources.clock.monotonic_s()
+            await self.changes.after(diagnosis.version, expires_in_s)
             is_quiet = self.changes.version == diagnosis.version and not diagnosis.findings
             if is_quiet and not has_own_findings() and self._diagnoses.stays_healthy(namespace):
+                # Time alone cannot cause a finding, so wait for a change without a timeout.
                 await self.changes.after(diagnosis.version)
 
     def use(self, namespace: str) -> None:

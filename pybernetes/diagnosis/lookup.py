@@ -1,8 +1,8 @@
-"""Reads objects of any kind for a diagnosis: by name, or as its rules request them.
+"""Reads objects of any kind for `pybernetes why`: by name, or as its rules request them.
 
-The rules do no I/O. One that needs more than the snapshot has records a `Lookup` there; `Lookups`
-reads the objects and runs the rules again. Whatever cannot be read becomes a `Gap`, which the
-report lists as not checked.
+The rules, which find a cluster's problems in a snapshot of its objects, do no I/O. One that needs
+more than the snapshot has records a `Lookup` there; `Lookups` reads the objects and runs the rules
+again. Whatever cannot be read becomes a `Gap`, which the report lists as not checked.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -92,6 +92,7 @@ class Lookups:
         self._snapshot.lookups[lookup] = dict(sorted(objects.items()))
 
     async def _read(self, resource: Resource, lookup: Lookup) -> Sequence[Json]:
+        """Read an owner's dependents, one named object, or else all objects of a resource."""
         client = self._client
         ref = Ref.to(resource, lookup.ref.namespace, lookup.ref.name)
         if lookup.dependents_of:

@@ -1,8 +1,9 @@
 """The part of CoreDNS' configuration that cluster DNS supports: `rewrite name`, `hosts`, `forward`.
 
-The proxy applies it, and the API server warns of the rest. Names are in lower case and end in a
-dot. Source: coredns.io/plugins.
-
+The configuration is a ConfigMap. Its keys `Corefile` and `*.server` hold server blocks, such as
+`example.org { forward . 10.0.0.1 }`, and `*.override` holds bare plugins. The proxy, which serves
+cluster DNS, applies it, and the API server warns of what is unsupported. Names are in lower case
+and end in a dot. Source: coredns.io/plugins.
 Differs: a faulty directive is skipped, where CoreDNS refuses the whole Corefile. Every server block
 also resolves the cluster's names and forwards others, and `hosts` always falls through.
 """
@@ -33,12 +34,14 @@ ROOT: Final = "."
 DNS_PORT: Final = 53
 
 Server = tuple[str, int]
+"""The IP address and port of a DNS server."""
 
 _BUILT_IN: Final = ("errors", "loadbalance", "loop", "reload")
 """The plugins that are ignored without a warning."""
 _ITSELF: Final = ("127.0.0.1", DNS_PORT)
 """The address at which CoreDNS reaches itself in its pod. Forwarding to it is ignored."""
 _NAME: Final = re.compile(r"\.|(?=.{,254}$)(?:[a-z0-9_-]{1,63}\.)+")
+"""A domain name: the root, or labels that each end in a dot, with 254 characters at most."""
 _WITH_PORT: Final = re.compile(r"(?:\[(?P<ipv6>.+)\]|(?P<ipv4>[^:]+)):(?P<port>[0-9]{1,5})")
 _GROUP: Final = re.compile(r"\{([0-9]{1,3})\}")
 """A reference to a regular expression's group, such as `{1}`."""
@@ -171,6 +174,7 @@ class _Reader:
                 raise ValueError("cluster DNS supports only rewrite, hosts and forward")
 
     def _warn_of_options(self, plugin: Directive, *built_in: str) -> None:
+        """Warn of a plugin's options, except those in `built_in`, which always apply."""
         for option in plugin.block:
             if " ".join(option.words) not in built_in:
                 self._warn(option, f"this option of {plugin.words[0]} is not supported")
@@ -187,9 +191,8 @@ class _Reader:
                     address = str(ipaddress.ip_address(address))
                     if not hosts:
                         raise ValueError("expected `ADDRESS NAME...`")
-                    names = [
-                        _parse_name(host) for host in hosts
-                    ]  # one bad name rejects the whole line
+                    # Parse all names first, so that a bad one rejects the whole line.
+                    names = [_parse_name(host) for host in hosts]
                     for name in names:
                         block.hosts.setdefault(name, []).append(address)
             except ValueError as error:
@@ -201,6 +204,7 @@ class _Reader:
 
 
 def _is_custom_import(directive: Directive) -> bool:
+    """Return whether a directive imports *.override or *.server, which are read anyway."""
     words = directive.words
     return words[0] == "import" and words[-1].endswith(("/*.override", "/*.server"))
 
@@ -252,6 +256,7 @@ def _parse_rewrite(words: list[str]) -> Rewrite:
 
 
 def _renamer(kind: str, old: str, new: str) -> Callable[[str], str | None]:
+    """Return `Rewrite.apply` for a kind of match, such as "suffix". Raises ValueError."""
     if kind == "exact":
         return {_parse_name(old): _parse_name(new)}.get
     if kind == "regex":

@@ -9,6 +9,9 @@ the supervisor, the process that starts and restarts the services:
   If the package was upgraded, the supervisor and the services restart, and the pods keep running.
 
 In both cases, `readiness` then waits for the services and the nodes.
+
+The spec (`ClusterSpec`) is the cluster's saved settings. Its `machine` is this machine's name in a
+multi-machine cluster, and otherwise empty.
 """
 
 import os
@@ -100,6 +103,7 @@ def bring_up(
     if saved and supervisor is not None:
         return _update_running_cluster(spec, saved, supervisor, request)
 
+    # No supervisor runs.
     if saved and not force:
         require_spare_member(saved)
         if _shrinks_nodes(spec, saved, overrides):
@@ -217,7 +221,7 @@ def _kill_outdated(spec: ClusterSpec, supervisor: int) -> None:
     settings = launch.hand_over(spec, supervisor)  # fails on a full disk
     print("The package has changed: restarting the services. Pods keep running.")
     print(f"Settings that are kept: {', '.join(sorted(settings)) or 'none'}", flush=True)
-    run_dir.end([supervisor], 0)  # on SIGTERM it would stop the pods
+    run_dir.end([supervisor], grace_s=0)  # on SIGTERM it would stop the pods
 
 
 def _refuse_live_changes(spec: ClusterSpec, saved: ClusterSpec) -> None:

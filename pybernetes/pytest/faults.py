@@ -1,7 +1,8 @@
 """`pyb.faults` and `pyb.requests`: what happens to an operator's requests, and what they were.
 
-An operator of `pyb.operator` reaches the API server through a proxy, which logs each request and
-injects the faults. These classes give a test blocking access to that proxy's state.
+`pyb` is the pytest fixture that gives a test its own namespace in a cluster. An operator that
+`pyb.operator` starts reaches the API server through a proxy, which logs each request and injects
+the faults. These classes give a test blocking access to that proxy's state.
 """
 
 import asyncio
@@ -235,7 +236,7 @@ class Faults(_View):
         return self._set("stale_list", ANY, resource, namespace=namespace, seconds=seconds)
 
     def _set(
-        self, action: core.Action, verb: str, resource: str, *rest: Any, **options: Any
+        self, action: core.Action, verb: str, resource: str, *arguments: Any, **options: Any
     ) -> ActiveFault:
         """Add a fault.
 
@@ -245,7 +246,7 @@ class Faults(_View):
 
         async def add() -> SetFault:
             target = await self._target(resource, may_come_later=True)
-            fault = Fault(action, verb, target, *rest, **options)
+            fault = Fault(action, verb, target, *arguments, **options)
             revision = 0
             if action == "stale_list":  # any list tells the cluster's current revision
                 rest_client = (await self._cluster.access()).connection.rest

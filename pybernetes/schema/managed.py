@@ -5,6 +5,17 @@ after it. `ignored` is the set of fields that the write cannot own, such as the 
 the main resource. Each manager's fields are recorded in the API version that it used, so objects
 are converted to that version before they are compared.
 
+`Managers` maps each manager to the set of fields that it owns. A set (`Fields`) is a tree as in
+managedFields, such as `{"f:spec": {"f:replicas": {}}}`; `LEAF`, which is `{}`, is also the empty
+set. Suppose that A has applied `replicas` and `paused`:
+
+- B updates `replicas`: that field passes to B.
+- B applies another value for `replicas`: that is a conflict with A, unless B forces it.
+- A applies only `replicas`: `paused` is removed from the object, unless another manager owns it.
+
+A type's *shape* says how its lists and maps merge. Go writes some unset fields as `null`, which
+affects who owns them, so `with_nulls` adds those before a comparison.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal and
 structured-merge-diff merge/update.go.
 """
@@ -200,7 +211,7 @@ class _Versions:
         old = without_managers(old)
         new = without_managers(new)
         if self._ignored.get("f:spec") == LEAF and "spec" in old:
-            # The comparison skips an identical value at once.
+            # The whole spec is ignored. Sharing the old one lets the comparison skip it at once.
             new = {**new, "spec": old["spec"]}
         nulls = adds_nulls and has_nulls(type_)
         # `apply.compare` adds Go's nulls as it goes, which is cheap. That does not cover an empty

@@ -48,7 +48,9 @@ _INT32: Final = 1 << 32
 _Encode = Callable[[Any], bytes]
 _Decode = Callable[[bytes], Any]
 _EncodeType = Callable[[Type], _Encode]
+"""Returns the encoder of another type. Only the `schema_or_*` forms need it."""
 _DecodeNested = Callable[[Type, bytes], Json]
+"""Decodes a nested message of a type. Only the `schema_or_*` forms need it."""
 
 
 @memoized
@@ -127,6 +129,7 @@ def _decode_int_or_string(raw: bytes) -> int | str:
             value = _number(wire_fields, 2)
             if not value and (text := _text(wire_fields, 3)):
                 return text  # Differs: Go would drop the string
+            # Read the low 32 bits as a signed integer.
             value &= _INT32 - 1
             return value - _INT32 if value >> 31 else value
         case 1:
@@ -155,7 +158,7 @@ def _decode_strings(raw: bytes) -> list[str]:
     end = len(raw)
     while offset < end:
         tag, offset = read_varint(raw, offset)
-        if tag == 1 << 3 | BYTES:
+        if tag == 1 << 3 | BYTES:  # field 1, length-delimited
             size, offset = read_varint(raw, offset)
             strings.append(raw[offset : offset + size].decode())
             offset += size
@@ -200,6 +203,7 @@ def _schema_encoder(type_: Type, encoder: _EncodeType) -> _Encode:
 
 
 def _schema_decoder(type_: Type, nested: _DecodeNested) -> _Decode:
+    """Return the decoder of JSONSchemaPropsOrBool, …OrArray or …OrStringArray."""
     schema, item_schema = _schema_fields(type_)
 
     def run(raw: bytes) -> Any:
@@ -240,6 +244,7 @@ def _repeated_parts(raw: bytes) -> dict[int, list[int | bytes]]:
 
 
 def _plain_encoder(encode: _Encode) -> Callable[[Type, _EncodeType], _Encode]:
+    """Return the factory for an encoder that does not depend on the type."""
     return lambda type_, encoder: encode
 
 

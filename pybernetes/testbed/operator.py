@@ -4,6 +4,9 @@
         await operator.start()
         await settle([operator], components.settle, timeout_s=60)
 
+The fault proxy stands between the operator and the API server. It logs every request, and injects
+the faults that a test sets.
+
 An operator is idle when, for `quiet_s`, it has made no request, has none in flight and no watch
 event waiting, and its threads have slept. Leader election does not count. Only the samples in which
 every thread sleeps count towards `quiet_s`, so a loaded machine makes the wait longer, not wrong.
@@ -208,7 +211,7 @@ class Operator:
         for claim in claims:
             with suppress(errors.NotFound, LookupError):
                 resource = await admin.resources.resolve(f"{claim.resource}.{claim.group}")
-                patch: Json = {"status": None}
+                patch: Json = {"status": None}  # a kopf peering lists its peers there
                 if resource.plural == "leases":
                     lease = await admin.client.get_raw(resource, claim.name, claim.namespace)
                     if not log.is_leader_election(lease, names):
@@ -331,9 +334,8 @@ class Operator:
 
     def why_busy(self, since: float) -> str:
         """Return what has kept it from becoming idle since a time of `time.monotonic`."""
-        if requests := [
-            request for request in self.requests_since(since) if not request.is_heartbeat
-        ]:
+        requests = [request for request in self.requests_since(since) if not request.is_heartbeat]
+        if requests:
             return f"It keeps making requests:\n{_format_request_counts(requests)}"
         return "It keeps using the CPU, receiving watch events, or waiting for a response."
 
@@ -397,7 +399,8 @@ async def settle(
     busy = operators
     while (left_s := deadline - time.monotonic()) > 0:
         totals = [operator.proxy.log.total for operator in operators]
-        await settle_cluster(max(round(left_s, 1), min(timeout_s, LAST_ROUND_S)))
+        least_s = min(timeout_s, LAST_ROUND_S)
+        await settle_cluster(max(round(left_s, 1), least_s))
         with suppress(TimeoutError):
             async with asyncio.timeout(deadline - time.monotonic()):
                 for operator in operators:
@@ -409,7 +412,7 @@ async def settle(
                     # work.
                     if not any(map(_has_worked, operators, totals)):
                         return None
-    since = deadline - timeout_s / 2
+    since = deadline - timeout_s / 2  # the report covers the second half of the wait
     reasons = "\n".join(f"{operator.why_busy(since)}\n{operator.report()}" for operator in busy)
     raise OperatorError(f"the operator is not idle after {timeout_s:g} s. {reasons}")
 

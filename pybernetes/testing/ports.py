@@ -7,7 +7,7 @@ from pybernetes.cluster import ports
 from pybernetes.linux.sockets import reserve_port
 
 NETWORKS = range(12, 76)
-"""The second octets of the /16 networks in 10/8. Clusters choose theirs from 96 upwards."""
+"""The second octets of the /16 networks in 10/8 that tests use. Clusters use 96 and above."""
 NETWORK_PORTS = 9_100
 """A network is reserved by holding this port plus its second octet. Clusters use higher ports."""
 
@@ -20,7 +20,7 @@ moved to another.
 
 
 def free_network() -> str:
-    """Reserve a /16 for the lifetime of this process; return its prefix, such as `10.130`."""
+    """Reserve a /16 for the lifetime of this process; return its prefix, such as `10.12`."""
     for number in _untried:
         with suppress(OSError):
             reserve_port(NETWORK_PORTS + number).detach()  # stays open until the process exits

@@ -32,6 +32,7 @@ class MessageReader:
         self._chunks: list[bytes] = []
         self._size = 0
         self._needed = 0
+        """How many bytes must be buffered before parsing can make progress."""
 
     @property
     def pending_bytes(self) -> int:

@@ -3,6 +3,10 @@
 A method with a single request starts when that request is complete. One with a stream of requests
 starts at once. The base class, `Context`, is what the handler sees; its `_end` sends the status,
 and `_finish` cleans up.
+
+The HTTP/2 connection calls `data_received`, `end_received`, `writable` and `closed`. A single
+request is collected in `_request`, with a `_reader` if it arrives in pieces or compressed. A
+stream of requests goes to the `_inbox`, from which the handler reads.
 """
 
 import asyncio
@@ -73,7 +77,8 @@ class ServerCall(Context):
             if (
                 size >= 0
                 and data[0] == 0
-                and int.from_bytes(data[1:PREFIX_BYTES], "big") == size <= self._owner.receive_max
+                and int.from_bytes(data[1:PREFIX_BYTES], "big") == size
+                and size <= self._owner.receive_max
             ):
                 self._request = data[PREFIX_BYTES:]
                 return

@@ -24,7 +24,12 @@ def address(text: str) -> Address:
             return IPv6Address(text)
     except AddressValueError:
         pass
-    reason = {".": _ipv4_error, ":": _ipv6_error}.get(kind, _unknown_family_error)(text)
+    if kind == ".":
+        reason = _ipv4_error(text)
+    elif kind == ":":
+        reason = _ipv6_error(text)
+    else:
+        reason = _unknown_family_error(text)
     raise ValueError(f"ParseAddr({quoted(text)}): {reason}")
 
 
@@ -82,7 +87,7 @@ def _ipv6_error(text: str) -> str:
         return "zone must be a non-empty string"
     offset = 2 if text.startswith("::") else 0
     groups = 0
-    is_elided = offset > 0
+    has_double_colon = offset > 0
     while groups < _GROUPS_MAX:
         hex_match = re.compile("[0-9A-Fa-f]*").match(text, offset)
         assert hex_match is not None
@@ -94,7 +99,7 @@ def _ipv6_error(text: str) -> str:
         offset = hex_match.end()
         groups += 1
         if text[offset : offset + 1] == ".":
-            if not is_elided and groups != _GROUPS_MAX - 1:
+            if not has_double_colon and groups != _GROUPS_MAX - 1:
                 message = "embedded IPv4 address must replace the final 2 fields of the address"
                 return f"{message} {position}"
             return _ipv4_error(text[hex_match.start() :])
@@ -106,9 +111,9 @@ def _ipv6_error(text: str) -> str:
             return f"colon must be followed by more characters (at {quoted(text[offset:])})"
         offset += 1
         if text[offset] == ":":
-            if is_elided:
+            if has_double_colon:
                 return f"multiple :: in address (at {quoted(text[offset:])})"
-            is_elided = True
+            has_double_colon = True
             offset += 1
             if offset == len(text):
                 break

@@ -28,6 +28,7 @@ class Renewal:
 
     def __init__(self) -> None:
         self._valid_between = (0.0, 0.0)
+        """The Unix times between which no certificate needs renewal."""
         self._issuer_pid = 0
         """The pid of the running fork, or 0."""
         self._retry_at_s = 0.0

@@ -1,8 +1,9 @@
 """The rules of `pybernetes why` for objects and Namespaces that stay in Terminating.
 
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
-`fallback_for` is shown only if no better cause affects that object. Harmless states are reported
-only if the user asked about that object (`wants_details`).
+The `Inquiry` holds the question and a snapshot of the cluster. A `Cause` is one problem; its
+`chain` leads from the examined object to the one at fault, and until `report_after` it counts as
+normal. One with `fallback_for` is shown only if no better cause affects that object. Harmless
+states are reported only if the user asked about that object (`wants_details`).
 """
 
 import re
@@ -45,28 +46,27 @@ def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
             yield node_cause.affecting(ref)
             return
         is_unfinished = obj.spec.node_name and obj.status.phase not in ("Succeeded", "Failed")
-        if is_unfinished and (meta.deletion_grace_period_seconds or not meta.finalizers):
-            summary = (
-                f"{inquiry.pod_title(obj)} is terminating, and its node has not stopped it yet."
-            )
-            next_steps = steps.kubectl(
-                "Check the pod's preStop hook, volumes and node", "describe", ref
-            )
-            report_after = clamp_time(meta.deletion_timestamp) + TERMINATION_GRACE
-            yield Cause(
-                reason="Terminating",
-                summary=summary,
-                chain=(ref,),
-                next_steps=next_steps,
-                severity=WARNING,
-                report_after=report_after,
-            )
+        # The node confirms that a pod has stopped by deleting it with a grace period of 0.
+        awaits_only_finalizers = meta.finalizers and not meta.deletion_grace_period_seconds
+        if is_unfinished and not awaits_only_finalizers:
+            yield _pod_not_stopped(inquiry, ref, obj)
             return
     if isinstance(obj, Namespace):
         yield from _check_namespace(inquiry, obj)
     if isinstance(obj, PersistentVolumeClaim) and well_known.PVC_FINALIZER in meta.finalizers:
         yield from _check_pvc_in_use(inquiry, ref, meta)
     yield from _check_finalizers(inquiry, ref, meta)
+
+
+def _pod_not_stopped(inquiry: Inquiry, ref: Ref, pod: Pod) -> Cause:
+    return Cause(
+        reason="Terminating",
+        summary=f"{inquiry.pod_title(pod)} is terminating, and its node has not stopped it yet.",
+        chain=(ref,),
+        next_steps=steps.kubectl("Check the pod's preStop hook, volumes and node", "describe", ref),
+        severity=WARNING,
+        report_after=clamp_time(pod.metadata.deletion_timestamp) + TERMINATION_GRACE,
+    )
 
 
 def check_untyped(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
@@ -90,10 +90,10 @@ def _check_remaining_objects(inquiry: Inquiry, ref: Ref, resource: Ref) -> Itera
     `ref` is the CRD or the Namespace whose deletion waits for that object.
     """
     objects = inquiry.snapshot.look_up(Lookup(resource, metadata_only=True))
-    metadata = {content: metadata_of(objects[content]) for content in sorted(objects)}
-    terminating = [content for content, meta in metadata.items() if meta.deletion_timestamp]
-    for content in terminating:
-        for cause in _check_finalizers(inquiry, content, metadata[content]):
+    metadata = {object_ref: metadata_of(objects[object_ref]) for object_ref in sorted(objects)}
+    terminating = [object_ref for object_ref, meta in metadata.items() if meta.deletion_timestamp]
+    for object_ref in terminating:
+        for cause in _check_finalizers(inquiry, object_ref, metadata[object_ref]):
             if cause.fallback_for is None:
                 names = abbreviate(map(str, terminating))
                 evidence = [f"{ref.title} remains until these are gone: {names}."]

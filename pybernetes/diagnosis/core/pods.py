@@ -4,9 +4,10 @@
 stage that has a problem. The scheduler's message, which some rules parse, is worded as in
 Kubernetes.
 
-A `Cause` is one problem; its `chain` leads from the examined object to the one at fault. One with
-`fallback_for` is shown only if no better cause affects that object. Harmless states are reported
-only if the user asked about that object (`wants_details`).
+The `Inquiry` holds the question and a snapshot of the cluster. A `Cause` is one problem; its
+`chain` leads from the examined object to the one at fault, and until `report_after` it counts as
+normal. One with `fallback_for` is shown only if no better cause affects that object. Harmless
+states are reported only if the user asked about that object (`wants_details`).
 """
 
 import re
@@ -15,7 +16,7 @@ from datetime import timedelta
 from typing import Final
 
 from pybernetes.api.apps_v1 import StatefulSet
-from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.core_v1 import Node, Pod, PodCondition
 from pybernetes.contracts.node_autoscaling import NOT_TRIGGERED
 from pybernetes.machinery.conditions import is_ready
 
@@ -44,6 +45,7 @@ START_GRACE: Final = timedelta(minutes=5)
 """The grace period for a starting pod without errors; image pulls and migrations can be slow."""
 
 _NO_NODES: Final = re.compile(r"0/\d+ nodes are available: (?P<reasons>.*?)\.(?: [a-z]|$)")
+"""Matches the first sentence of "0/3 nodes are available: 3 Insufficient cpu. preemption: ..."."""
 _COUNT: Final = re.compile(r"(?:^|(?<=, ))\d+ ")
 """Matches the number of nodes in front of each of the scheduler's reasons."""
 _TAINT_RULES: Final = Lookup(Ref.to_all("devicetaintrules.resource.k8s.io"))
@@ -182,14 +184,20 @@ def _explain_unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
         )
     if node_cause := nodes.check_any_ready(inquiry):
         return node_cause.affecting(ref)
+    return _explain_unschedulable(inquiry, pod, scheduled)
+
+
+def _explain_unschedulable(inquiry: Inquiry, pod: Pod, scheduled: PodCondition) -> Cause:
+    """Return why the scheduler has rejected all nodes, from the pod's PodScheduled condition."""
+    ref = Ref.of(pod)
     message = scheduled.message
     reasons = inquiry.cached(("unschedulable", message), lambda: _scheduler_reasons(message))
     # Preempted pods, or the old pods of a rollout, are about to make room.
-    is_making_room = pod.status.nominated_node_name or inquiry.top_owner(
-        pod
-    ) in _shrinking_workloads(inquiry)
+    is_making_room = pod.status.nominated_node_name or (
+        inquiry.top_owner(pod) in _shrinking_workloads(inquiry)
+    )
     report_after = last_transition(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
-    summary = f"{subject} cannot be scheduled: {reasons}."
+    summary = f"{inquiry.pod_title(pod)} cannot be scheduled: {reasons}."
     details, next_steps = node_fit.explain_insufficient_resources(inquiry, pod, reasons)
     if "cannot allocate all claims" in reasons:
         details += _device_taints(inquiry)

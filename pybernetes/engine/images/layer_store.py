@@ -18,6 +18,10 @@ back to `making/`, where its files are removed. So `layers/` never has a partial
 
 Every user of a layer, such as a container's shim, holds a shared lock on its directory, and removal
 requires an exclusive lock. There are no reference counts that a crash could corrupt.
+
+A *record* is the JSON file of one image, which lists its layers. Root also *mirrors* a layer while
+sealing it: it sets each overlay xattr under both `trusted.` and `user.`, so that every kind of
+container sees the same files as deleted.
 """
 
 import errno
@@ -60,7 +64,7 @@ CLUSTER_HASH_CHARACTERS = 32
 # A layer's first letter says who unpacked it, and so how it keeps owners and whiteouts.
 ROOT_KIND = "r"
 USER_KIND = "u"
-TRACED_KIND = "t"
+TRACED_KIND = "t"  # for containers that are emulated with ptrace; owners are recorded in xattrs
 KINDS = (ROOT_KIND, USER_KIND, TRACED_KIND)
 
 
@@ -229,6 +233,7 @@ class LayerStore:
         except FileNotFoundError:  # its files are being deleted
             self._discard_damaged(layer, descriptor)
             return False
+        # Only an old release's layer may lack a seal.
         is_intact = stored.matches(current) if stored else _is_from_0_3(layer)
         if not is_intact:
             self._discard_damaged(layer, descriptor)

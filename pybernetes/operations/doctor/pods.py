@@ -1,7 +1,8 @@
-"""Tests a running cluster with two short-lived pods: a server behind a Service, and a client.
+"""Tests a running cluster for `pybernetes doctor`, with two short-lived pods.
 
-They need no registry. They run this machine's Python: directly where the process runtime allows
-that, and otherwise from hostPath volumes in the empty pause image.
+One is a server behind a Service, and the other a client that connects to several targets. Both run
+`probe.py`, and need no registry. They use this machine's Python: directly where the process runtime
+allows that, and otherwise from hostPath volumes in the empty pause image.
 """
 
 import asyncio
@@ -132,7 +133,9 @@ class _ProbeRun:
         if diagnosis.findings:
             finding = diagnosis.findings[0]
             details = " ".join([finding.summary, *finding.evidence, *finding.log])
-            raise PodError(details, "pybernetes why" if name in finding.next else finding.next)
+            # Advice that names this pod is useless, since the pod is about to be deleted.
+            fix = "pybernetes why" if name in finding.next else finding.next
+            raise PodError(details, fix)
         raise PodError(f"a pod did not start within {TIMEOUT_S} s", "pybernetes status --verbose")
 
     async def _wait(self, kind: type[T], selector: str, is_done: Callable[[T], bool]) -> T | None:

@@ -1,4 +1,4 @@
-"""Starts envtest's API server with an extra client CA, and controllers in the same process."""
+"""Starts an API server and some controllers in one process, for controller-runtime's envtest."""
 
 import asyncio
 from contextlib import AsyncExitStack

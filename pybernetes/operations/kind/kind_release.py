@@ -1,4 +1,8 @@
-"""The release of kind that a user asks for, and the Kubernetes version of its node image."""
+"""Which release of kind (Kubernetes in Docker) our stand-in for that tool claims to be.
+
+The user can choose it with an environment variable. Each release implies a Kubernetes version: that
+of its default node image.
+"""
 
 import os
 import re
@@ -30,7 +34,10 @@ def reported() -> str:
 
 
 def nearest_kubernetes(release: str) -> tuple[int, bool]:
-    """Return the supported minor version nearest to a release's, and whether it is exact."""
+    """Return the Kubernetes minor version of a kind release, and whether that release is known.
+
+    An unknown one gets the version of the nearest known release.
+    """
     minor = int(release.split(".")[1])
     nearest = min(max(minor, min(KUBERNETES)), max(KUBERNETES))
     return KUBERNETES[nearest], nearest == minor

@@ -15,7 +15,7 @@ from ..logs import Reader
 async def read(path: Path, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
     """Yield the lines of a log, or the last `tail`; with `follow`, also across its rotation."""
     with closing(Reader(path, follow=follow)) as reader:
-        lines = await asyncio.to_thread(deque, reader.lines(), tail)
+        lines = await asyncio.to_thread(deque, reader.lines(), maxlen=tail)
         while True:
             for line in lines:
                 yield LogLine(line.time, "stderr", line.text)

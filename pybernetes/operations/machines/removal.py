@@ -2,6 +2,9 @@
 
 `begin` takes the machine out of service while it may still run. `complete` deletes what is left
 once its pods have stopped. Both steps can be repeated, and raise ApiError.
+
+The roster is the cluster's list of machines. A machine's `peer` is the address of its member of the
+store (etcd), and is empty if it has none.
 """
 
 from collections.abc import Sequence

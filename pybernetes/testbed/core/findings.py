@@ -1,8 +1,11 @@
 """Turns the failed runs of `pybernetes explore` into findings: one for each bug of the operator.
 
-A plan is one fault to inject, and an attempt is one run of the scenario with that fault. It fails
-if it has differences from the reference, which is what runs without faults agree on. This module
-decides which attempts show the same bug, and writes the timeline that explains it.
+That command runs a scenario, which is a series of steps, against an operator. A plan is one fault
+to inject, from its step `first` to its step `last`, and an attempt is one run with that fault. It
+fails if it has differences from the reference, which is what runs without faults ("undisturbed"
+runs) agree on. A race is a field on which those disagree.
+
+This module decides which attempts show the same bug, and writes the timeline that explains it.
 """
 
 from collections.abc import Iterator, Sequence
@@ -95,7 +98,7 @@ def _target(plan: Plan) -> tuple[str, str] | None:
 def of_group(attempts: Sequence[Attempt], start: Start) -> Finding:
     """Return the finding for attempts with the same cause. It describes the first of them."""
     attempt = attempts[0]
-    differences = attempts[0].differences
+    differences = attempt.differences
     waited = f", still after {attempt.waited_s:.0f} s" if attempt.waited_s else ""
     timeline = (*_timeline(attempt), f"result{waited}:", *_indented_lines(differences))
     names = tuple(str(attempt.plan) for attempt in attempts)

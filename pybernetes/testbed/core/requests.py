@@ -1,7 +1,8 @@
-"""The log of an operator's API requests, which the fault proxy keeps.
+"""The log of an operator's API requests.
 
-Tests read it as `pyb.requests`, which also derives the RBAC rules that the requests needed. The
-explorer derives its fault plans from it.
+The fault proxy, which stands between an operator under test and the API server, keeps it. Tests
+read it as `pyb.requests`, which also derives the RBAC rules that the requests needed. `pybernetes
+explore` chooses from it the requests that it lets fail.
 """
 
 import re
@@ -130,11 +131,11 @@ class RequestLog:
         resource, namespace and name.
         """
         self._early_claims: set[tuple[str, str]] = set()
-        """The namespace and name of the claims that a process made before its first list or
-        watch.
-        """
+        """The namespace and name of each claim made before a process listed or watched."""
         self._counts: Counter[tuple[str, ...]] = Counter()
+        """The occurrences by verb, target, namespace and name."""
         self._verbs: dict[tuple[str, str], set[str]] = {}
+        """The RBAC verbs that were needed, by API group and resource."""
 
     def count(self, request: Request) -> tuple[int, int]:
         """Count an arriving request; return its occurrence by name, and by name without suffix.

@@ -1,7 +1,8 @@
-"""The robustness test's membership faults: replacing a member, and transferring leadership.
+"""Faults for the robustness test of the store (etcd): replacing a member, and moving the lead.
 
 Other faults may be active at the same time, so any call can fail after it has taken effect. Each
-`_ensure_*` step therefore looks at the member list first, and can be repeated.
+`_ensure_*` step therefore looks at the member list first, and can be repeated. It returns a value
+other than None, which tells `_retry` that it is done.
 """
 
 import asyncio

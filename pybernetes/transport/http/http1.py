@@ -2,6 +2,17 @@
 
 A task handles the queued requests and ends when none are left, so an idle connection costs only its
 buffers.
+
+The connection is in one of these states:
+
+- Idle: it waits for a request's head, which is the request line and the headers.
+- Busy: `_run` passes each parsed request to the handler.
+- Upgraded: a handler has switched to a raw byte stream (`duplex`), such as a WebSocket.
+- Lingering: the last response is sent, but the client may still be sending. Its input is discarded
+  for a while, because closing with unread input causes a reset, which could lose the response.
+
+Timeouts need no timers: the listener calls `check_timeouts` regularly. A connection is *anonymous*
+until its client has authenticated, and gets a shorter timeout until then.
 """
 
 import asyncio
@@ -65,6 +76,7 @@ class Http1Connection(asyncio.Protocol):
         self.transport = CLOSED
         self.is_lost = False
         self.is_draining = False
+        """Whether to close once the requests already received are handled."""
         self.is_writable = True
         """Whether the write buffer is below its limit."""
         self.duplex: Http1Duplex | None = None
@@ -83,6 +95,7 @@ class Http1Connection(asyncio.Protocol):
         self._is_lingering = False
         self._is_reading = True
         self._allows_pauses = False
+        """Whether the client may be slow to read the current response; see `allow_pauses`."""
         self._writable = asyncio.Event()
         self._writable.set()
         self._read_deadline = self._write_deadline = NEVER
@@ -148,12 +161,12 @@ class Http1Connection(asyncio.Protocol):
     def _process(self) -> None:
         """Handle the queued requests, or start the header timeout for a partial one."""
         parser = self._parser
-        if parser.requests or parser.is_over:
+        if parser.requests or parser.is_over:  # `is_over`: it accepts no further input
             self._is_busy = True
             self._read_deadline = NEVER
             self._task = self.owner.run(self._run())
         elif parser.in_head is not self._is_in_head:
-            self._become_idle()
+            self._become_idle()  # switches between the idle timeout and that for a head
 
     def _become_idle(self) -> None:
         """Become idle and set the read deadline."""

@@ -1,5 +1,12 @@
 """Applies the bound MutatingAdmissionPolicies to objects.
 
+A *case* is one evaluation: a policy (`case.hook.policy`) with one of its bindings and one param
+object. A *fault* is an error in a policy's configuration or evaluation, which denies the request
+unless its failurePolicy is Ignore.
+
+Mutating admission has up to two *rounds*. In the second, a policy with `reinvocationPolicy:
+IfNeeded` runs again if the object has changed since its first run.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating.
 """
 
@@ -30,37 +37,35 @@ class PolicyMutator(Cases[MutatingPolicy]):
         """Apply every matching policy. Raises ApiError if any of them fails."""
         rounds = attributes.rounds
         checks = AuthorizerChecks(self.settings.authorizers(), attributes)
-        state = rounds.of("MutatingAdmissionPolicy")
-        state.begin(attributes.new, is_second=rounds.is_second)
-        common: Json | None = None
+        invocations = rounds.of("MutatingAdmissionPolicy")
+        invocations.begin(attributes.new, is_second=rounds.is_second)
+        shared_variables: Json | None = None
         failures: list[str] = []
         # All cases are matched first, so that one policy's mutation does not select another.
         cases = [case async for case in self.matching_cases(attributes)]
         for case in cases:
-            prefix = f'policy "{case.hook.name}" denied request: '
-            if case.binding is not None:
-                prefix = (
-                    f"policy '{case.hook.name}' with binding '{case.binding.name}' denied request: "
-                )
+            prefix = _denial_prefix(case)
             if case.fault:
                 if not case.hook.ignores_faults:
                     failures.append(f"{prefix}{misconfiguration_message(case)}")
                 continue
-            if common is None:
-                common = await self.shared_variables(attributes, checks)
+            if shared_variables is None:
+                shared_variables = await self.shared_variables(attributes, checks)
             key = f"{prefix}{_param_key(case.param)}"  # identifies the case in the second round
-            if attributes.new is None or (rounds.is_second and not state.is_due(key)):
+            if attributes.new is None or (rounds.is_second and not invocations.is_due(key)):
                 continue
             before = orjson.dumps(attributes.new)
-            faults = await self._apply_policy(case, attributes, common)
+            faults = await self._apply_policy(case, attributes, shared_variables)
             if not case.hook.ignores_faults:
                 failures += [f"{prefix}{fault}" for fault in faults]
             has_changed = orjson.dumps(attributes.new) != before
             if has_changed:
                 rounds.needs_reinvocation = True
             is_reinvocable = case.hook.policy.is_reinvocable
-            state.record_invocation(key, is_reinvocable=is_reinvocable, has_changed=has_changed)
-        state.end(attributes.new)
+            invocations.record_invocation(
+                key, is_reinvocable=is_reinvocable, has_changed=has_changed
+            )
+        invocations.end(attributes.new)
         if failures:
             raise refusal(
                 attributes,
@@ -75,24 +80,24 @@ class PolicyMutator(Cases[MutatingPolicy]):
         self,
         case: Case[MutatingPolicy],
         attributes: Attributes,
-        common: Json,
+        shared_variables: Json,
     ) -> list[str]:
         """Apply a policy's mutations in order and return the error messages."""
         policy = case.hook.policy
         faults = []
-        values = await self.variables(case, attributes, common)
+        variables = await self.variables(case, attributes, shared_variables)
         try:
-            if not await run_decision(partial(policy.matches_conditions, values)):
+            if not await run_decision(partial(policy.matches_conditions, variables)):
                 return []
         except Fault as error:
             return [str(error)]
         type_ = self.views.type_of(case.resource, attributes.subresource)
         for mutation in policy.mutations:
-            values = await self.variables(case, attributes, common)
+            variables = await self.variables(case, attributes, shared_variables)
             try:
-                change = partial(policy.changed, mutation, values, type_)
+                change = partial(policy.changed, mutation, variables, type_)
                 changed = await run_decision(change)
-                if changed is not values["object"]:
+                if changed is not variables["object"]:
                     await self._replace_object(changed, type_, case.resource, attributes)
             except Fault as error:
                 faults.append(str(error))
@@ -102,7 +107,7 @@ class PolicyMutator(Cases[MutatingPolicy]):
         self, changed: Json, type_: Type, resource: Resource, attributes: Attributes
     ) -> None:
         """Replace the request's object with the mutated one, and apply defaults."""
-        tree: Json = orjson.loads(orjson.dumps(changed))
+        tree: Json = orjson.loads(orjson.dumps(changed))  # a deep copy
         try:
             tree = normalised(tree, type_, FieldValidation.IGNORE).tree
         except ApiError as error:
@@ -121,6 +126,12 @@ class PolicyMutator(Cases[MutatingPolicy]):
             strategies.of(self.views.served(attributes.resource)).default(converted)
         attributes.new.clear()
         attributes.new.update(converted)
+
+
+def _denial_prefix(case: Case[MutatingPolicy]) -> str:
+    if case.binding is None:
+        return f'policy "{case.hook.name}" denied request: '
+    return f"policy '{case.hook.name}' with binding '{case.binding.name}' denied request: "
 
 
 def _param_key(param: Json | None) -> str:

@@ -82,9 +82,10 @@ class ReloadedTokens:
 def external_authenticators(
     options: AuthenticationOptions, clock: Clock, own_issuer: str, closing: AsyncExitStack
 ) -> tuple[list[TokenAuthenticator], Json | None]:
-    """Return the external token authenticators, and the file's `anonymous` section if any.
+    """Return the external token authenticators, and the settings for anonymous requests.
 
-    Raises ValueError for invalid settings.
+    Those are the `anonymous` section of --authentication-config; None without one. `own_issuer` is
+    the issuer of service account tokens. Raises ValueError for invalid settings.
     """
     authenticators: list[TokenAuthenticator] = []
     anonymous = None
@@ -153,6 +154,8 @@ def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> l
     prefix = options.oidc_username_prefix
     if not prefix and claim != "email":
         prefix = f"{url}#"
+    elif prefix == "-":  # the flag's way to ask for no prefix
+        prefix = ""
     required = [pair.partition("=") for pair in options.oidc_required_claim]
     groups = {"claim": options.oidc_groups_claim, "prefix": options.oidc_groups_prefix}
     ca_pem = options.oidc_ca_file.read_text() if options.oidc_ca_file else ""
@@ -162,7 +165,7 @@ def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> l
             {"claim": name, "requiredValue": value} for name, _, value in required
         ],
         "claimMappings": {
-            "username": {"claim": claim, "prefix": "" if prefix == "-" else prefix},
+            "username": {"claim": claim, "prefix": prefix},
             "groups": groups if options.oidc_groups_claim else {},
         },
     }

@@ -28,6 +28,7 @@ class Rbac:
         self._caches = caches
         self._policy = Policy()
         self._feeds = {plural: Feed(caches, kind, self._wake) for plural, kind in KINDS.items()}
+        """The changes in each cache that `_policy` has yet to take in."""
         self._has_changes = True
 
     async def authorize(self, user: Requester, access: Access) -> Verdict:
@@ -42,6 +43,7 @@ class Rbac:
             verdict = self.policy.authorize(user, access)
             if verdict is not None:
                 return verdict
+        # The reason names the roles that the user is bound to, but that do not exist.
         faults = self._policy.faults(user, access.namespace)
         text = faults[0] if len(faults) == 1 else f"[{', '.join(faults)}]"
         return Verdict(allowed=False, reason=f"RBAC: {text}" if faults else "")

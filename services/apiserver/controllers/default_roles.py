@@ -88,7 +88,7 @@ class DefaultRoles:
                     await self._registry.update(
                         resource_type, namespace, name, reconciled, Options()
                     )
-                else:  # roleRef is immutable: recreate the binding
+                else:  # no uid means that the immutable roleRef differs: recreate the binding
                     await self._registry.delete(resource_type, namespace, name, {})
                     await self._registry.create(
                         resource_type,
@@ -117,6 +117,7 @@ class DefaultRoles:
         return resource, tree
 
     def _is_missing(self, default: DefaultObject) -> bool:
+        """Return whether an object is absent. One that is stored but unreadable is not."""
         resource_type, namespace, name = self._locate(default)
         key = paths.key(resource_type.resource, namespace, name)
         if self._cached(default) is not None:

@@ -133,9 +133,8 @@ class Handler:
         else:
             verb = verb_of(request.method, path, request.query)
             version = path.version
-            route = self._routes.get((verb, request.path)) or self._resolve_route(
-                verb, request.path, path
-            )
+            cached_route = self._routes.get((verb, request.path))
+            route = cached_route or self._resolve_route(verb, request.path, path)
             access = route.access
         user = await self._authenticate(request, access, version)
         control = self._flow_control
@@ -145,6 +144,7 @@ class Handler:
         request.response_headers += flow.headers
         starts_with_list = verb == "watch" and request_options.has_initial_events(request.query)
         selected = _with_selectors(access, request)
+        # The width is the number of seats that the request takes.
         width = control.width(flow, selected, has_initial_events=starts_with_list)
         await control.begin(flow, user, access, width)
         try:
@@ -158,7 +158,7 @@ class Handler:
         """Authorize a request and serve it. `path` is None for a non-resource path."""
         if path is None:
             return await self._serve_document(request, user, route.access)
-        # a proxied request with this method has no API verb
+        # OPTIONS has no API verb, but the proxy subresource passes it on.
         is_proxied = path.subresource == "proxy" and request.method == "OPTIONS"
         if not verb and not is_proxied:
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)

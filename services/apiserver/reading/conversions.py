@@ -61,7 +61,7 @@ class Conversions:
         """Conversions in flight, by cache entry and target version; the event is set when done."""
 
     async def convert(self, missing: Sequence[Unconverted], *, is_list: bool = False) -> None:
-        """Convert objects of one CRD to one version with its webhook. Raises Unexplained."""
+        """Convert objects of one CRD to one version, and record the outcome. Raises ApiError."""
         crd = missing[0].versions.crd_name
         first = missing[0].obj
         namespace = trees.text(first, "metadata.namespace")
@@ -113,18 +113,18 @@ async def ensure_converted(
     while missing := _find_unconverted(waiting, served):
         first_entry, first_unconverted = missing[0]
         converter = first_unconverted.converter
-        idle = [
+        unclaimed = [
             (entry, unconverted)
             for entry, unconverted in missing
             if (entry, served.form) not in converter.in_flight
         ]
-        if not idle:  # other requests are converting all of them
+        if not unclaimed:  # other requests are converting all of them
             await converter.in_flight[first_entry, served.form].wait()
             continue
         # One review takes as many objects as fit its limits, and at least one.
-        sizes = accumulate(len(entry.raw) for entry, _ in idle[:RESPONSES_MAX])
+        sizes = accumulate(len(entry.raw) for entry, _ in unclaimed[:RESPONSES_MAX])
         count = max(1, sum(size <= REVIEW_BYTES for size in sizes))
-        await _convert(idle[:count], served, is_list=is_list)
+        await _convert(unclaimed[:count], served, is_list=is_list)
         waiting = [entry for entry, _ in missing]
 
 

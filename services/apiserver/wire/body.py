@@ -1,4 +1,8 @@
-"""The body of a list: a head, segments that all lists share, and a tail."""
+"""The body of a list response, which is joined from parts that are encoded already.
+
+The head is what precedes the items, and the tail what follows them. A segment is a run of objects
+in the watch cache. All responses share it, and so also its encoded and compressed bytes.
+"""
 
 import asyncio
 from collections.abc import Iterator, Sequence
@@ -30,11 +34,11 @@ class ListBody:
 
     def pieces(self) -> Iterator[bytes]:
         """Yield the body in chunks, joining each segment lazily."""
-        lead = self.head
+        prefix = self.head
         for segment in self.segments:
-            yield lead + segment.joined(self.encoding)
-            lead = self.encoding.separator
-        yield self.tail if self.segments else lead + self.tail
+            yield prefix + segment.joined(self.encoding)
+            prefix = self.encoding.separator
+        yield self.tail if self.segments else prefix + self.tail
 
     def whole(self) -> bytes:
         """Return the whole body."""

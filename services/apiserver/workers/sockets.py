@@ -1,8 +1,10 @@
-"""The sockets between the first worker and each of the others.
+"""The sockets between the processes ("workers") of an API server that runs as several.
 
-Clients' connections are passed as file descriptors, and arrive in an `Inbox`. A *control* socket
-carries two kinds of messages: a worker's state, and questions. Each question comes with a new
-socket for its answer, so that concurrent answers need no IDs.
+The first worker accepts all connections of clients, and passes some to the others as file
+descriptors, which arrive in an `Inbox`. Each worker counts its ended connections in an eventfd, so
+that the first one knows how many are still open.
+A *control* socket carries two kinds of messages: a worker's state, and questions. Each question
+comes with a new socket for its answer, so that concurrent answers need no IDs.
 """
 
 import asyncio
@@ -34,9 +36,9 @@ def pair() -> tuple[socket.socket, socket.socket]:
 class CountedConnection(socket.socket):
     """A client's connection that adds 1 to an eventfd when it ends."""
 
-    def __init__(self, descriptor: int, closed: int) -> None:
+    def __init__(self, descriptor: int, closed_eventfd: int) -> None:
         super().__init__(fileno=descriptor)
-        self._counter = closed
+        self._closed_eventfd = closed_eventfd
 
     def close(self) -> None:
         self._count()
@@ -48,25 +50,25 @@ class CountedConnection(socket.socket):
 
     def _count(self) -> None:
         if self.fileno() >= 0:
-            os.eventfd_write(self._counter, 1)
+            os.eventfd_write(self._closed_eventfd, 1)
 
 
 class Inbox(socket.socket):
     """Acts as a listening socket, whose connections the first worker has accepted."""
 
-    def __init__(self, descriptor: int, address: str, closed: int) -> None:
+    def __init__(self, descriptor: int, address: str, closed_eventfd: int) -> None:
         super().__init__(fileno=descriptor)
         self._address = address
-        self._counter = closed
+        self._closed_eventfd = closed_eventfd
 
     def accept(self) -> tuple[socket.socket, Any]:
         message, descriptors, *_ = socket.recv_fds(self, bufsize=1, maxfds=1)
         if not message:  # the first worker has exited
             raise BlockingIOError
         if not descriptors:  # this process is out of descriptors, so the kernel closed it
-            os.eventfd_write(self._counter, 1)
+            os.eventfd_write(self._closed_eventfd, 1)
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
-        return CountedConnection(descriptors[0], self._counter), None
+        return CountedConnection(descriptors[0], self._closed_eventfd), None
 
     def getsockname(self) -> tuple[str, int]:
         host, _, port = self._address.rpartition(":")
@@ -97,7 +99,8 @@ async def ask(control: socket.socket, question: bytes, timeout_s: float = ANSWER
     except OSError as error:
         log.warning("a worker did not answer", question=question.decode(), why=repr(error))
     answer = b"".join(chunks)
-    return answer[:-1] if answer.endswith(b"\0") else b""
+    is_complete = answer.endswith(b"\0")
+    return answer[:-1] if is_complete else b""
 
 
 async def listen(control: socket.socket, answer: Answer, note: Callable[[str], None]) -> None:

@@ -33,6 +33,7 @@ class Reporter:
         self._actions = actions
         self._client = client
         self._messages: dict[str, str] = {}
+        """The termination message of each exited container, by container ID."""
         self._users: dict[str, ContainerUser] = {}
         self._ineffective_write: tuple[str, PodStatus] | None = None
         """The resourceVersion and status of the last write, if it changed nothing.
@@ -92,9 +93,9 @@ class Reporter:
             )
         except NotFound:
             return pod  # deleted; the informer will report it
-        newer = int(written.metadata.resource_version) > int(meta.resource_version)
-        self._ineffective_write = None if newer else (meta.resource_version, desired)
-        return written if newer else pod
+        has_changed = int(written.metadata.resource_version) > int(meta.resource_version)
+        self._ineffective_write = None if has_changed else (meta.resource_version, desired)
+        return written if has_changed else pod
 
     async def delete(self, pod: Pod) -> None:
         """Delete the pod from the API, after it has been removed from the node."""
@@ -144,7 +145,10 @@ def _name_and_namespace(pod: Pod) -> tuple[str, str]:
 def users(
     pod: Pod, runs: Iterable[ContainerRun], cached: Mapping[str, ContainerUser]
 ) -> dict[str, ContainerUser]:
-    """Return each run's user by container ID; exited runs keep the one in `cached`."""
+    """Return the user of each run (one execution of a container), by container ID.
+
+    It is read from the process only if neither `cached` nor the pod's status has it.
+    """
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     reported = {entry.container_id: entry.user for entry in statuses if entry.user is not None}
     reported.update(cached)

@@ -1,4 +1,7 @@
-"""The autoscaler's provider of simulated nodes: it writes Nodes, and their agent does the rest."""
+"""The node autoscaler's provider of simulated nodes.
+
+It only creates and deletes Node objects. The agent of the simulated nodes does the rest.
+"""
 
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
@@ -16,7 +19,7 @@ from .settings import changes, read
 
 
 class SimulatedNodes:
-    """The groups of the configuration file that have a `max`."""
+    """Scales the node groups of the configuration file that have a `max`."""
 
     def __init__(
         self,

@@ -50,9 +50,13 @@ class VolumeMetrics:
         self._plugins: dict[str, dict[str, str]] = {}
         """Plugin names by pod and volume. A PVC's plugin is known only once its PV is."""
         self._mounted: dict[str, set[str]] = {}
+        """The names of the volumes that are set up, by pod UID."""
 
     def record_resolved(self, pod: Pod, contents: Sequence[Content]) -> None:
-        """Record the plugins of a pod's resolved volumes, which may be only the first few."""
+        """Record the plugins of a pod's volumes whose contents have been looked up.
+
+        `contents` is in the order of the volumes, and may cover only the first few.
+        """
         if contents:
             self._plugins.setdefault(pod.metadata.uid, {}).update(
                 (volume.name, plugin_of(volume, content))

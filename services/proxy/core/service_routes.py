@@ -3,6 +3,11 @@
 A route is only *requested* here. If two want the same address, the routing table picks one by its
 `Rank`. A route that cannot be served at all becomes a `Refusal`, which the user sees as an Event.
 
+A route leads from a `Front` (address, port and protocol) to backends. `Endpoints.cluster(nodes)`
+and `Endpoints.local(nodes)` pick them for a client on those nodes, under the traffic policies
+Cluster and Local. Where they differ by client, a `Clients` lists them for the pods of each node,
+for the machine's own processes (`HOST`) and for all others.
+
 Source: kube-proxy, pkg/proxy/serviceport.go and nftables/proxier.go.
 
 Differs: one proxy serves all nodes of a machine. It knows a pod's node by the pod's IP; for any
@@ -39,6 +44,7 @@ from .table import (
 AFFINITY_DEFAULT_S = 10_800
 """Kubernetes' default of sessionAffinityConfig.clientIP.timeoutSeconds."""
 SPECIAL = tuple(map(IPv4Network, ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")))
+"""The unspecified, loopback, link-local, multicast and reserved ranges."""
 
 
 class Rank(IntEnum):
@@ -179,9 +185,8 @@ class ServiceRoutes:
         except ValueError as error:
             self._results.append(Refusal(self._name, f"{published_ports.ANNOTATION}: {error}"))
             return []
-        for missing in {port.port for port in ports} - {
-            port.port for port in self._service.spec.ports
-        }:
+        service_ports = {port.port for port in self._service.spec.ports}
+        for missing in {port.port for port in ports} - service_ports:
             reason = f"{published_ports.ANNOTATION}: the Service has no port {missing}"
             self._results.append(Refusal(self._name, reason))
         return ports
@@ -196,7 +201,7 @@ class ServiceRoutes:
     def _external_clients(self, endpoints: Endpoints) -> Clients:
         """Return the backends at an external address.
 
-        Its traffic policy spares pods and the host.
+        `externalTrafficPolicy: Local` restricts only clients from outside, not pods or the host.
         """
         clients = self._by_client(endpoints.cluster)
         if not self._is_external_policy_local:
@@ -213,6 +218,7 @@ class ServiceRoutes:
         clients: Clients | Backends,
         origin: Origin = Origin.CLUSTER,
     ) -> None:
+        """Request a route that serves the Service's `port` at `address` and the port `number`."""
         front = Front(address, number, port.protocol or TCP)
         if rank is not Rank.ALLOCATED and (address, number) in self._nodes.agents:
             self._results.append(Refusal(self._name, f"{front} is the port of a node agent"))

@@ -104,6 +104,7 @@ class Authentication:
         origin = self._routed.origin
         target = auth.target
         if target is None:
+            # A variable in the URL's host, such as `$host`, stands for the host of the request.
             self._serve_locally(self._router, request, client, is_own_host="$" in auth.authority)
             return
         if isinstance(target.service, ExternalRef):

@@ -93,6 +93,7 @@ class Exchange:
         self._backend: Backend | None = None
         self._upstream: Upstream | None = None
         self._tried: tuple[Backend, ...] = ()
+        """The endpoints that have failed, which a retry avoids."""
         self._tries = 0
         self._body: bytes | bytearray | None = b""
         """The body so far, buffered for retries; None once a retry is impossible."""
@@ -104,6 +105,7 @@ class Exchange:
         self._is_request_paused = False
         self._is_response_paused = False
         self._timer: asyncio.TimerHandle | None = None
+        # `_active_s` is the time of the last progress, from which the idle timeouts count.
         self._started_s = self._active_s = monotonic()
         client.exchange = self
 

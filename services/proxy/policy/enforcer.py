@@ -3,6 +3,9 @@
 Each round of `Enforcer.run` has two steps. It applies the changed policies, pods, namespaces and
 nodes to `State`, and then writes the resulting changes to the kernel. For the connections that the
 proxy relays itself, it also installs `State.allows` as the check in `Network`.
+
+The kernel's table outlives this process, and `State` is saved to a file, so policies stay in force
+during a restart. While there are policies, a pod's address is blocked until `State` knows the pod.
 """
 
 import asyncio
@@ -101,7 +104,9 @@ class Enforcer:
         self._saved = None if path is None else SavedPolicies(path)
         self._changed = asyncio.Event()
         self._is_written = asyncio.Event()
+        """Set once the kernel has the table; `_watch_table` then waits for it to disappear."""
         self._is_synced = False
+        """Whether the caches have been applied to `State` at least once."""
         self._is_busy = False
         self._error = ""
         on_change = self._changed.set
@@ -196,7 +201,8 @@ class Enforcer:
         """Apply the changes in the caches; return False if a retry is needed."""
         state = self._state
         pods = self._pods.take()
-        is_starting = not self._is_synced or (not state.policies and bool(self._policies.stale))
+        gets_first_policy = not state.policies and bool(self._policies.stale)
+        is_starting = not self._is_synced or gets_first_policy
         unblocks_pod = bool(state.policies) and any(state.is_new(key, pod) for key, pod in pods)
         # A pod must not be unblocked while a policy that isolates it is still on its way.
         if (is_starting or unblocks_pod) and not await self._catch_up():

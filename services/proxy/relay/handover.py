@@ -6,6 +6,9 @@
    binding its own once its caches have synced. Both accept from the same queues.
 3. The new proxy sends DONE. The old one stops accepting, finishes its connections, and exits.
 
+`Bound` is a proxy's collection of listening sockets. An inherited one is "claimed" when a listener
+of the new proxy takes it.
+
 If the new proxy dies before DONE, the old one keeps serving, and the next one starts at step 1.
 The two are different releases, so the messages must stay compatible. The old proxy's package has
 been replaced on disk, so its part must import nothing late.
@@ -44,7 +47,7 @@ log = get_logger("handover")
 
 
 class Predecessor:
-    """The new proxy's side of the socket handover."""
+    """The new proxy's connection to the old one."""
 
     def __init__(self, connection: socket.socket, bound: Bound) -> None:
         """Receive the sockets into `bound`. Blocks. Raises OSError."""

@@ -37,6 +37,10 @@ class ServiceWarnings:
         self._warn(refusal.service, event, refusal.reason, refusal.pod_uid)
 
     def _warn(self, owner: str, reason: str, message: str, pod_uid: str) -> None:
+        """Record an Event.
+
+        `owner` is the "namespace/name" of a Service, or with `pod_uid` a pod.
+        """
         namespace, _, name = owner.partition("/")
         subject: Service | Pod | None
         if pod_uid:

@@ -37,7 +37,9 @@ class VolumeBinder:
         self._client = client
         self._cluster = cluster
         self._waiting: dict[str, _Waiting] = {}
-        self._waiters: dict[str, set[str]] = {}  # PVC, PV or node name to waiting pods' uids
+        """The waiting pods by uid."""
+        self._uids_by_name: dict[str, set[str]] = {}
+        """The uids of the pods that wait for each PVC, PV or node."""
 
     def is_waiting(self, uid: str) -> bool:
         """Whether a pod is still waiting for its PVCs to be bound."""
@@ -51,7 +53,7 @@ class VolumeBinder:
 
     def wake(self, name: str) -> None:
         """Wake the pods that wait for this PVC or PV, or on this node."""
-        for uid in self._waiters.get(name, ()):
+        for uid in self._uids_by_name.get(name, ()):
             self._waiting[uid].wakeup.set()
 
     def stop_waiting(self, uid: str) -> None:
@@ -77,15 +79,15 @@ class VolumeBinder:
         waiting = self._waiting[uid] = _Waiting(plan, written, asyncio.Event())
         names = {plan.node, *written, *(key_of(pvc) for _, pvc in plan.bindings)}
         for name in names:
-            self._waiters.setdefault(name, set()).add(uid)
+            self._uids_by_name.setdefault(name, set()).add(uid)
         try:
             return await self._wait(uid, waiting, timeout_s)
         finally:
             del self._waiting[uid]
             for name in names:
-                self._waiters[name].discard(uid)
-                if not self._waiters[name]:
-                    del self._waiters[name]
+                self._uids_by_name[name].discard(uid)
+                if not self._uids_by_name[name]:
+                    del self._uids_by_name[name]
 
     async def _wait(self, uid: str, waiting: _Waiting, timeout_s: float) -> tuple[Outcome, str]:
         try:

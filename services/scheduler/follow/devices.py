@@ -17,7 +17,11 @@ DEVICES = (ResourceClaim, DeviceClass, ResourceSlice, DeviceTaintRule)
 def follow_devices(
     informers: Informers, devices: Devices, on_claim_changed: Callable[[Pod], None], wake: Wake
 ) -> None:
-    """Sync `devices` with the informers; call `on_claim_changed` for a changed claim's pods."""
+    """Keep `devices` in sync with the informers.
+
+    `on_claim_changed` is called for each pod of a claim whose status has changed. `wake` retries
+    the unschedulable pods that a kind of change may help.
+    """
     pods = informers.of(Pod)
     pods.add_index("resource claim", device_claims.claim_keys)
 

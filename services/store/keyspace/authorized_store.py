@@ -101,7 +101,11 @@ class AuthorizedStore(Store):
         self._auth_info = auth_info
 
     async def write(self, command: Command, *, leader_only: bool = False) -> tuple[Result, int]:
-        """Replicate a command as the caller; retry if the auth revision has changed."""
+        """Replicate a command as the caller; return its result and the store's revision.
+
+        `As` wraps it with the user, whose permissions each member checks when it applies the
+        command. If the users or roles have changed by then, the write is retried.
+        """
         assert not isinstance(command, As)
         while True:
             revision = self._auth_revision()

@@ -1,4 +1,11 @@
-"""A member without its client API: the Raft log, the state, and their background tasks."""
+"""A member of the store (our etcd) without its client API.
+
+`Replica` connects the parts, and starts their background tasks. The `Journal` is the Raft log on
+disk, the `Node` runs Raft with the `Peers`, and the `Machine` applies committed commands to the
+state. `Transfers` sends and installs snapshots. The client API reads and writes through the
+`Store`, and watches through the `Hub`.
+The `owner` is the record in the data directory that says which cluster and member it belongs to.
+"""
 
 import asyncio
 import random
@@ -75,7 +82,8 @@ class Replica:
         member_id = int(owner.id, 16)
         identity = Identity(cluster_id, member_id, config.name, config.client_urls())
         # A joining member has no snapshot until the leader sends one.
-        head, state = files.load() or (Head(0, 0, 0, 0, ()), State())
+        empty_head = Head(index=0, term=0, revision=0, compact_revision=0, leases=())
+        head, state = files.load() or (empty_head, State())
         first_index = min(head.index, FIRST_INDEX)
         self.journal = Journal(files.disk, directory / "wal", limits, first_index=first_index)
         self.journal.align_with_snapshot(head.index, head.term)

@@ -1,6 +1,7 @@
-"""The parts of log replication that pysyncobj lacks: deduplication, conflict hints, flow control.
+"""The parts of Raft's log replication that the library pysyncobj lacks.
 
-`Engine` calls these pure functions. A log entry is a tuple of command, index and term.
+These are deduplication, conflict hints and flow control. `Engine` calls these pure functions. The
+`Journal` is this member's log, and an entry is a tuple of command, index and term.
 """
 
 from .journal import Journal
@@ -10,7 +11,8 @@ from .messages import Append
 def without_known_entries(append: Append, journal: Journal, commit_index: int) -> Append:
     """Return an AppendEntries that begins with the first entry that the follower lacks.
 
-    Committed entries match those of every later leader, even if a snapshot has replaced them.
+    If it has entries 5 to 8, and the follower has 5 and 6 with the same terms, the result has 7 and
+    8. Committed entries match those of every later leader, even if a snapshot has replaced them.
     """
     previous_index = append.previous_index
     entries = append.entries

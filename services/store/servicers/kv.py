@@ -88,7 +88,7 @@ class KV:
         return self._store.header_field(revision)
 
 
-# A lookup costs a fifth of what calling an enum does.
+# The enum members by their numbers. A lookup costs a fifth of what calling an enum does.
 _SORT_ORDERS: dict[int, commands.SortOrder] = {int(member): member for member in commands.SortOrder}
 _SORT_TARGETS: dict[int, commands.SortTarget] = {
     int(member): member for member in commands.SortTarget
@@ -141,6 +141,7 @@ _OPERANDS = {
     commands.CompareTarget.VALUE: "value",
     commands.CompareTarget.LEASE: "lease",
 }
+"""The field of a Compare message that holds the value to compare with, by target."""
 
 
 def txn_command(request: pb.TxnRequest) -> commands.Txn:

@@ -3,6 +3,8 @@
 There are two phases. First, each path of the host that the container needs is cloned: a *clone* is
 a descriptor of a mount that is not attached anywhere. Everything else happens after pivot_root, so
 no symlink in an image or a volume can lead to the host's files.
+
+The root is an image if the spec has `layers`. Otherwise the container runs on the host's files.
 """
 
 import os
@@ -23,18 +25,18 @@ def enter_new_root(spec: Spec) -> None:
     """Build the root, and pivot into it. Raises OSError, StartError."""
     # Volumes are cloned while the mounts still propagate, which some of them must keep doing.
     volumes = {mount: clone_volume(mount, spec) for mount in bind_mounts(spec)}
-    # Each pod lengthens the host's table, so an image's container parses only a part of it.
+    # Each pod lengthens the host's mount table. With an image, only the cgroup mounts matter.
     host_mounts = mounting.below(kernel_files.CGROUPS if spec.layers else "/")
     mounting.change("/", MS.REC | MS.PRIVATE)
     dev = devices.collect(spec)
     if spec.layers:
         overlays.mount_image(spec)
-        of_host = None
+        host_root = None
     else:
-        of_host = host_files.mount_root(spec, host_mounts)
+        host_root = host_files.mount_root(spec, host_mounts)
     sys.meta_path.clear()  # from here on an import would run the image's code, as root
     with mounting.pivoted(f"{spec.scratch}/root") as old_root:
-        root_parts = host_files.complete_root(spec, of_host) if of_host else []
+        root_parts = host_files.complete_root(spec, host_root) if host_root else []
         kernel_files.mount_proc()
         kernel_files.mount_sys(spec, host_sys=f"{old_root}/sys")
         kernel_files.mount_cgroups(spec, host_mounts)
@@ -47,21 +49,27 @@ def enter_new_root(spec: Spec) -> None:
 
 @contextmanager
 def _as_container_root(spec: Spec) -> Iterator[None]:
-    """Let new files belong to root of the spec's user namespace, if it has one."""
+    """Let new files belong to root of the spec's user namespace, if it has one.
+
+    `spec.first_user` is the UID of that root on the host.
+    """
     if not spec.first_user:
         yield
         return
     users.set_owner(spec.first_user)
-    capabilities.keep_now(capabilities.ALL)  # the new owner has cleared those for files
+    capabilities.keep_now(capabilities.ALL)  # that change has dropped CAP_CHOWN and the like
     yield
     users.set_owner(0)
 
 
 class _MountedRoot:
-    """The `RootBuilder` of a process that has pivoted."""
+    """The `RootBuilder` through which `lay_out` adds files and volumes, after pivot_root."""
 
     def __init__(self, spec: Spec, volumes: Mapping[Mount, int], root_parts: Sequence[str]) -> None:
-        """`root_parts` are writable mounts that count as a part of the root, not as volumes."""
+        """`volumes` has the clone of each volume.
+
+        `root_parts` are writable mounts that count as a part of the root, not as volumes.
+        """
         self._spec = spec
         self._volumes = volumes
         self._root_parts = root_parts

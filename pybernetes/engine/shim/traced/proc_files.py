@@ -89,7 +89,12 @@ def _with_credentials(real_status: bytes, credentials: Credentials) -> bytes:
 
 
 def _container_mounts(root: Root, real_mountinfo: bytes) -> list[_MountLine]:
-    """Return the host's mounts that the container sees, and a bind mount for each of its own."""
+    """Return the host's mounts that the container sees, and a bind mount for each of its own.
+
+    The container's own mounts are emulated, so the kernel does not list them. The line for each is
+    derived from the host's mount that contains its source. Paths are compared without a trailing
+    slash, so the root directory is b"".
+    """
     host_mounts = [_MountLine.parse(line) for line in real_mountinfo.splitlines()]
     host_mounts_by_path = {mount.mount_point.rstrip(b"/"): mount for mount in host_mounts}
     mounts = [

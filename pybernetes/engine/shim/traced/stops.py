@@ -9,8 +9,16 @@ The tracer emulates a container with ptrace where the host forbids namespaces.
     an exec                          starts the thread afresh, with the program's credentials
     a signal                         delivers the signal
 
+An action is None to let the call run, an integer to answer it with that result, or a `Rewrite`. A
+rewrite has new arguments, and perhaps an `on_return` function. That gets the kernel's result, and
+returns the one for the program, or None to have the call repeated.
+
 Changed arguments need memory in the thread. So the tracer turns a thread's first such call into an
 mmap, and then lets the thread repeat the call.
+
+After a change, Linux next stops the thread at the call's return, but gVisor first stops it at the
+entry. Both stops look the same, so the tracer probes: its very first change is always that mmap,
+whose result tells them apart.
 
 A new thread's first stop may arrive before its parent's report of the fork. The thread then stays
 stopped until that report, because its credentials are unknown.
@@ -55,7 +63,11 @@ class StopLoop:
         self._last_killed: Thread | None = None
         """The latest thread that a signal has ended, perhaps before it reported its child."""
         self._change_event = Event.FIRST_CHANGE
-        """The event that changing a call is on this kernel."""
+        """The event that a thread gets when its call is changed.
+
+        It is FIRST_CHANGE until the probe has shown the kernel's kind; then CHANGE on Linux, and
+        CHANGE_BEFORE_ENTRY in gVisor.
+        """
 
     def run_until_child_exits(self) -> int:
         """Handle stops until the tracer's own child exits, and return its exit code."""
@@ -126,7 +138,7 @@ class StopLoop:
         ptrace.request(resume, thread.tid, 0, signal_to_deliver)
 
     def _is_outdated_freeze(self, thread: Thread, stop_signal: int) -> bool:
-        """Return whether a signal is the SIGSTOP with which `save` froze the container.
+        """Return whether a signal is the SIGSTOP with which `pybernetes save` froze the container.
 
         The tracer was frozen too, so the freeze is over. gVisor would still deliver the signal.
         """

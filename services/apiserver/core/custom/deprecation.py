@@ -19,6 +19,7 @@ def warning(definition: Definition, resource: Resource) -> str:
         return ""
     if version.deprecation:
         return version.deprecation
+    # A newer or more stable version has a lower rank.
     newer = [
         candidate.name
         for candidate in definition.versions

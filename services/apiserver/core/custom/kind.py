@@ -2,6 +2,10 @@
 
 The functions below convert objects between that version and the storage version. They raise
 `Unconverted` if a conversion webhook must be called first; the caller then calls it and retries.
+
+`definition.objects` does the work. Its `restore` prunes and defaults an object by the current
+schema, and `is_renamed` says that two versions differ in nothing but `apiVersion`. An object that
+was written after the revision `definition.changed_at` conforms to the current schema already.
 """
 
 from collections.abc import Iterator
@@ -122,9 +126,8 @@ def in_version(obj: Json, version: str, served: CustomResource) -> tuple[Type, J
     """
     group, _, name = version.rpartition("/")
     definition = served.definition
-    if group != definition.group or all(
-        candidate.name != name for candidate in definition.versions
-    ):
+    has_version = any(candidate.name == name for candidate in definition.versions)
+    if group != definition.group or not has_version:
         return None
     resource = replace(served.resource, version=name)
     type_ = CustomType(resource, lambda: definition.objects.handling(name))
@@ -140,7 +143,7 @@ def json_of(entry: Entry, served: CustomResource) -> bytes:
     if entry.revision > served.definition.changed_at:
         if raw.startswith(served.head):
             return raw
-        return entry.form(served.form, lambda raw: written(raw, served))
+        return entry.form(served.form, lambda raw: written(raw, served))  # cached in the entry
     return entry.form(
         served.form, lambda raw: orjson.dumps(from_storage(orjson.loads(raw), served))
     )

@@ -1,7 +1,9 @@
 """Validates values against a CRD schema, with one closure for each constraint.
 
-Closures are compiled on first use. This is the fast path for valid values. For invalid ones,
-`faults` repeats the same checks and produces the error messages.
+This is the fast path for valid values. For invalid ones, `faults.py` repeats the same checks and
+produces the error messages. Nested properties are compiled on first use.
+As in JSON Schema, a constraint passes values of other types: `maxLength` accepts any number. The
+type is tested separately, with `value.__class__ is`, which also keeps `bool` apart from `int`.
 Source: kube-openapi pkg/validation/validate.
 """
 
@@ -47,12 +49,13 @@ def compile_schema(schema: Json) -> Test | None:
     tests = [predicate for make in compilers if (predicate := make(schema)) is not None]
     types = types_of(schema)
     allows_null = allows_type(schema, None) and not schema.get("enum")
-    if len(types) == 1 and types[0] in _TYPE_TESTS and not formats.of(schema) and not allows_null:
+    has_simple_type = len(types) == 1 and types[0] in _TYPE_TESTS and not formats.of(schema)
+    if has_simple_type and not allows_null:
         return _with_type_test(types[0], tests)
     if not tests and not types and not formats.of(schema):
         return None
 
-    # A shortcut for integers that have no constraint but a range.
+    # A shortcut for integers that have no constraint but a range, which is then the only test.
     low, high = _integer_range(schema) if len(tests) == 1 else _EMPTY_RANGE
 
     def test(value: Any) -> bool:

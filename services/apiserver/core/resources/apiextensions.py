@@ -163,6 +163,7 @@ class CustomResourceDefinitions(Strategy):
                 has_status=has_status,
                 bounds_names=self.bounds_names,
             )
+        # The internal form also has `spec.version`, which is the name of the first version.
         if versions and (first := versions[0].get("name")):
             yield from _validate_dns_label("spec.version", first)
         if len({version.get("name") for version in versions}) < len(versions):
@@ -187,15 +188,7 @@ class CustomResourceDefinitions(Strategy):
         )
         yield from _validate_conversion("spec.conversion", trees.members(spec, "conversion"))
         if spec.get("preserveUnknownFields"):
-            if (strategy := trees.text(spec, "conversion.strategy")) != "None":
-                detail = "must be None if spec.preserveUnknownFields is true"
-                yield checks.invalid("spec.conversion.strategy", strategy, detail)
-            yield checks.invalid(
-                "spec.preserveUnknownFields",
-                True,
-                "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in "
-                "spec.versions[*].schema instead",
-            )
+            yield from _reject_preserve_unknown_fields(spec)
 
     def validate_create(self, obj: Json) -> Causes:
         """Forbid `$schema`, and require the API approval annotation in Kubernetes' own groups."""
@@ -255,6 +248,19 @@ def _forbid_schema_keyword(obj: Json) -> Causes:
             field = "spec.validation" if is_shared else f"{path}.schema"
             detail = "OpenAPIV3Schema 'schema' is not supported"
             yield checks.invalid(f"{field}.openAPIV3Schema", "", detail)
+
+
+def _reject_preserve_unknown_fields(spec: Json) -> Causes:
+    """Yield the errors of a spec that sets preserveUnknownFields, which v1 forbids."""
+    if (strategy := trees.text(spec, "conversion.strategy")) != "None":
+        detail = "must be None if spec.preserveUnknownFields is true"
+        yield checks.invalid("spec.conversion.strategy", strategy, detail)
+    yield checks.invalid(
+        "spec.preserveUnknownFields",
+        True,
+        "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in "
+        "spec.versions[*].schema instead",
+    )
 
 
 def _validate_group(group: str) -> Causes:

@@ -128,6 +128,8 @@ class Events(Strategy):
         involved_ns = trees.text(obj, "involvedObject.namespace")
         event_ns = trees.namespace_of(obj)
         has_event_time = bool(obj.get("eventTime"))
+        # An event is in its object's namespace, or in "default" if the object is cluster-scoped.
+        # With an eventTime it may be in any namespace, or for such an object also in "kube-system".
         if involved_ns:
             is_valid = has_event_time or involved_ns == event_ns
         else:

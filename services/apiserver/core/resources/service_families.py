@@ -28,9 +28,9 @@ def default(service: Json, old: Json, configured: Sequence[str]) -> Causes:
     """
     spec = trees.ensure(service, "spec")
     before = trees.members(old, "spec")
-    if type_of(service) == "ExternalName" or (
-        old and _family_settings(service) == _family_settings(old)
-    ):
+    if type_of(service) == "ExternalName":
+        return
+    if old and _family_settings(service) == _family_settings(old):
         return
     # Such a Service gets no addresses from the cluster, so it is not bound to its families.
     allows_any_family = is_headless(service) and not spec.get("selector")

@@ -119,6 +119,7 @@ def _validate_resources(field: str, items: Sequence[str]) -> Causes:
         detail = "if '*/*' is present, must not specify other resources"
         yield checks.invalid(field, items, detail)
     top_level_resources = [text for text in items if text and "/" not in text]
+    # As in Kubernetes, only the last one is checked: ["pods", "*"] passes, ["*", "pods"] fails.
     if "*" in top_level_resources and top_level_resources[-1] != "*":
         detail = "if '*' is present, must not specify other resources without subresources"
         yield checks.invalid(field, items, detail)

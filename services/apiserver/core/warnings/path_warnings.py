@@ -33,28 +33,29 @@ def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
         sources = trees.items(volume.get("projected"), "sources")
         if not all(sources):
             yield f'volume "{name}" (Projected) has no sources provided'
+        # The standard service account volume, which most pods have, needs no check.
         if len(sources) > 1 and volume["projected"] != account_volumes.PROJECTED:
             yield from _overlap_warnings(name, "Projected", _projected_paths(sources))
 
 
 def _projected_paths(sources: Iterable[Json]) -> Iterator[_Path]:
     for source in sources:
-        for kind, part in source.items():
-            description = _describe(kind, part)
+        for kind, settings in source.items():
+            description = _describe(kind, settings)
             is_file = kind in ("serviceAccountToken", "clusterTrustBundle")
-            files = [part] if is_file else trees.items(part, "items")
+            files = [settings] if is_file else trees.items(settings, "items")
             for item in files:
                 yield _path(item), description
 
 
-def _describe(kind: str, part: Json, *, of_volume: bool = False) -> str:
+def _describe(kind: str, settings: Json, *, of_volume: bool = False) -> str:
     """Describe a source in a warning. It is a volume's own if `of_volume`, else a projected one."""
     if kind in _NAMED:
         label, volume_key = _NAMED[kind]
-        name = part.get(volume_key if of_volume else "name") or ""
+        name = settings.get(volume_key if of_volume else "name") or ""
         return f'{label} "{name}"'
     if kind == "clusterTrustBundle":
-        return f'ClusterTrustBundle "{part.get("name") or part.get("signerName") or ""}"'
+        return f'ClusterTrustBundle "{settings.get("name") or settings.get("signerName") or ""}"'
     return kind[0].upper() + kind[1:]
 
 

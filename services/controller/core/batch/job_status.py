@@ -1,5 +1,10 @@
 """Computes a Job's status: counts, indexes and ordered conditions.
 
+A finished pod is counted exactly once, in three writes: its uid is added to
+status.uncountedTerminatedPods, its finalizer is removed (it is "released"), and then the uid is
+exchanged for an increment of status.succeeded or status.failed. This module does the first and
+the last.
+
 Source: Kubernetes pkg/controller/job/job_controller.go (syncJob, enactJobFinished).
 """
 

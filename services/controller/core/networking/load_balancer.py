@@ -63,15 +63,24 @@ def reconcile(observed: Observed) -> Iterator[Action]:
                 yield RecordEvent(service, "Warning", FAILED, str(error))
         if address and address not in reserved:
             yield _reserve(service, address)
-        # Other load balancers use the same finalizer, so leave it on Services we never managed.
-        may_be_former = not observed.has_reservations and service.spec.type != "LoadBalancer"
-        has_ended = may_be_former or (is_deleted and is_managed(service))
-        may_have_our_finalizer = has_ended and observed.pool is not None and not published
-        if address or owned or may_have_our_finalizer:
+        if address or owned or _may_have_our_finalizer(observed, service):
             yield from _publish(service, address, is_foreign=is_foreign)
     for reservation in observed.reserved:
         if reservation.metadata.name != address:
             yield Delete(reservation)
+
+
+def _may_have_our_finalizer(observed: Observed, service: Service) -> bool:
+    """Return whether a Service without an address may still carry a finalizer that we added.
+
+    Other load balancers use the same finalizer, so it must stay on Services that we never managed.
+    """
+    if observed.pool is None or service.status.load_balancer.ingress:
+        return False
+    if service.metadata.deletion_timestamp is not None and is_managed(service):
+        return True
+    # Without IPAddress objects, nothing else shows that it was ours before its type changed.
+    return not observed.has_reservations and service.spec.type != "LoadBalancer"
 
 
 def is_managed(service: Service) -> bool:
@@ -97,11 +106,8 @@ def is_in(pool: IPv4Network | None, text: str) -> bool:
 
 def _lost_reservation(observed: Observed, service: Service, published: list[str]) -> set[str]:
     """Return the address in the status if it is ours and only its IPAddress is missing."""
-    if (
-        len(published) != 1
-        or not is_managed(service)
-        or FINALIZER not in service.metadata.finalizers
-    ):
+    looks_like_ours = is_managed(service) and FINALIZER in service.metadata.finalizers
+    if len(published) != 1 or not looks_like_ours:
         return set()
     return {
         address

@@ -22,6 +22,7 @@ TaintKey = tuple[str, str]
 """Key and value of a taint."""
 
 _MIN_TIME = datetime.min.replace(tzinfo=UTC)
+_READINESS_TAINTS = (well_known.NOT_READY, well_known.UNREACHABLE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +59,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         is_due = uid in evict_at and evict_at[uid] <= observed.now
         is_terminating = pod.metadata.deletion_timestamp is not None
         if is_due and not (is_terminating and is_disruption_target(pod)):
-            # also a terminating pod: it is stuck, and a podFailurePolicy may ask why
+            # A terminating pod gets the condition too: it is stuck, and a Job's podFailurePolicy
+            # may depend on the reason.
             message = "Taint manager: deleting due to NoExecute taint"
             patches += set_disruption_target(pod, "DeletionByTaintManager", message, observed.now)
         if is_terminating:
@@ -94,13 +96,10 @@ def no_execute_taints(node: Node) -> list[Taint]:
 
     Kubernetes: `getNoExecuteTaints`.
     """
-    outdated = (
-        (well_known.NOT_READY, well_known.UNREACHABLE)
-        if node.spec.taints and is_ready(node)
-        else ()
-    )
-    taints = node.spec.taints
-    return [taint for taint in taints if taint.effect == "NoExecute" and taint.key not in outdated]
+    taints = [taint for taint in node.spec.taints if taint.effect == "NoExecute"]
+    if taints and is_ready(node):
+        return [taint for taint in taints if taint.key not in _READINESS_TAINTS]
+    return taints
 
 
 def taint_key(taint: Taint) -> TaintKey:
@@ -115,7 +114,7 @@ def _tolerated_until(pod: Pod, taint: Taint, observed: Observed) -> datetime | N
     toleration = next(
         (candidate for candidate in pod.spec.tolerations if covers(candidate, taint)), None
     )
-    is_readiness_taint = taint.key in (well_known.NOT_READY, well_known.UNREACHABLE)
+    is_readiness_taint = taint.key in _READINESS_TAINTS
     if toleration is not None:
         seconds = toleration.toleration_seconds
     elif is_readiness_taint:
@@ -124,9 +123,8 @@ def _tolerated_until(pod: Pod, taint: Taint, observed: Observed) -> datetime | N
         return observed.now
     if seconds is None:
         return None
-    start = max(
-        taint.time_added or observed.since.get(taint_key(taint), observed.now), _bound_at(pod)
-    )
+    tainted_at = taint.time_added or observed.since.get(taint_key(taint), observed.now)
+    start = max(tainted_at, _bound_at(pod))
     end = start + timestamps.span(max(0, seconds))
     return max(end, observed.not_before) if is_readiness_taint else end
 

@@ -202,10 +202,11 @@ def _finish_crd(
 def _patch_crd(
     crd: CustomResourceDefinition, reason: str, message: str, now: datetime, status: Json
 ) -> Patch:
+    """Return the patch that sets a CRD's StorageMigrating condition, and the fields of `status`."""
     new = conditions.put(
         map(tree_of, crd.status.conditions),
         _MIGRATING,
-        str(reason == "MigrationRunning"),
+        "True" if reason == "MigrationRunning" else "False",
         now=now,
         reason=reason,
         message=message,

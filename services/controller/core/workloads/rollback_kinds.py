@@ -54,9 +54,12 @@ def translate(
         revisions = _replica_sets(observed, active)
         owned = [rs for rs in observed.sets if rs.metadata.name in revisions]
         if new := deployment.split_sets(observed.owner, owned).new:
-            template = revisions[new.metadata.name].template  # quantities may be written otherwise
-        types = {condition.type for rs in observed.sets for condition in rs.status.conditions}
-        is_refused = is_refused or replicaset.FAILURE in types
+            # The ReplicaSet's copy may spell quantities differently, as in "1" and "1000m".
+            template = revisions[new.metadata.name].template
+        condition_types = {
+            condition.type for rs in observed.sets for condition in rs.status.conditions
+        }
+        is_refused = is_refused or replicaset.FAILURE in condition_types
     else:
         revisions = _controller_revisions(observed, active)
     if isinstance(observed, daemonset.Observed):
@@ -111,6 +114,8 @@ def _controller_revisions(
         if _controller_uid(revision) == uid:
             meta = revision.metadata
             template = history.template_of(revision)
+            # A DaemonSet's pods are labelled with the revision's hash, a StatefulSet's with its
+            # name.
             label = meta.labels.get(history.POD_HASH, meta.name)
             revisions[meta.name] = Revision(
                 template,

@@ -1,4 +1,4 @@
-"""Finds the desired replicas of a pod's controller, whatever its kind.
+"""Finds the desired replicas of a pod's controller of any kind, for PodDisruptionBudgets.
 
 Source: Kubernetes pkg/controller/disruption/disruption.go, finders.
 """
@@ -46,11 +46,11 @@ class Scales:
         try:
             scale = await self._client.get_raw(resource, ref.name, namespace, subresource="scale")
         except errors.NotFound as error:
-            # the subresource is missing, not the object
+            # An error that names no object means that the subresource is missing.
             if error.details is None or not error.details.get("name"):
                 name = errors.qualified(resource.group, resource.plural)
                 return f"{name} does not implement the scale subresource"
-            scale = {"metadata": {}}
+            scale = {"metadata": {}}  # the owner is gone, which the check of the uid reports
         except errors.ApiError as error:  # a retry would leave the PDB's old allowance in force
             return error.message
         if scale["metadata"].get("uid") != ref.uid:

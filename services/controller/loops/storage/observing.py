@@ -1,4 +1,8 @@
-"""Gathers what the binder needs to reconcile a PVC or a PV."""
+"""Gathers what the binder, the controller that binds PVCs to PVs, needs to reconcile either.
+
+The binder also provisions "local" volumes, which are directories on a node. One may start as a copy
+of its "source": another PVC, or a snapshot that is stored with a PV.
+"""
 
 from collections.abc import Iterator
 
@@ -62,6 +66,11 @@ class Observer:
         storage_class = self.classes.get("", class_name)
         reserved = self.volumes.by_index("claim", key)
         source = self._source(pvc) if volumes.is_local_copy(pvc, storage_class) else None
+        unscheduled_pods = (
+            pod.metadata.name
+            for pod in self._caches.pods.by_index("claim", key)
+            if not pod.spec.node_name and not pods.is_terminal(pod)
+        )
         return claims.Observed(
             pvc,
             source=source,
@@ -69,13 +78,7 @@ class Observer:
             storage_class=storage_class,
             default_class=self._default_class(),
             nodes=tuple(self._nodes(pvc, storage_class, source)),
-            waiting=tuple(
-                sorted(
-                    pod.metadata.name
-                    for pod in self._caches.pods.by_index("claim", key)
-                    if not pod.spec.node_name and not pods.is_terminal(pod)
-                )
-            ),
+            waiting=tuple(sorted(unscheduled_pods)),
         )
 
     async def _observe_volume(self, volume: PersistentVolume) -> reclaiming.Observed:
@@ -146,6 +149,7 @@ class Observer:
 
 
 def _pending_keys(pvc: PersistentVolumeClaim) -> Iterator[str]:
+    """Index an unbound PVC by its class, and also by NO_CLASS if it names none."""
     if not pvc.spec.volume_name:
         yield volumes.class_of(pvc)
         if not volumes.has_explicit_class(pvc):
@@ -153,6 +157,7 @@ def _pending_keys(pvc: PersistentVolumeClaim) -> Iterator[str]:
 
 
 def _free_keys(volume: PersistentVolume) -> Iterator[str]:
+    """Index an unclaimed PV by its class."""
     if volume.spec.claim_ref is None:
         yield volumes.class_of(volume)
 

@@ -121,10 +121,10 @@ def _current_runs(observed: Observed, reset: Reset | None) -> Observed:
     """Return the runs since the last sandbox creation or RestartAllContainers."""
     current = observed.since(observed.sandbox.created_at if observed.sandbox else None)
     current = current.since(reset.at if reset else None)
-    late = reset.late if reset else ()
-    return Observed(
-        current.sandbox, {name: runs for name, runs in current.runs.items() if name not in late}
-    )
+    # A container that was still starting at the reset must be restarted too.
+    were_starting = reset.late if reset else ()
+    runs = {name: runs for name, runs in current.runs.items() if name not in were_starting}
+    return Observed(current.sandbox, runs)
 
 
 def _terminal_phase(inputs: Inputs, reset: Reset | None) -> str:
@@ -162,6 +162,8 @@ def _plan_init(inputs: Inputs, current: Observed) -> Plan | None:
     started = [(init, run) for init, run in runs if run is not None]
     if not started:
         return _plan_start(inputs, spec.init_containers[0].name)
+    # The last one that has started decides whether the next may. Sidecars are kept running
+    # meanwhile.
     last, run = started[-1]
     plans = [
         _plan_container(inputs, init, sidecar_run)

@@ -5,6 +5,9 @@ restarted process resumes where the previous one stopped.
 
 `advance` rebuilds the containers from the status. Then it asks `decide` for steps and applies them,
 until there are none or the pod's `Behaviour` delays them. A *run* is one execution of a container.
+
+A `Behaviour` is the script of the simulation: how long containers take to start, become ready,
+exit and stop, and whether they fail.
 """
 
 import math
@@ -137,6 +140,7 @@ def _due_at(pod: Pod, plan: Plan, behaviour: Behaviour, now: datetime) -> dateti
     if deadline and any(isinstance(step, StopContainer) for step in plan.steps):
         grace_s = pod.metadata.deletion_grace_period_seconds or 0
         duration_s = _pre_stop_sleep_s(pod) + behaviour.stops_after_s
+        # The deletion timestamp is the end of the grace period, which also limits the duration.
         return deadline - timedelta(seconds=max(0, grace_s - duration_s))
     return now
 

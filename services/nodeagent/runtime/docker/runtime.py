@@ -153,7 +153,7 @@ class DockerRuntime(ContainerRuntime):
             if self.fault:
                 log.info("Docker event stream resumed")
             self.fault = ""
-            self._sandboxes.default_limits = ""
+            self._sandboxes.default_limits = ""  # a cache, which a restart of the engine outdates
             for uid in await self.pods():
                 self._on_change(uid)
             async for line in response.content:
@@ -178,6 +178,7 @@ class DockerRuntime(ContainerRuntime):
                 continue
             try:
                 details = await self._containers.show(entry["Id"])
+                # A container that was only created is no run, unless its start has failed.
                 if details["State"]["Status"] != "created" or details["State"].get("Error"):
                     run = run_of(details, await self._images.status_image_id(details["Image"]))
                     runs.append(with_verified_pid(run, entry["Id"]))
@@ -189,14 +190,14 @@ class DockerRuntime(ContainerRuntime):
     async def create_sandbox(self, config: SandboxConfig) -> None:
         """Start the pause container, first stopping the containers of a dead sandbox."""
         containers = await self._containers.list({POD: config.uid})
-        before = [entry for entry in containers if is_sandbox(entry)]
-        for entry in before:
+        old_sandboxes = [entry for entry in containers if is_sandbox(entry)]
+        for entry in old_sandboxes:
             if await self._sandboxes.observe(config.uid, entry):
                 return
         for name in {entry["Labels"][NAME] for entry in containers if not is_sandbox(entry)}:
             await self.stop_container(config.uid, name, 0)
         await self._images.ensure_pause()  # unused images may have been pruned
-        await self._sandboxes.create(config, before)
+        await self._sandboxes.create(config, old_sandboxes)
 
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
@@ -362,7 +363,8 @@ class DockerRuntime(ContainerRuntime):
         """Remove all runs but the previous one, and any leftover of the new attempt."""
         containers = await self._containers.list({POD: uid, NAME: config.name})
         containers.sort(key=lambda entry: int(entry["Labels"][ATTEMPT]))
-        outdated = containers[: -KEPT_RUNS + 1]
+        kept_count = KEPT_RUNS - 1  # the new run counts too
+        outdated = containers[:-kept_count]
         for entry in containers:
             if entry in outdated or entry["Labels"][ATTEMPT] == str(config.attempt):
                 await self._containers.remove(entry["Id"])

@@ -119,7 +119,8 @@ class CsiMounter:
         record = partial(_VolumeRecord, volume.driver, volume.handle, is_attached)
         async with self._lock(volume.driver, volume.handle):
             _write_record(target, record(is_complete=is_ready))
-            if volume.volume and Feature.STAGE_UNSTAGE_VOLUME in features:
+            is_persistent = bool(volume.volume)  # an inline volume has no PV, and is never staged
+            if is_persistent and Feature.STAGE_UNSTAGE_VOLUME in features:
                 publish_request.staging_target_path = await self._stage(
                     driver, volume, publish_request
                 )
@@ -235,7 +236,7 @@ class CsiMounter:
         if not attachment.status.attached:
             error = attachment.status.attach_error
             if error and csi.is_limit_exceeded(error, csi_driver):
-                # so that no other pod is scheduled here
+                # Update the node's attachment limit, so that no other pod is scheduled here.
                 await self._registry.refresh(volume.driver)
                 text = f"Node has reached its volume attachment limit: {error.message}"
                 raise Rejected(text, "VolumeAttachmentLimitExceeded")

@@ -5,7 +5,10 @@ set elements of `compiler`. The proxy relays connections to Services itself, so 
 before it connects a client to a backend. `policy/enforcer.py` feeds in the changes.
 
 A *front* is an address and port of the proxy. The *gateway* is its built-in Ingress and Gateway
-controller, which policies can select as if it were a pod.
+controller, which policies can select as if it were a pod. A `Member` is the part of a pod that
+matters to policies, and an `Endpoint` is one end of a connection.
+
+Enforcement fails closed: an address in the pod network is blocked until its pod is known.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -51,7 +54,9 @@ class State:
         self.gateways: dict[Key, tuple[Front, ...]] = {}
         self._routes: dict[Front, tuple[Backend, ...]] = {}
         self._stale_fronts: set[Front] = set()
+        """The fronts that have changed since `compile_fronts`."""
         self._quotas: dict[str, Quota] = {}
+        """The size limits of policies, by namespace."""
         self._gateways_at: dict[Front, set[Key]] = {}
         self._pod_network = [Prefix(int(pod_network.network_address), pod_network.prefixlen)]
         self._is_local = is_local
@@ -60,8 +65,10 @@ class State:
             self._built_in_servers.append(cluster_dns(dns_address))
         self._pods_in_namespace: dict[str, set[Key]] = {}
         self._pods_at: dict[str, set[Key]] = {}
+        """The pods that report each IP address. `_nodes_at` is the same for nodes."""
         self._nodes_at: dict[str, set[Key]] = {}
         self._decisions: dict[tuple[str, Backend, str, bool], bool] = {}
+        """The results of `allows`, by its arguments. Every change clears them."""
 
     def as_update(self) -> Update:
         """Return the update that gives an empty state the same objects."""
@@ -261,7 +268,7 @@ class State:
     ) -> bool:
         """Return whether the client's egress and the backend's ingress policies both allow it."""
         selecting = self.compiler.selecting
-        # the gateway cannot apply the client's egress policies
+        # The gateway cannot apply the client's egress policies, so a client with any is refused.
         if backend.address == GATEWAY.address:
             return not any(EGRESS in policy.rules for policy in selecting(client))
         if (server := self._endpoint(backend.address)) is None:
@@ -287,5 +294,8 @@ class State:
         pod = max(
             candidates, key=lambda candidate: (candidate.precedence, candidate.uid), default=None
         )
-        labels = None if pod is None else self.namespaces.get(("", pod.namespace))
-        self.compiler.put_pod(address, pod.endpoint(labels) if pod and labels is not None else None)
+        namespace_labels = None if pod is None else self.namespaces.get(("", pod.namespace))
+        if pod is None or namespace_labels is None:
+            self.compiler.put_pod(address, None)
+        else:
+            self.compiler.put_pod(address, pod.endpoint(namespace_labels))

@@ -38,10 +38,11 @@ class Destinations:
             raise Invalid(f"the ExternalName of Service {namespace}/{name} leads to a loop")
         for declared_port in service.spec.ports:
             if port in (declared_port.port, declared_port.name):
-                target_port = (
-                    declared_port.target_port if isinstance(declared_port.target_port, int) else 0
-                )
-                port = target_port or declared_port.port
+                target_port = declared_port.target_port
+                if isinstance(target_port, int) and target_port:
+                    port = target_port
+                else:  # a named targetPort means nothing without pods
+                    port = declared_port.port
                 break
         if isinstance(port, str):
             raise Invalid(f"Service {namespace}/{name} has no TCP port {port!r}")

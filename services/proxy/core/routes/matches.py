@@ -34,6 +34,7 @@ def http_match(tree: object) -> tuple[Rank, Match]:
     if spec.path.type == "RegularExpression":
         kind = _REGEX
         path_type = "regex"
+        # The pattern is checked alone too: one such as `a)(b` is valid only inside the group.
         path = checked_regex(f"(?:{checked_regex(path)})$")
     elif spec.path.type == "Exact":
         kind = _EXACT
@@ -71,7 +72,8 @@ def grpc_match(tree: object) -> tuple[Rank, Match]:
         match = Match(path=checked_path(f"/{service}/{method}"), path_type="exact", headers=headers)
     else:
         match = Match(path=checked_path(f"/{service}"), headers=headers)
-    # Where both kinds share a host name, a named service or method goes before an HTTPRoute's "/".
+    # An HTTPRoute may have the same host name. Ranked like a regular expression, a named service or
+    # method goes before that route's path prefixes, such as "/".
     kind = _REGEX if service or method else _GRPC
     return (kind, -len(service), -len(method), -len(headers)), match
 

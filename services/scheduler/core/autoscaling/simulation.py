@@ -1,4 +1,8 @@
-"""Lets the node autoscaler try out nodes and pod placements on its cache, and undo them."""
+"""Lets the node autoscaler try out nodes and pod placements on its cache, and undo them.
+
+The cache is the scheduler's `Cluster`, and the scheduler's filter plugins decide where a pod fits.
+Pods that they treat alike, such as the replicas of one workload, are of one "kind".
+"""
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import partial

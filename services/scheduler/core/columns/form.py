@@ -73,4 +73,5 @@ def form_of(plugin: Any) -> ArrayForm | None:
     """Return the vectorised form of a plugin; None if it must be called node by node."""
     if make := _FORMS.get(type(plugin)):
         return make(plugin)
+    # Any plugin with a `pod_key` can be called once for each group of equivalent nodes.
     return GroupedForm(plugin) if hasattr(plugin, "pod_key") else None

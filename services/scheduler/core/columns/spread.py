@@ -31,9 +31,12 @@ class PodTopologySpreadForm:
         self._plugin = plugin
 
     def reject(self, pod: PodInfo, table: Table, filtered: FilterResults) -> bool:
-        """Reject nodes on which the pod would exceed maxSkew."""
+        """Reject nodes on which the pod would exceed maxSkew.
+
+        Always returns True, which tells the caller that no check per node is left.
+        """
         if not self._plugin.needs_labels(pod):
-            return True
+            return True  # only the system's default constraints apply, which never reject
         constraints = self._plugin.constraints(pod, "DoNotSchedule")
         keys = {constraint.key for constraint in constraints}
         for constraint in constraints:
@@ -44,58 +47,62 @@ class PodTopologySpreadForm:
             minimum = int(counts.min()) if has_min_domains else 0
             self_match = constraint.selector.matches(pod.pod.metadata.labels)
             filtered.reject(domains == 0, MISSING_LABEL)
-            filtered.reject(
-                pods[domains] > constraint.spec.max_skew + minimum - self_match, SKEW_EXCEEDED
-            )
+            pods_max = constraint.spec.max_skew + minimum - self_match
+            filtered.reject(pods[domains] > pods_max, SKEW_EXCEEDED)
         return True
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
-        """Score nodes higher the fewer matching pods their topology domains have."""
+        """Score the nodes in `rows` higher the fewer matching pods their topology domains have.
+
+        A node that lacks a required topology label scores 0.
+        """
         constraints = self._plugin.constraints(pod, "ScheduleAnyway")
         if not constraints:
             return 0
-        scores = np.zeros(len(rows), np.int64)
-        keys = (
-            {constraint.key for constraint in constraints}
-            if self._plugin.needs_labels(pod)
-            else set()
-        )
+        required_keys = set[str]()
+        if self._plugin.needs_labels(pod):
+            required_keys = {constraint.key for constraint in constraints}
         domains = {}
         for constraint in constraints:
             all_domains, _ = table.domains(constraint.key)
             domains[constraint.key] = all_domains[rows]
-        scored = np.ones(len(rows), np.bool_)
-        for key in keys:
-            scored &= domains[key] > 0
-        if not scored.any():
+        is_scored = np.ones(len(rows), np.bool_)
+        for key in required_keys:
+            is_scored &= domains[key] > 0
+        scores = np.zeros(len(rows), np.int64)
+        if not is_scored.any():
             return scores
-        total = np.zeros(len(rows), np.float64)
+
+        # Sum up a penalty for each node. A topology with more domains weighs more.
+        penalties = np.zeros(len(rows), np.float64)
         for constraint in constraints:
             node_domains = domains[constraint.key]
             if constraint.key == HOSTNAME:
-                size = int(scored.sum())
-                pods = counts_by_node(
-                    self._plugin.count(pod, constraint.selector, NODE), NODE, table
-                )[rows]
+                domain_count = int(is_scored.sum())
+                tally = self._plugin.count(pod, constraint.selector, NODE)
+                pods = counts_by_node(tally, NODE, table)[rows]
             else:
-                size = int(np.count_nonzero(np.bincount(node_domains[scored])))
-                pods_by_domain, _ = self._count_pods(pod, constraint, keys, table)
+                domain_count = int(np.count_nonzero(np.bincount(node_domains[is_scored])))
+                pods_by_domain, _ = self._count_pods(pod, constraint, required_keys, table)
                 pods = pods_by_domain[node_domains]
-            contribution = pods * math.log(size + 2) + constraint.spec.max_skew - 1
-            total += np.where(node_domains > 0, contribution, 0.0)
-        raw_scores = np.floor(total + 0.5).astype(np.int64)
-        minimum = int(raw_scores[scored].min())
-        maximum = int(raw_scores[scored].max())
+            penalty = pods * math.log(domain_count + 2) + constraint.spec.max_skew - 1
+            penalties += np.where(node_domains > 0, penalty, 0.0)
+
+        # Normalise, so that the lowest penalty gets SCORE_MAX.
+        rounded = np.floor(penalties + 0.5).astype(np.int64)[is_scored]
+        minimum = int(rounded.min())
+        maximum = int(rounded.max())
         if maximum:
-            scores[scored] = SCORE_MAX * (maximum + minimum - raw_scores[scored]) // maximum
+            scores[is_scored] = SCORE_MAX * (maximum + minimum - rounded) // maximum
         else:
-            scores[scored] = SCORE_MAX
+            scores[is_scored] = SCORE_MAX
         return scores
 
     def _count_pods(
         self, pod: PodInfo, constraint: Constraint, keys: set[str], table: Table
     ) -> tuple[Ints, Flags]:
         """Return the matching pods per domain, and which domains are eligible for the pod."""
+        # If only some nodes of a domain may be eligible, the pods must be counted by node.
         is_limited = self._plugin.is_limited(pod, constraint, keys)
         tally = self._plugin.count(pod, constraint.selector, NODE if is_limited else constraint.key)
         counter = self._plugin.domain_counter

@@ -49,7 +49,9 @@ class Chosen:
         self._holders: dict[DeviceId, list[int]] = {}
         """The claims that have each unshared device; several only with adminAccess."""
         self._shares: dict[DeviceId, list[Mapping[str, str]]] = {}
+        """The capacity that each choice takes of a device that allows multiple allocations."""
         self._counters: dict[PoolId, Counters] = {}
+        """How much of each pool's shared counters the choices consume."""
         self.allocated: list[list[AllocatedDevice]] = [[] for _ in claims]
 
     def evaluate(
@@ -76,6 +78,7 @@ class Chosen:
         if share is None:
             return None
         is_shared = bool(device.allow_multiple_allocations)
+        # A shared device consumes its pool's counters only with its first allocation.
         is_first = used is None or not is_shared
         counters = consumed_counters(device) if is_first else {}
         driver, pool, _ = candidate.id

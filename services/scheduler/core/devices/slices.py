@@ -1,4 +1,8 @@
-"""A pool's ResourceSlices: the devices that match a request, and the nodes that can use them."""
+"""A pool's ResourceSlices: the devices that match a request, and the nodes that can use them.
+
+`Selectors` is a pair: the CEL expressions of the DeviceClass, and those of the request. If one
+fails for a device, a `SelectorError` takes the place of that device in the results.
+"""
 
 from collections.abc import Iterator, Sequence
 

@@ -84,7 +84,11 @@ POINTS: Final[Mapping[str, str]] = {
     "DefaultBinder": "bind",
     "NodeDeclaredFeatures": _FILTERS,
 }
-"""The extension points of the in-tree plugins; not all of them need a method here."""
+"""The extension points of each in-tree plugin as in Kubernetes, separated by spaces.
+
+A configuration may enable a plugin at these points. It is called at one only if it has the method
+in `METHODS`.
+"""
 
 METHODS: Final[Mapping[str, str]] = {
     "pre_enqueue": "preenqueue",

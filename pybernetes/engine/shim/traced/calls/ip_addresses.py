@@ -38,8 +38,10 @@ IPV6_ONLY_SUFFIX = "-6"
 LOCAL_IPS = sockaddr.ANY_IPS + sockaddr.LOCALHOST_IPS
 REMEMBERED_ADDRESSES_MAX = 4096
 
-# The subject of a remembered address is the real endpoint of a peer, or one of these:
+# Calls such as getsockname must return the address that the program gave, so it is remembered. Its
+# "subject" says which of a socket's addresses it is: the real endpoint of a peer, or one of these.
 OWN_ADDRESS = b"own"
+"""The address to which the socket is bound."""
 UNKNOWN_PORT = b"any"
 """The socket was bound to port 0, and the program has not yet asked which port it got."""
 
@@ -58,7 +60,11 @@ class IpAddresses:
         """The latest addresses that programs gave, by the socket's inode and their subject."""
 
     def bind(self, thread: Thread, given: bytes) -> Action:
-        """Handle bind. Only its failure reveals an IPv6-only socket; the call is then repeated."""
+        """Replace the address to bind, and publish the server once the call succeeds.
+
+        The first attempt uses an IPv4 address. Only its failure reveals an IPv6-only socket, and
+        the call is then repeated with an IPv6 address. Returns None if the call can run unchanged.
+        """
         if self._has_own_ip and sockaddr.port(given) == 0:
             self._remember(thread, UNKNOWN_PORT, given)
         is_udp = _is_udp(thread)
@@ -72,6 +78,7 @@ class IpAddresses:
             return None
 
         def publish_or_repeat(result: int) -> int | None:
+            """Take the kernel's result. Return that for the program, or None to repeat the call."""
             if is_moved and not is_ipv6_only and _needs_real_ipv6(given, error_number=-result):
                 return None
             if result != 0:
@@ -123,6 +130,7 @@ class IpAddresses:
         return real
 
     def _find_local_server(self, given: bytes, *, is_udp: bool) -> bytes:
+        """Return the address that a link publishes for a port of localhost, or else `given`."""
         link = self._server_link(given, is_udp=is_udp)
         if os.path.islink(link):
             return sockaddr.with_ipv4(given, inet_aton(os.readlink(link)))
