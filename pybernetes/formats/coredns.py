@@ -4,6 +4,7 @@ The configuration is a ConfigMap. Its keys `Corefile` and `*.server` hold server
 `example.org { forward . 10.0.0.1 }`, and `*.override` holds bare plugins. The proxy, which serves
 cluster DNS, applies it, and the API server warns of what is unsupported. Names are in lower case
 and end in a dot. Source: coredns.io/plugins.
+
 Differs: a faulty directive is skipped, where CoreDNS refuses the whole Corefile. Every server block
 also resolves the cluster's names and forwards others, and `hosts` always falls through.
 """

@@ -1,6 +1,7 @@
 """A grpc.aio server, as an alternative to the project's own gRPC server in `transport/`.
 
 It has the same errors, client identities, limits and counters.
+
 Clients connect to a relay in this process, which terminates TLS and forwards their bytes. grpc.aio
 listens only on the relay's private socket; see `transport/relay.py` for the reasons.
 """

@@ -2,6 +2,7 @@
 
 The proxy stands between an operator under test and the API server, and injects the faults that the
 test sets. A fault's `hits` count how often it has taken effect.
+
 One task reads the API server's events into a queue. Another sends each to the operator when it is
 due, which is at once unless a fault holds it back.
 """

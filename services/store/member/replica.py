@@ -4,6 +4,7 @@
 disk, the `Node` runs Raft with the `Peers`, and the `Machine` applies committed commands to the
 state. `Transfers` sends and installs snapshots. The client API reads and writes through the
 `Store`, and watches through the `Hub`.
+
 The `owner` is the record in the data directory that says which cluster and member it belongs to.
 """
 

@@ -2,8 +2,10 @@
 
 This is the fast path for valid values. For invalid ones, `faults.py` repeats the same checks and
 produces the error messages. Nested properties are compiled on first use.
+
 As in JSON Schema, a constraint passes values of other types: `maxLength` accepts any number. The
 type is tested separately, with `value.__class__ is`, which also keeps `bool` apart from `int`.
+
 Source: kube-openapi pkg/validation/validate.
 """
 

@@ -3,9 +3,11 @@
 An owner is SOLID if it exists, WAITING if it is being deleted and waits for its dependents, or
 ABSENT. The graph of cached objects usually tells. If not, the caller reads the owner from the API
 server, and passes the result to `record`.
+
 An owner is absent unless kind, name, UID and namespace all fit. A reference may have a live owner's
 UID and still be wrong, as in an object that was copied to another namespace. So what is learned
 from one reference says nothing about a different one.
+
 Source: Kubernetes pkg/controller/garbagecollector/garbagecollector.go (isDangling).
 """
 
