@@ -51,7 +51,8 @@ READ: Final[dict[str, Callable[[Any], Any]]] = {
 def reader(kind: CelType) -> Callable[[Any], Any] | None:
     """Return a converter from JSON for a type, including list and map items; None if unneeded.
 
-    Differs: fields of objects are converted when they are read; objects are compared as JSON.
+    An object needs none: its fields are converted when they are read. So, unlike in Kubernetes,
+    objects are compared as JSON.
     """
     if kind.kind in READ:
         return READ[kind.kind]
@@ -70,9 +71,12 @@ def missing(key: Any) -> EvaluationError:
     return EvaluationError(f"no such key: {key}")
 
 
-def _reject_null(value: Any, key: str) -> None:
-    """Raise for a null in a JSON tree, which counts as absent; elsewhere null is a value."""
-    if type(value) is dict or key not in value:
+def _reject_null(obj: Any, key: str) -> None:
+    """Raise "no such key" for a field that was read as None, unless None is its real value.
+
+    In a plain dict, which is JSON, a null counts as absent. In other mappings it is a value.
+    """
+    if type(obj) is dict or key not in obj:
         raise missing(key)
 
 

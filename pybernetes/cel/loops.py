@@ -26,8 +26,10 @@ Iterate = Callable[[Frame], Iterator[None]]
 """Stores each item in the slots of a macro's variables in turn, and yields after each."""
 
 ALL_STEP: Final = 3
+"""The cost of one step of `all`."""
 EXISTS_STEP: Final = 4
 APPEND_COST: Final = 2
+"""The cost of adding to the result so far: to a list, or to the count of `exists_one`."""
 
 
 def _require_collection(value: Any) -> Iterable[Any]:
@@ -37,7 +39,11 @@ def _require_collection(value: Any) -> Iterable[Any]:
 
 
 def steps(collection: Run, slots: tuple[int, ...], cost: int) -> Iterate:
-    """Return an iterator factory over a list or map, which charges `cost` before each step."""
+    """Return the `Iterate` over the list or map that `collection` computes.
+
+    With one slot, that gets each item or key. With two, they get the index and item, or the key and
+    value. `cost` is charged before each step. The `for` statements assign directly to the frame.
+    """
     if len(slots) == 1:
         (slot,) = slots
 
@@ -86,8 +92,10 @@ def quantifier(iterate: Iterate, test: Run, *, stop_at: bool, exit_cost: int) ->
             try:
                 outcome = test(frame)
                 if outcome is stop_at:
+                    # If another item remains, cel-go evaluates the loop condition once more. Peek
+                    # at it, and charge `exit_cost` in place of the whole step.
                     remaining = frame[0]
-                    for _ in iteration:  # charged only if items remain
+                    for _ in iteration:
                         frame[0] = remaining - exit_cost
                         break
                     return stop_at

@@ -92,7 +92,11 @@ def main(argv: Sequence[str]) -> int:
 
 
 def parse(argv: Sequence[str]) -> Arguments:
-    """Parse a command line. As in kind, flags may come before, between and after the words."""
+    """Parse a command line. As in kind, flags may come before, between and after the words.
+
+    argparse needs a subcommand's flags after it, so they are moved there: `-n a get nodes` becomes
+    `get nodes -n a`. Go's form of a switch, `--quiet=true`, is translated too.
+    """
     words: list[str] = []
     flags: list[str] = []
     literal: list[str] = []
@@ -199,7 +203,7 @@ def _add_shared_flags(parser: argparse.ArgumentParser, names: Sequence[str]) -> 
 
 
 def _add_global_flags(parser: argparse.ArgumentParser, *, is_listed: bool = False) -> None:
-    """Add the flags of every subcommand."""
+    """Add the flags of every subcommand. They appear in the parser's help only if `is_listed`."""
     flags: dict[tuple[str, str], dict[str, Any]] = {
         ("-q", "--quiet"): {"action": "store_true", "help": "print only warnings and errors"},
         ("-v", "--verbosity"): {"type": int, "metavar": "N", "help": "ignored with a warning"},
@@ -219,15 +223,18 @@ def _name(arguments: Arguments, configured: str = "") -> str:
 
 
 def _clusters() -> dict[str, data_dirs.Found]:
-    """Return the kind clusters by name, with damaged ones and our GitHub Actions' copies."""
-    return {
-        cluster.name.removeprefix(PREFIX): cluster
-        for cluster in data_dirs.find()
-        if cluster.name.startswith(PREFIX)
-        and (
-            cluster.spec is None or cluster.spec.kind_nodes or cluster.spec.context == cluster.name
-        )
-    }
+    """Return the kind clusters, by their name without PREFIX."""
+    clusters = filter(_is_kind_cluster, data_dirs.find())
+    return {cluster.name.removeprefix(PREFIX): cluster for cluster in clusters}
+
+
+def _is_kind_cluster(cluster: data_dirs.Found) -> bool:
+    if not cluster.name.startswith(PREFIX):
+        return False
+    if cluster.spec is None:  # it is damaged, but can still be deleted
+        return True
+    # The copies that our GitHub Actions start are recognized by their context.
+    return bool(cluster.spec.kind_nodes) or cluster.spec.context == cluster.name
 
 
 def _select_cluster(arguments: Arguments) -> ClusterSpec:
@@ -252,7 +259,7 @@ def _select_cluster(arguments: Arguments) -> ClusterSpec:
 
 
 def _create(arguments: Arguments) -> None:
-    from pybernetes.operations.kind import config, containerd, create
+    from pybernetes.operations.kind import config, create
 
     try:
         timeout_s = max(TIMEOUT_MIN_S, durations.parse(arguments.wait) / 1e9)
@@ -293,6 +300,13 @@ def _create(arguments: Arguments) -> None:
             _remove(directory)
         hint = "" if arguments.retain else "\nThe cluster was deleted; --retain keeps its logs."
         raise ClusterError(f"failed to create cluster: {error}{hint}") from error
+    _report_created(arguments, spec)
+
+
+def _report_created(arguments: Arguments, spec: ClusterSpec) -> None:
+    """Print the restrictions of a new cluster, and how to use it."""
+    from pybernetes.operations.kind import containerd
+
     notes = [str(restriction) for restriction in startup.file_system_restrictions(spec)]
     if spec.has_rootless_network and (note := startup.rootless_note(spec)):
         notes.append(note)

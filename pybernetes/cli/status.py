@@ -29,13 +29,14 @@ def add_command(commands: Commands) -> None:
 
 
 def _status(arguments: argparse.Namespace) -> int:
+    """Print the status. Return 1 if the cluster is down or, without --json, not healthy."""
     spec = existing_cluster(arguments)
     cluster_status = status.observe(spec)
     if cluster_status is None:
         print("The cluster is down.")
         if others := running_clusters_hint(arguments, ["status"]):
             print(others.lstrip(), file=sys.stderr)
-        local.require_member(spec)
+        local.require_member(spec)  # raises the reason, if this machine may not start
         return 1
     rotation = rotation_state.load(spec)
     backups = history.read(spec)

@@ -1,4 +1,8 @@
-"""The status that a supervisor reports on its control socket to `up` and `status`."""
+"""The control socket, on which a supervisor reports to `pybernetes up` and `status`.
+
+The supervisor is the process that starts and restarts a cluster's services. It calls `listen`, and
+sends its clients a line of JSON for each new status. Clients read these with `statuses`.
+"""
 
 import errno
 import os
@@ -121,10 +125,13 @@ def nodes(spec: ClusterSpec, timeout_s: float) -> int:
 def unready(spec: ClusterSpec, status: Status) -> list[str]:
     """Return the processes and nodes that keep a cluster from being ready."""
     names = [process["name"] for process in status["processes"] if process["state"] != "ready"]
-    nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
-    not_ready = [f"{node} to be Ready" for node in nodes if node not in status["nodes_ready"]]
+    wanted_nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
+    not_ready = [
+        f"{node} to be Ready" for node in wanted_nodes if node not in status["nodes_ready"]
+    ]
     agents = [
         process["name"] for process in status["processes"] if process["name"].startswith("node-")
     ]
-    surplus = [] if spec.max_nodes else [node for node in agents if node not in nodes]
+    # With the autoscaler (`max_nodes`), further node agents are expected.
+    surplus = [] if spec.max_nodes else [node for node in agents if node not in wanted_nodes]
     return [*names, *not_ready, *(f"{node} to stop" for node in surplus)]

@@ -43,22 +43,28 @@ def is_traced() -> bool:
 
 
 def with_restart(restriction: Restriction, spec: ClusterSpec | None) -> Restriction:
-    """Complete the fix for forbidden namespaces to one command that isolates a cluster's pods."""
+    """Return a restriction on namespaces whose fix is one complete shell command.
+
+    The command allows the namespaces, adds subordinate IDs if the cluster needs them, and restarts
+    the cluster, if there is one. A restriction that no command can lift is returned unchanged.
+    """
     if restriction.cause not in LIFTABLE:
         return restriction
     steps = [restrictions.with_profile(restriction).fix.removesuffix(THEN_RESTART)]
+    # Under the tracer, images could switch users without subordinate IDs. With namespaces they
+    # cannot, so that fix is added if it is a command.
     id_restriction = subordinate_id_restriction() if spec and spec.is_rootless_full else None
-    if id_restriction and id_restriction.fix.startswith(
-        "sudo "
-    ):  # the tracer let images switch users without them
+    if id_restriction and id_restriction.fix.startswith("sudo "):
         steps.append(id_restriction.fix)
     return restriction._replace(fix=" && ".join([*steps, RESTART] if spec else steps))
 
 
 def restart_restriction(spec: ClusterSpec) -> Restriction | None:
     """Return a restriction if a running cluster lacks the namespaces that it would get now."""
+    # Our AppArmor profile allows namespaces. This process may have it, and the supervisor not.
     supervisor = run_dir.locked_by(spec.run) if apparmor.has_profile(os.getpid()) else None
     lacks_profile = supervisor and not apparmor.has_profile(supervisor)
+    # `failure` is the recorded reason why the cluster has no pod network.
     lacks_namespaces = lacks_profile or failure(spec.run).startswith(LIFTABLE)
     if lacks_namespaces and not namespace_restriction():
         return Restriction("this cluster started before namespaces were allowed", RESTART)
@@ -73,13 +79,14 @@ def has_real_ids(spec: ClusterSpec) -> bool:
 def user_id_restriction(spec: ClusterSpec | None) -> Restriction | None:
     """Return why a rootless cluster's images cannot switch users.
 
-    A pod network keeps the IDs with which it started.
+    A running cluster keeps the IDs with which its holder, the process that owns its namespaces, has
+    started.
     """
     on_host = subordinate_id_restriction()
     if spec is None or (holder := rootless.running(spec)) is None:
         return on_host
     pid, network = holder
-    if users.last_ids(pid).uid == 0:
+    if users.last_ids(pid).uid == 0:  # only root is mapped
         cause = "this cluster started without subordinate IDs, so images cannot switch users"
         if on_host is None:
             return Restriction(cause, RESTART)
@@ -141,6 +148,7 @@ def linger_restriction() -> Restriction | None:
 
 
 def _logout_kills() -> bool:
+    """Return whether logind kills a session's processes at logout (KillUserProcesses)."""
     import subprocess
 
     logind = ("org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager")

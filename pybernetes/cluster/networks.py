@@ -97,10 +97,11 @@ def _candidate_prefixes(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
 
 
 def private_pod_cidr(spec: ClusterSpec) -> str:
-    """Return the range of a rootless cluster's pods in their own network.
+    """Return the range of a rootless cluster's pods in their own network namespace.
 
-    Many programs do not accept a loopback address as their own. The range hides no network that the
-    host knows, and needs no reservation.
+    Its `pod_cidr` is a loopback range such as 127.244.0.0/16, but many programs do not accept such
+    an address as their own. So pods get 10.244.0.0/16 or, if that would hide a network of the host,
+    another range. It needs no reservation, since only this cluster sees it.
     """
     if spec.has_own_pod_cidr or not spec.pod_cidr.endswith(f"/{PREFIX_BITS}"):
         return spec.pod_cidr
@@ -115,7 +116,11 @@ def private_pod_cidr(spec: ClusterSpec) -> str:
 
 
 def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Network]]:
-    """Return the addresses that the host depends on, and the networks that it routes."""
+    """Return the addresses that the host depends on, and the networks that it routes.
+
+    The first are its own addresses, the ranges that clusters have made local (those have an
+    `owner`), its DNS servers and its gateways.
+    """
     with Netlink() as kernel:
         in_use = [
             network
@@ -196,6 +201,7 @@ def load_balancer_problems(spec: ClusterSpec) -> list[str]:
     used_networks = {ipaddress.IPv4Network(cidr): "special addresses" for cidr in SPECIAL}
     with Netlink() as routes:
         for network, owner in routes.local_networks():
+            # A cluster marks the local routes that it owns with the address of its Service network.
             if owner != int(services.network_address):
                 used_networks[network] = "this machine or another cluster"
     for gateway, _ in _gateways():

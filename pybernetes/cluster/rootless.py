@@ -36,7 +36,7 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     read_end, write_end = os.pipe()
     with open(read_end, "rb") as pipe:
         try:
-            gc.freeze()
+            gc.freeze()  # so that garbage collection does not copy the pages shared with the fork
             pid = forks.fork(lambda: _run_holder(spec, close_inherited, write_end))
         finally:
             os.close(write_end)
@@ -47,6 +47,8 @@ def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     code = forks.wait(pid)
     if not response:  # it crashed or was killed, which is no reason to fall back
         raise ChildProcessError(0, programs.exit_reason(spec.logs / f"{NETWORK}.log", code))
+    # The kernel forbids the namespaces, so pods will use the host's network. Ports that they cannot
+    # bind there are moved to higher ones, which the files of `high_ports` announce.
     run_dir.forget(spec.run, NETWORK)
     replace_file(spec.run / FAILURE, response)
     (spec.run / high_ports.DIVERTED).mkdir(exist_ok=True)
@@ -63,7 +65,8 @@ def _run_holder(spec: ClusterSpec, close_inherited: Callable[[], None], reply_pi
     close_inherited()
     programs.detach(spec.data_dir, spec.logs / f"{NETWORK}.log")
     set_process_title(NETWORK, f"pybernetes-network {spec.data_dir}")
-    node = IPv4Interface(f"{spec.node_ip(1)}/{spec.pod_cidr.partition('/')[2]}")
+    _, _, prefix_length = spec.pod_cidr.partition("/")
+    node = IPv4Interface(f"{spec.node_ip(1)}/{prefix_length}")
     try:
         listener = network_holder.create(spec.run, spec.bridge, node, spec.service_cidr)
     except network_holder.Forbidden as error:

@@ -6,10 +6,12 @@ ADDRESS: Final = "pybernetes.io/agent"
 """The agent's `host:port`, if the Node's status does not give it: the agent serves several nodes,
 or a cloud controller manager owns the addresses."""
 
+# These two are normally the Node's InternalIP and ExternalIP. They are set as annotations only if a
+# cloud controller manager owns the Node's addresses.
 NODE_IP: Final = "pybernetes.io/node-ip"
+"""The node's IP, which is the gateway of its pods."""
 MACHINE_IP: Final = "pybernetes.io/machine-ip"
-"""The gateway of the node's pods, and its machine's address. They are the InternalIP and the
-ExternalIP, unless a cloud controller manager owns those: only then are these annotations set."""
+"""The IP of the machine that the node runs on."""
 
 NEIGHBORS: Final = "pybernetes.io/neighbors"
 """The CIDR of the machines that the node's machine reaches without VXLAN."""
@@ -27,4 +29,7 @@ SIZE_NOT_ENFORCED: Final = "pybernetes.io/size-not-enforced"
 """Why cgroups do not hold the node's pods to its --node-cpu or --node-memory."""
 
 RELAYED_METRICS: Final = "pybernetes.io/relayed-metrics"
-"""Comma-separated jobs on the node's machine, which its agent serves at /metrics/relay/JOB."""
+"""The Prometheus jobs on the node's machine, comma-separated.
+
+The agent relays the metrics of each at /metrics/relay/JOB.
+"""

@@ -98,18 +98,15 @@ class Reader:
         gateway_kinds = await self._gateway_kinds()
         lists = [self._list(kind, name) for kind in (*NAMESPACED, *CLASSES, *gateway_kinds)]
         await run_concurrently([*lists, self._get(Namespace, [name])])
+        await self._read_related_to_namespace(gateway_kinds)
+        await self._read_secrets(name)
+        self._mark_unreadable_kinds()
+
+    async def _read_related_to_namespace(self, gateway_kinds: list[type[Any]]) -> None:
+        """Read the objects outside the snapshot's namespace that may explain its problems."""
         snapshot = self.snapshot
-        # These are the pods whose nodes will be read.
-        pods = [
-            *snapshot.suspect_pods(),
-            *(item for item in snapshot.terminating() if type(item) is Pod),
-        ]
-        if any(pod.spec.host_network for pod in pods):  # another node's pod may have its port
-            pods += (pod for pod in snapshot.list(Pod) if pod.spec.host_network)
         work = []
-        # A node may not enforce the policies, or they may block the Ingress controller or DNS.
-        if snapshot.list(NetworkPolicy):
-            pods += snapshot.list(Pod)
+        if snapshot.list(NetworkPolicy):  # it may block the Ingress controller or DNS
             work.append(self._get(Namespace, [GATEWAY.namespace]))
             work.append(self._read_dns_service())
         if snapshot.list(Ingress):  # it may conflict with another, or use an auth Service elsewhere
@@ -120,12 +117,21 @@ class Reader:
                 for kind in gateway_kinds
                 if kind.resource.kind == "Gateway"
             )
-        work.append(self._read_nodes({pod.spec.node_name for pod in pods}))
+        work.append(self._read_nodes(self._relevant_node_names()))
         if any(pvc.status.phase != "Bound" for pvc in snapshot.list(PersistentVolumeClaim)):
             work.append(self._list(PersistentVolume))
         await run_concurrently(work)
-        await self._read_secrets(name)
-        self._mark_unreadable_kinds()
+
+    def _relevant_node_names(self) -> set[str]:
+        """Return the nodes that may explain a pod's problem; "" stands for an unscheduled pod."""
+        snapshot = self.snapshot
+        terminating_pods = (obj for obj in snapshot.terminating() if type(obj) is Pod)
+        pods = [*snapshot.suspect_pods(), *terminating_pods]
+        if any(pod.spec.host_network for pod in pods):  # another node's pod may have its port
+            pods += (pod for pod in snapshot.list(Pod) if pod.spec.host_network)
+        if snapshot.list(NetworkPolicy):  # any pod's node may fail to enforce the policies
+            pods += snapshot.list(Pod)
+        return {pod.spec.node_name for pod in pods}
 
     async def read_around(self, ref: Ref) -> None:
         """Read the objects that can explain the problems of one object."""
@@ -139,7 +145,7 @@ class Reader:
         self._mark_unreadable_kinds()
 
     def require_any(self) -> None:
-        """Raise the error for pods if no namespaced resource could be listed."""
+        """If no namespaced resource could be listed at all, raise the error from listing pods."""
         if not any(kind in self._read_in for kind in NAMESPACED):
             raise self._failures[Pod]
 

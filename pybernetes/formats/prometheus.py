@@ -15,8 +15,8 @@ def escape_label(value: str) -> str:
 def with_worker_label(text: bytes, number: int) -> bytes:
     """Add the label `worker` to every sample.
 
-    Summing the workers' samples would not do: the sum falls when one worker restarts, and
-    Prometheus would take that for a reset, and all that remains for new counts.
+    Summing the workers' samples would not do. The sum falls when one worker restarts. Prometheus
+    would take that for a counter reset, and count the other workers' totals a second time.
     """
     label = b'{worker="%d"' % number
 

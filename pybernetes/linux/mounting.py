@@ -121,7 +121,11 @@ def mount_overlay(
 
 @contextmanager
 def opened(path: AnyPath, flags: int = 0) -> Iterator[str]:
-    """Yield a name for a path that needs no escaping, and no access to the directories above."""
+    """Open a path and yield its alias in /proc/self/fd.
+
+    The alias is short, needs no escaping, and works without access to the directories above the
+    path.
+    """
     descriptor = os.open(path, os.O_PATH | flags)
     try:
         yield f"/proc/self/fd/{descriptor}"
@@ -138,10 +142,12 @@ def copy_mount(
     propagation: int = MS.PRIVATE,
     userns: str = "",
 ) -> int:
-    """Clone a path as a detached mount, including submounts if `deep`.
+    """Clone a path as a detached mount, and return its descriptor for `put_mount`.
 
-    `attributes` (MS.RDONLY to MS.NOEXEC) apply to the whole tree, `top` only to its top mount. With
-    `userns`, the mount is ID-mapped so that files keep their IDs in that user namespace.
+    Submounts are included if `deep`. `attributes` and `top` are combinations of MS.RDONLY, NOSUID,
+    NODEV and NOEXEC: `attributes` is set on the whole tree, `top` only on its top mount. `userns`
+    is the path of a user namespace; the mount is then ID-mapped so that files keep their IDs in
+    that namespace.
     """
     action = f"mounting {path}"
     recursion = AT_RECURSIVE if deep else 0
@@ -162,7 +168,7 @@ def copy_mount(
 
 @contextmanager
 def opened_mount_point(target: str) -> Iterator[int]:
-    """Yield a descriptor of the very file to cover, which no symlink can redirect afterwards."""
+    """Yield a descriptor of a mount point, so that no later symlink can redirect the mount."""
     mount_point = os.open(target, os.O_PATH | os.O_NOFOLLOW)
     try:
         yield mount_point

@@ -124,22 +124,16 @@ def remove_user_images() -> list[str]:
 
 
 def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
-    """Remove a cluster's unused nameless images, the layers of no cluster, and the build cache.
+    """Free the disk space that no cluster needs, and return the freed bytes.
 
-    Return the freed bytes. `with_names` also removes its unused images that have a name.
+    This removes the cluster's unused nameless images, the layers that no image refers to, and the
+    build cache. `with_names` also removes the cluster's unused images that have a name.
     """
     has_store = spec and any((spec.image_store / name).exists() for name in ("names", BUILDS))
     store = Store(spec.image_store) if spec and has_store else None
-    layer_stores = {}
-    shared_directory = location.configured()
-    if shared_directory is not None and shared_directory.exists():
-        layer_stores[shared_directory] = LayerStore(shared_directory)
-        layer_stores[shared_directory].open()
-    if store is not None:
-        store.open()
-        layer_stores[store.layers.path] = store.layers
+    layer_stores = _open_layer_stores(store)
     sizes_before: dict[Path, int] = {}
-    for layers in layer_stores.values():
+    for layers in layer_stores:
         sizes, _referenced = layers.sizes()
         sizes_before |= {layers.layer(name): size for name, size in sizes.items()}
 
@@ -153,13 +147,26 @@ def prune_images(spec: ClusterSpec | None, *, with_names: bool) -> int:
         user_images.remove_nameless()
 
     freed_mount_bytes = 0
-    for layers in layer_stores.values():
+    for layers in layer_stores:
         layers.sweep(keep_bytes=0)
         built.cluster_builds(layers).forget_incomplete()
         freed_mount_bytes += BuildCache(layers).mounts.trim(keep_bytes=0)
         BuildCache(layers).trim_records(steps_max=0)
     freed_layer_bytes = sum(size for layer, size in sizes_before.items() if not layer.exists())
     return freed_mount_bytes + freed_layer_bytes
+
+
+def _open_layer_stores(store: Store | None) -> list[LayerStore]:
+    """Open the shared layer store and a cluster's store; return their distinct layer stores."""
+    by_path = {}
+    shared_directory = location.configured()
+    if shared_directory is not None and shared_directory.exists():
+        by_path[shared_directory] = LayerStore(shared_directory)
+        by_path[shared_directory].open()
+    if store is not None:
+        store.open()
+        by_path[store.layers.path] = store.layers
+    return list(by_path.values())
 
 
 def _select(stores: Stores, text: str) -> tuple[Store, ImageEntry, Sequence[str]]:
@@ -174,6 +181,7 @@ def _select(stores: Stores, text: str) -> tuple[Store, ImageEntry, Sequence[str]
 def _select_among(
     entries: Sequence[ImageEntry], text: str
 ) -> tuple[ImageEntry, Sequence[str]] | None:
+    """Like `_select`, among the images of one store; None if `text` matches none."""
     with suppress(ValueError):  # it may be an ID
         name = str(parse(text))
         for entry in entries:

@@ -50,6 +50,7 @@ _MODULES = {
     "Requests": "faults",
     "Snapshot": ".testbed.snapshot",
 }
+"""The module of each class, relative to this package; with a leading dot, to `pybernetes`."""
 __all__ = [*_MODULES]
 
 

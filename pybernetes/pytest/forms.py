@@ -1,6 +1,7 @@
-"""Reads the fixtures' arguments in the forms that a kubectl user writes. Pure.
+"""Checks and normalizes the arguments that tests pass to the methods of the `pyb` pytest fixture.
 
-Any other form raises a ValueError that shows how to write the argument.
+They may have the forms that a kubectl user writes, such as `"deploy/web"` or `"2m"`. Any other form
+raises a ValueError that shows how to write the argument.
 """
 
 import inspect
@@ -23,6 +24,7 @@ from pybernetes.testbed.manifests import SUFFIXES, Manifest
 
 C = TypeVar("C", bound=type)
 Word = str | float | os.PathLike[str]
+"""One argument of a command line."""
 Selector = str | Mapping[str, Any] | LabelSelector
 
 _FREE_NAMES = ("rbac.authorization.k8s.io", "certificates.k8s.io")
@@ -63,7 +65,7 @@ def target(kind: Any, name: Any) -> tuple[Any, Any]:
 
 
 def name_of(resource: Resource, name: Any) -> str:
-    """Return the name of one object."""
+    """Return `name` if it names one object, and does not look like a flag, selector or wildcard."""
     pattern = r"[^/]+" if resource.group in _FREE_NAMES else r"(?!-)[^/=,*\s]+"
     if not isinstance(name, str) or not re.fullmatch(pattern, name):
         several = f'for several, loop over pyb.list("{resource.plural}", "app=web")'
@@ -92,6 +94,7 @@ def _selector_text(selector: object) -> str | None:
     if selector is None or isinstance(selector, str):
         return selector or ""
     if isinstance(selector, Mapping) and selector.keys() - {"matchLabels", "matchExpressions"}:
+        # A plain dict of labels. A comma in it would become a second requirement.
         if all(_is_word(value) and "," not in f"{key}{value}" for key, value in selector.items()):
             return str(labels.from_map(selector))
     elif isinstance(selector, Mapping | LabelSelector):

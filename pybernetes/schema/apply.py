@@ -1,10 +1,18 @@
 """Server-side apply on JSON trees: list fields, compare, merge and remove fields.
 
-Each function walks a value together with its Shape (`shapes.py`). The shape says whether the value
-is atomic, which is owned as a whole, or granular: an object, or a list whose items have an identity
-(`shape.items`). A field set (`fieldsets.py`) is a tree of steps, which are path elements such as
-`f:spec`. In it, LEAF marks a field without children, and SELF a field that is in the set along with
-its children.
+Each function walks a value together with its `Shape` (`shapes.py`), which is one of these:
+
+- ATOMIC: the value is owned and replaced as a whole.
+- A list whose items have an identity. `shape.items` is their shape.
+- An object or a map. `shape.child(name)` gives a member's step and shape, which `shape.children`
+  caches. `shape.names(name)` says whether the schema declares that member.
+- Open (`shape.is_open`): the schema does not say, so `resolved` derives the shape from the value.
+
+A field set (`fieldsets.py`) has the FieldsV1 form of managedFields. It is a tree of *steps*, which
+are path elements such as `f:spec`. LEAF marks a field without children, and SELF a field that is in
+the set along with its children. The fields of `{"ports": [{"port": 80}]}` are
+
+    {"f:ports": {'k:{"port":80}': {SELF: LEAF, "f:port": LEAF}}}
 
 No function modifies its input trees; results share the unchanged parts.
 
@@ -99,6 +107,8 @@ def compare(shape: Shape, old: Any, new: Any, *, nulls: bool = False) -> Differe
         else:
             step, child_shape = children.get(name) or shape.child(name)
         if item_shape and _Duplicates in (type(old_value), type(new_value)):
+            # Duplicates are not compared in depth. A change to or from a single item also removes
+            # the old one.
             if old_value is not _MISSING and type(old_value) is not type(new_value):
                 removed[step] = _all_fields(child_shape, old_value, nulls)
             if new_value is not _MISSING:
@@ -192,7 +202,8 @@ def merge(shape: Shape, live: Any, config: Any) -> Any:
 def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
     """Merge two lists: applied items keep their order, the others their positions.
 
-    An item that is duplicated in the live list is replaced, since its merge would be ambiguous.
+    For example, applying [a, c, b] to the live list [a, x, b] gives [a, x, c, b]. An item that is
+    duplicated in the live list is replaced, since its merge would be ambiguous.
     """
     assert shape.items is not None
     live_steps = steps(shape, live)

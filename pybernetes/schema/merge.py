@@ -8,6 +8,10 @@ The result shares its untouched parts with the current tree, so neither may be m
 It may still contain nulls and directives where Kubernetes leaves them too; schema normalisation
 handles those later.
 
+Merging a list has two parts. The first combines the items. The second orders them with the help of
+`merge_lists`: `MergeKey.split(a, b)` divides `a` into the items that are in `b` and the rest, and
+`interleaved` puts the former in the patch's order, and the rest between them as they were.
+
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go.
 """
 
@@ -170,9 +174,11 @@ def _require_list(value: Any) -> list[Any]:
 
 
 def _merge_list(field: Field, current: list[Any], patch: list[Any]) -> tuple[list[Any], list[Any]]:
-    """Return the merged list, and the current list as $setElementOrder sees it.
+    """Return the merged list, and the "current" list that a $setElementOrder must be ordered by.
 
-    In the second, new items take the positions of deleted ones. Kubernetes: `mergeSlice`.
+    Go merges in place, which overwrites the current list before it is used for ordering. The second
+    result imitates that: the remaining items move up, and new items fill the room of deleted ones.
+    Kubernetes: `mergeSlice`.
     """
     if not current and not patch:
         return current, current

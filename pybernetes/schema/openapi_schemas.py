@@ -1,5 +1,9 @@
 """OpenAPI schemas of kinds: fields, list merge strategies and defaults.
 
+The schemas are derived from the `Type` and `Field` descriptions of our protobuf messages. A type
+whose `json` is set has a special JSON form, such as "quantity". A `Published` type, that of a
+custom resource, brings its own schema.
+
 Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/generators, whose conventions clients expect.
 """
 
@@ -44,6 +48,7 @@ _ANYTHING: Final = "apiextensions.v1.JSON"
 """The one raw form that need not be an object."""
 
 _STRINGS: Final = "strings"
+"""The JSON form of a message that stands for a list of strings. It has no schema of its own."""
 _SCALAR: Final[Mapping[Scalar, Json]] = {
     Scalar.STRING: {"type": "string"},
     Scalar.BOOL: {"type": "boolean"},
@@ -176,6 +181,11 @@ def _property(field: Field, comment: str) -> Json:
 
 
 def _published_default(field: Field) -> Any:
+    """Return the `default` of a field's schema, or ABSENT.
+
+    Without a declared default, that is Go's zero value if Go always serializes the field: for a
+    struct that is held by value, and for a scalar that is neither a pointer nor `omitempty`.
+    """
     if field.default is not ABSENT:
         return field.default
     if not field.single:

@@ -1,4 +1,4 @@
-"""The program that hosts the clusters of `clusters.ClusterPool`, which explains the design.
+"""The program that hosts test clusters for a `clusters.ClusterPool`, in other processes.
 
 Standard input is a socket to the pool. Normally this program is a fork server: it imports all
 services once, and forks a worker for each socket that the pool passes to it. With the argument
@@ -37,6 +37,8 @@ IMPORTED_LATE = ("cluster.pki.issuer", "formats.yaml_events", "services.nodeagen
 async def _host_clusters(pool: Channel, host: Host) -> None:
     """Provide a cluster for each request of the pool, one at a time, without end.
 
+    A round has four messages: the pool says what to start from, and gets the running cluster's
+    spec; later it says that it has finished, and gets None once the cluster is released.
     Raises ClusterError if a cluster crashes, and EOFError when the pool is gone.
     """
     previous = None

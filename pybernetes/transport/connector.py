@@ -7,6 +7,9 @@ connection gets no new calls, but stays open for those in flight. SHUTDOWN is fi
 
 When a ping is overdue, the connector probes the other targets, and drops the silent connection only
 if one of them responds.
+
+Failover needs short timeouts, which would only harm a channel with one server. So a connection
+starts with patient limits, and gets the channel's own once there is another target.
 """
 
 import asyncio
@@ -48,7 +51,7 @@ class Waiter(Protocol):
 
 def _for_one_server(limits: Limits) -> Limits:
     """Return the limits for a connection that has no other server to fail over to."""
-    if limits.suspect_s is None:
+    if limits.suspect_s is None:  # these limits are not for failover
         return limits
     return CLIENT_LIMITS if limits.keepalive_s else replace(CLIENT_LIMITS, keepalive_s=None)
 
@@ -63,22 +66,24 @@ class Connector:
         server_name: str | None,
         limits: Limits = CLIENT_LIMITS,
     ) -> None:
-        """When `tls` returns another context, new calls get a new connection.
+        """`tls` returns the current TLS context; None means plain text.
 
-        Servers reject requests on a connection whose client certificate has expired.
+        When it returns another context, new calls get a new connection, because servers reject
+        requests on a connection whose client certificate has expired.
         """
         self._limits = limits
         self._targets = targets
         self._tls = tls
         self._context: ssl.SSLContext | None = None
         """The TLS context of the newest connection."""
-        self._check_at = 0.0
+        self._certificate_check_at = 0.0
         self._server_name = server_name
         self._connection: ClientConnection | None = None
         """The connection for new calls."""
         self._connections: dict[ClientConnection, str] = {}
         """The target of every open connection, including the draining ones."""
         self._waiting: dict[Waiter, None] = {}
+        """The calls that wait for a connection, as an ordered set."""
         self._task: asyncio.Task[None] | None = None
         self._probes: dict[ClientConnection, asyncio.Task[None]] = {}
         """Tasks that probe other servers, keyed by the unresponsive connection."""
@@ -96,8 +101,8 @@ class Connector:
     @property
     def connection(self) -> ClientConnection | None:
         """The connection, if one is ready for requests and has the current certificate."""
-        if self._tls is not None and (now := time.monotonic()) >= self._check_at:
-            self._check_at = now + CERTIFICATE_CHECK_S
+        if self._tls is not None and (now := time.monotonic()) >= self._certificate_check_at:
+            self._certificate_check_at = now + CERTIFICATE_CHECK_S
             if self._connection is not None and self._tls() is not self._context:
                 self._close_superseded()
                 self.renew()
@@ -219,6 +224,7 @@ class Connector:
         self._task = None
 
     def _on_task_done(self, task: "asyncio.Task[None]") -> None:
+        """Forget a finished task, and raise its exception so that the event loop logs it."""
         if self._task is task:
             self._task = None
         if not task.cancelled():
@@ -255,6 +261,7 @@ class Connector:
     async def _attempt(
         self, loop: asyncio.AbstractEventLoop, target: str
     ) -> ClientConnection | None:
+        """Connect to one target; on failure, note the reason in `_error` and return None."""
         try:
             async with asyncio.timeout(self._limits.connect_timeout_s):
                 return await self._open(loop, target)

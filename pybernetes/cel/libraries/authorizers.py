@@ -26,6 +26,7 @@ DECISION: Final = opaque("kubernetes.authorization.Decision")
 CHECK_COST: Final = 350_000
 """Chosen so that an expression can make at most two checks."""
 
+# Parsing a selector is charged as building a list, with one requirement per two characters.
 _LIST_COST: Final = 10
 _REQUIREMENT_COST: Final = 50
 _REQUIREMENT_LENGTH: Final = 2
@@ -178,6 +179,7 @@ def _selector_estimate(_check: Argument, selector: Argument) -> Estimate:
 def _member(
     name: str, result: CelType, function: Callable[..., Any], *types: CelType, cost: int = 1
 ) -> Overload:
+    """Declare a member function. `types` are those of its receiver, and then of its arguments."""
     return Overload(name, types, result, function, member=True, cost=cost)
 
 

@@ -32,6 +32,11 @@ def intersects(items: list[Any], others: list[Any]) -> bool:
 
 
 def _set_function(name: str, function: Callable[..., bool], passes: int = 1) -> Overload:
+    """Declare a function of two lists, whose cost is `passes` comparisons per pair of items.
+
+    `cost` is charged at run time, and `estimate` is its upper bound at compile time.
+    """
+
     def cost(_result: bool, items: list[Any], others: list[Any]) -> int:
         return len(items) * len(others) * passes + 1
 

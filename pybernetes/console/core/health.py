@@ -17,27 +17,31 @@ FINDINGS_MAX: Final = 100
 
 
 def health(model: Model, namespace: str, findings: Sequence[Finding]) -> Json:
-    """Return a `Health` of static/protocol.d.ts. Starting objects do not count as healthy."""
+    """Return the overview, as the type `Health` of static/protocol.d.ts.
+
+    For each category that could be read, such as "pods", the objects are counted by the state that
+    their card in the console shows. Starting objects do not count as healthy.
+    """
     cards = Cards(model, findings)
     snapshot = model.snapshot
-    states: dict[str, Mapping[State, int]] = {}
+    counts_by_category: dict[str, Mapping[State, int]] = {}
     if snapshot.has_read(Node):
-        states["nodes"] = model.nodes.states
+        counts_by_category["nodes"] = model.nodes.states
     if snapshot.has_read(Pod, namespace) or snapshot.has_read(Deployment, namespace):
         workloads = model.workloads.roots(namespace)
-        states["workloads"] = Counter(map(cards.of_workload, workloads))
+        counts_by_category["workloads"] = Counter(map(cards.of_workload, workloads))
     if snapshot.has_read(Pod, namespace):
-        states["pods"] = model.pod_states(namespace)
+        counts_by_category["pods"] = model.pod_states(namespace)
     if snapshot.has_read(Service, namespace):
         services = snapshot.list(Service, namespace)
-        states["services"] = Counter(
+        counts_by_category["services"] = Counter(
             cards.of_service(service, cards.backends(service)) for service in services
         )
     return {
         "findings": [to_json(finding) for finding in findings[:FINDINGS_MAX]],
         "more": max(0, len(findings) - FINDINGS_MAX),
-        "counts": {name: _tally(counts) for name, counts in states.items()},
-        "failing": [name for name, counts in states.items() if counts.get("error")],
+        "counts": {name: _tally(counts) for name, counts in counts_by_category.items()},
+        "failing": [name for name, counts in counts_by_category.items() if counts.get("error")],
         "unreadable": model.unreadable(namespace),
     }
 

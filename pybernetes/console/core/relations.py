@@ -164,9 +164,10 @@ def _sample_pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key
         pods = snapshot.pods_using(ref.namespace, ref.name)
     elif isinstance(obj, Service):
         pods = snapshot.selected_by(ref.namespace, obj.spec.selector)
-    suspects = set(map(id, snapshot.suspect_pods()))
+    # Suspect pods are those that may have a problem. They sort first.
+    suspect_ids = set(map(id, snapshot.suspect_pods()))
     sort_keys = [
-        (id(pod) not in suspects, pod.metadata.name, pod.metadata.namespace)
+        (id(pod) not in suspect_ids, pod.metadata.name, pod.metadata.namespace)
         for pod in pods
         if isinstance(pod, Pod)
     ]

@@ -117,13 +117,12 @@ def _check_sidecars(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     states = {status.name: status.state for status in pod.status.container_statuses}
     terminations = {name: state.terminated for name, state in states.items() if state.terminated}
     running = [container for container in pod.spec.containers if container.name not in terminations]
-    if not (terminations and running) or any(
-        termination.exit_code for termination in terminations.values()
-    ):
+    has_failure = any(termination.exit_code for termination in terminations.values())
+    if not terminations or not running or has_failure:
         return
-    if pod.spec.containers[0].name not in terminations and not all(
-        container.ports for container in running
-    ):
+    is_first_completed = pod.spec.containers[0].name in terminations
+    only_servers_run = all(container.ports for container in running)
+    if not (is_first_completed or only_servers_run):
         return
     names = abbreviate(container.name for container in running)
     owner = inquiry.top_owner(pod)

@@ -124,7 +124,12 @@ def _check_readiness(inquiry: Inquiry, run: ContainerRun, started: datetime) -> 
 def check_killed(
     inquiry: Inquiry, run: ContainerRun, end: ContainerStateTerminated
 ) -> Cause | None:
-    """Return the cause if a container was killed for failing a probe."""
+    """Return the cause if the run that ended with `end` was killed for failing a probe.
+
+    That is assumed if the probe has failed often enough, the run lasted long enough to reach the
+    failure threshold, and either a failure falls into the run or the run looks like a repeated
+    kill.
+    """
     container = run.container
     for kind, probe in ("Liveness", container.liveness_probe), ("Startup", container.startup_probe):
         if probe is None:
@@ -133,15 +138,17 @@ def check_killed(
             continue
         stopping = seconds(run.pod.spec.termination_grace_period_seconds or 0)
         if last_seen(event) + EVENT_LIFETIME + stopping < clamp_time(end.finished_at):
-            continue
+            continue  # the event is too old to explain this run
         # Events are rate-limited, so those of a later run may be missing.
         is_in_run = last_seen(event) >= clamp_time(end.started_at)
-        is_stopped = end.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
+        looks_killed_again = (
+            end.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
+        )
         is_long_enough = run_duration(end).total_seconds() >= _last_attempt_s(probe)
         has_enough_failures = event_count(event) >= (
             probe.failure_threshold or _DEFAULT_FAILURE_THRESHOLD
         )
-        if is_long_enough and has_enough_failures and (is_in_run or is_stopped):
+        if is_long_enough and has_enough_failures and (is_in_run or looks_killed_again):
             return _probe_cause(inquiry, run, kind, probe, event)
     return None
 

@@ -5,6 +5,10 @@
 3. An image that an earlier build has pulled.
 4. An image that a node has pulled. It comes later, because it may be older than a `build --pull`.
 5. The registry's image.
+
+The image's layers are locked until the build ends, so that no prune removes them. Layers keep their
+files' owners in different ways, such as for real or *recorded* in xattrs. An image whose layers are
+*outdated*, that is, not of the kind that this build unpacks, is copied or pulled again if possible.
 """
 
 import platform
@@ -71,7 +75,7 @@ class BaseImages:
         if mismatch := architecture_mismatch(architecture_of(image.document)):
             raise ImageError(f"{name} {mismatch}")
         has_records = is_recorded(self._store.layer(image.layers[0]))
-        if has_records and not self._store.owners.are_recorded:  # it was loaded for the tracer
+        if has_records and not self._store.owners.are_recorded:
             return replace(image, layers=await ensure_real(self._store, image.layers, self._locks))
         if any(self._store.is_outdated(layer) for layer in image.layers):
             self._progress.show(

@@ -1,4 +1,4 @@
-"""The paths that a layer cannot hold."""
+"""Rejects the paths that an image layer cannot hold."""
 
 import posixpath
 
@@ -7,7 +7,7 @@ from ..layer_stack import WHITEOUT
 
 
 def check_name(path: str) -> None:
-    """Raise ValueError if a file would be taken for a whiteout."""
+    """Raise ValueError if a file would be taken for a whiteout, a layer's marker for a deletion."""
     if posixpath.basename(path).startswith(WHITEOUT):
         raise ValueError(f"{path}: in an image, no name can start with {WHITEOUT}")
 

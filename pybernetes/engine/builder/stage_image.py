@@ -1,6 +1,6 @@
-"""The image of a stage, and its conversion from and to an image of the store.
+"""The image that a stage of a Dockerfile builds, and its conversion from and to a stored image.
 
-Source: OCI image specification, config.md.
+An image's *document* is its JSON configuration. Source: OCI image specification, config.md.
 """
 
 import json
@@ -33,6 +33,7 @@ class StageImage:
 
     @classmethod
     def scratch(cls, global_settings: Settings) -> Self:
+        """Return the empty image of `FROM scratch`."""
         return cls(settings=global_settings.for_image({"config": {"WorkingDir": "/"}}))
 
     @classmethod
@@ -50,7 +51,11 @@ class StageImage:
         )
 
     def after(self, instruction: Instruction, settings: Settings, step: CachedStep | None) -> Self:
-        """Return the image after an instruction with these results. Raises ImageError."""
+        """Return the image after an instruction. Raises ImageError.
+
+        `settings` are those after the instruction. `step` is the layer that it added; None if it
+        added none.
+        """
         item: dict[str, Any] = {"created_by": instruction.text}
         rootfs = self.rootfs
         if step is None:

@@ -128,7 +128,9 @@ def matching(image: Reference, logins: Mapping[str, Sequence[Login]]) -> tuple[L
 
 
 def key_of(login: Login | None) -> str:
-    """Return a hash that identifies credentials; empty if they serve every pull on the node."""
+    """Return the fingerprint of a login; "" for no login or the node's own, which any pull may
+    use.
+    """
     return "" if login is None or login.is_of_node else fingerprint(login)
 
 
@@ -178,6 +180,7 @@ def _require_object(tree: Any, name: str) -> Mapping[str, Any]:
 
 
 def _require_fields(tree: Any, name: str) -> dict[str, Any]:
+    """Return a JSON object with its keys in lower case. `name` describes it in the ValueError."""
     return fields(_require_object(tree, name))
 
 

@@ -33,6 +33,7 @@ def copy(source: Path, partial: Path, target: Path) -> None:
     """Copy a tree to `partial`, and rename it to `target` when complete. Raises OSError."""
     container_files.remove(partial)
     _require_space(source, target.parent)
+    # A volume may keep its files' owners in xattrs. Its copy then needs the same marker file.
     is_recorded = recorded_volumes.marker(source).exists()
     try:
         if IS_LINUX:

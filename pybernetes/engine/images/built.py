@@ -1,14 +1,15 @@
-"""The images that builds have named. `load` can give them to any cluster.
+"""Remembers the images that builds have named, so that `load` can give them to any cluster.
 
-They are in two kinds of `Store`, both inside a layer store:
+A `LayerStore` holds unpacked layers. It is either shared by all clusters of a user, or private to
+one. A `Store` holds image records, which refer to such layers. Built images are recorded in two:
 
-- The user's images were built without a cluster. Their layers stay until they are removed, and
-  FROM finds them. Only the shared layer store has these.
-- An image that was built for a cluster is in that cluster's own store. Its record among the
-  cluster builds only lets `load` find it. That keeps no layer, so it expires with the cluster.
+- The *user images* were built without a cluster. Their layers stay until the user removes them,
+  and a Dockerfile's FROM finds them. Only the shared layer store has these.
+- The *cluster builds* were built for a cluster, which has its own record of each. The record here
+  only lets `load` find the image. It does not keep the layers, so it expires with the cluster.
 
-A name of the user stays the user's when it is built for a cluster. Otherwise the older image would
-reappear once the newer one has expired.
+If a build for a cluster reuses the name of a user image, it replaces that user image. Otherwise the
+older image would reappear under the name once the newer one has expired.
 """
 
 from collections.abc import Iterable, Sequence
@@ -56,7 +57,7 @@ def cluster_builds(layers: LayerStore) -> Store:
 
 
 def add_for_user(shared_layers: LayerStore, image: StoredImage, names: Sequence[str]) -> None:
-    """Record an image whose layers are locked; this may be slow."""
+    """Record a user image, whose layers the caller has locked. This waits for the disk."""
     _add(_user_images(shared_layers), image, names)
     superseded = cluster_builds(shared_layers)
     superseded.untag(names)
@@ -75,6 +76,7 @@ def add_for_cluster(
     store = cluster_builds(layers)
     store.forget_incomplete()
     newest_first = sorted(store.images(), key=attrgetter("used_at"), reverse=True)
+    # Forget the least recently used images, leaving room for the new one.
     for entry in newest_first[CLUSTER_BUILDS_MAX - 1 :]:
         store.untag(entry.names)
     _add(store, image, [name for name in names if name not in names_of_user])

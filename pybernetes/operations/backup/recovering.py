@@ -28,12 +28,14 @@ ARCHIVE = f"survivor{SUFFIX}"
 
 def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
     """Replace the store; return the cluster, whose services are stopped. Raises ClusterError."""
+    # A machine that is fenced, because the cluster was restored elsewhere, may recover too.
     local.require_member(replace(spec, fenced_by=""))
     if spec.etcd_servers:
         raise ClusterError(
             "the store is an external etcd: recover it with its own tools, or restore a backup"
         )
     with replacing.exclusive(spec.data_dir):
+        # The marker file names the archive. If it exists, an interrupted recovery is resumed.
         marker = progress.read(spec.data_dir)
         if marker is None or not marker.is_recovery:
             progress.refuse_half_restored(spec.data_dir)
@@ -44,6 +46,7 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
             replaced_dir = replacing.new_directory(spec.data_dir)
         shutil.copy(spec.data_dir / "cluster.json", replaced_dir)
         replacing.set_aside(spec.data_dir, replaced_dir)
+        # A new epoch keeps the members of the old store apart from the new one.
         spec = takeover.new_epoch(spec, (spec,), SystemClock().now().timestamp())
         save(spec)
         keys = takeover.restored_keys(backup.keys, spec, is_drill=False)

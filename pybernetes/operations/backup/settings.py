@@ -48,7 +48,10 @@ def check(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
 
 
 def _probe_in_fork(spec: ClusterSpec) -> str:
-    """Return why the destination is unusable, without loading boto3 into the future supervisor."""
+    """Try to write, list and delete at the destination; return why that fails, or "".
+
+    This runs in a fork, so that boto3 is not loaded into the process that becomes the supervisor.
+    """
     read_end, write_end = os.pipe()
 
     def probe() -> int:

@@ -1,7 +1,8 @@
-"""The program of doctor's pods. It uses only the standard library, and is passed with `-c`.
+"""The program of the test pods of `pybernetes doctor`. It is passed to Python with `-c`.
 
-`serve` listens on PORT. `probe TARGETS` tries each target of a JSON object. If one fails, it
-prints the errors by target and exits with 1, so that they become its termination message.
+`serve` listens on PORT. `probe TARGETS` tries each target of a JSON object, which maps names to a
+host and port. If one fails, it prints the errors by target and exits with 1, so that they become
+its termination message. It uses only the standard library.
 """
 
 import json
@@ -30,7 +31,11 @@ def serve(address: str) -> None:
 
 
 def attempt(name: str, host: str, port: int) -> None:
-    """Try a target once. Raises OSError."""
+    """Try a target once. Raises OSError.
+
+    The name selects the check: `dns` resolves the host, `api` makes a TLS handshake, and `egress`
+    expects an outside server not to reset the connection. Any other target must be a `serve` pod.
+    """
     if name == "dns":
         socket.gethostbyname(host)
         return
@@ -42,15 +47,14 @@ def attempt(name: str, host: str, port: int) -> None:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.load_verify_locations(CA)
             context.wrap_socket(connection, server_hostname="kubernetes").close()
-        elif name != "egress":
-            if connection.recv(len(GREETING)) != GREETING:
-                raise OSError("the connection was closed")
-        else:
+        elif name == "egress":
             connection.settimeout(1)
             try:
                 connection.recv(1)  # a rootless cluster resets it if the server is unreachable
             except TimeoutError:
                 return
+        elif connection.recv(len(GREETING)) != GREETING:
+            raise OSError("the connection was closed")
 
 
 def probe(targets: dict[str, tuple[str, int]]) -> dict[str, str]:

@@ -66,7 +66,9 @@ def _ports(_version: object) -> list[int]:
 
 def _report(data: Path) -> bytes:
     """Return a line of JSON with the listening ports, and the files that the host copies."""
-    ports = _ports((_sockets_in_use(), time.monotonic() // RESCAN_S))
+    # Scan again when the number of sockets changes, and every RESCAN_S.
+    version = (_sockets_in_use(), time.monotonic() // RESCAN_S)
+    ports = _ports(version)
     files = {}
     for name in tunnel.FILES:
         with suppress(FileNotFoundError):
@@ -75,6 +77,11 @@ def _report(data: Path) -> bytes:
 
 
 async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Serve one connection, whose first line is `TOKEN PORT`.
+
+    It is relayed to that loopback port. The pseudo-port `tunnel.REPORTS` instead gets a `_report`
+    whenever that changes.
+    """
     # Closing the connection is the only error report to the client.
     with closing(writer), suppress(OSError, ValueError):
         async with asyncio.timeout(GREETING_TIMEOUT_S):

@@ -66,11 +66,12 @@ class Settings:
     """What the patches of one node ask for."""
 
     values: dict[str, str] = field(default_factory=dict)
+    """The settings that are one string, by the name that VALUES gives: `pod_subnet`."""
     labels: dict[str, str] = field(default_factory=dict)
     arguments: dict[str, dict[str, list[str]]] = field(default_factory=dict)
     """The values of flags, without dashes, by component or KUBELET."""
     volumes: dict[str, dict[str, str]] = field(default_factory=dict)
-    """By component: paths of the node, by their path in the component's pod."""
+    """For each component, its extraVolumes: the hostPath by mountPath."""
     cert_sans: list[str] = field(default_factory=list)
     taints: list[str] | None = None
     """The node's taints, as KEY[=VALUE]:EFFECT; None leaves the default."""
@@ -106,7 +107,11 @@ def json_patch(kind: str, text: str) -> Iterator[Patch]:
 
 
 def _with_mappings(tree: Any, path: str = "") -> Any:
-    """Convert v1beta4's lists of arguments to mappings; a repeated flag gets a list."""
+    """Convert v1beta4's lists of arguments anywhere in a tree to mappings, as v1beta3 has them.
+
+    `[{"name": "v", "value": "2"}]` becomes `{"v": ["2"]}`; the list allows for a repeated flag.
+    `path` is the key or the JSON pointer of `tree`.
+    """
     if isinstance(tree, dict):
         return {key: _with_mappings(value, str(key)) for key, value in tree.items()}
     if not (isinstance(tree, list) and path.endswith(("extraArgs", "ExtraArgs"))):
@@ -142,6 +147,7 @@ def settings(patches: list[Patch]) -> Settings:
             for name, value in tree.items()
             if name not in ("kind", "apiVersion", "metadata")
         }
+        # The kubelet's fields are passed on as they are. Only its feature gates are read below.
         if kind == KUBELET:
             result.kubelet = {
                 name: value

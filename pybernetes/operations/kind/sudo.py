@@ -1,4 +1,7 @@
-"""Runs `kind` as root for a user with passwordless sudo, who keeps the files that it writes."""
+"""Reruns `pybernetes kind` as root through passwordless sudo, if PYBERNETES_KIND_SUDO is true.
+
+Files that the command creates for the user, such as the kubeconfig, are given back to that user.
+"""
 
 import os
 import re
@@ -38,7 +41,7 @@ def run(argv: Sequence[str]) -> int:
 
 @contextmanager
 def creating_for_user(*paths: Path) -> Iterator[None]:
-    """Under sudo, give the original user the paths and their parents if the block creates them."""
+    """Under sudo, chown to the original user those paths and parents that the block creates."""
     candidates = (ancestor for path in paths for ancestor in (path, *path.parents))
     missing = {path for path in candidates if not os.path.exists(path)}
     try:
@@ -48,7 +51,8 @@ def creating_for_user(*paths: Path) -> Iterator[None]:
             uid = int(os.environ["SUDO_UID"])
             gid = int(os.environ["SUDO_GID"])
             for path in missing:
-                if path.parent not in missing and path.exists():
+                is_topmost = path.parent not in missing
+                if is_topmost and path.exists():
                     _chown_tree(path.resolve(), uid, gid)
 
 

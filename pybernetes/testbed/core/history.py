@@ -40,9 +40,10 @@ class Change:
     def is_idle(self, ignores: Ignores) -> bool:
         """Return whether it changes only ignored fields, and whole-second times in the status.
 
-        An operator that writes the current second into a status triggers its own reconcile only on
-        a machine so slow that a reconcile takes a second. With a finer time it always does, which
-        is a bug.
+        Such a write is no progress. An operator that writes the current second into a status soon
+        writes the same value twice, and comes to rest, unless the machine is so slow that a
+        reconcile takes a second. With a finer time, each write triggers the next reconcile forever.
+        That is a bug of the operator, so those writes do count.
         """
         if self.is_derived or not (self.old and self.new):
             return False

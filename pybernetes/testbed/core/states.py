@@ -1,7 +1,11 @@
 """Puts a cluster's objects into a form that `pybernetes explore` can compare between runs.
 
-An object becomes a set of fields, each with a sorted tuple of values, so the order of lists does
-not matter. What differs between any two runs, such as UIDs, times and addresses, is masked.
+`Ignores.fields` flattens an object into fields, each with a sorted tuple of values, so the order of
+lists does not matter. For example, `{"spec": {"ids": [2, 1]}}` becomes `{("spec", "ids", ()): ("1",
+"2")}`. Fields that match an ignore pattern, KIND[/NAME][:FIELD], are left out.
+What differs between any two runs is masked, that is, replaced by MASK: UIDs, times, addresses and
+random words. A word is a run of letters and digits, and a random word is a generated part of an
+object's name, such as `x7k2p` in `web-x7k2p`.
 """
 
 import base64
@@ -179,6 +183,7 @@ def format_path(path: Path) -> str:
 
 
 def _glob(pattern: str, suffix: str = "", flags: int = 0) -> re.Pattern[str]:
+    """Compile a pattern whose only wildcard is `*`, followed by the regular expression `suffix`."""
     return re.compile(re.escape(pattern).replace(r"\*", ".*") + suffix, flags)
 
 
@@ -209,9 +214,9 @@ class Ignores:
     def __init__(self, patterns: Sequence[str] = ()) -> None:
         self._rules = [_Ignore(text) for text in (*patterns, *_BUILT_IN_IGNORES)]
         self._cache: dict[tuple[int, object], tuple[Json, Fields]] = {}
-        """The results of `fields`, by `id`.
+        """The results of `fields`, by the object's `id` and the masked words.
 
-        Each entry holds its object, so that no id is reused.
+        Each entry also holds its object, so that no id is reused.
         """
         self.unused = set(patterns)
         """The user's patterns that have not matched anything yet."""
@@ -245,7 +250,7 @@ class Ignores:
         return fields
 
     def _compute_fields(self, key: Key, obj: Json, mask: Callable[[str], str]) -> Fields:
-        rules = [(rule.text, rule.field) for rule in self._rules if rule.selects(key)]
+        field_patterns = [(rule.text, rule.field) for rule in self._rules if rule.selects(key)]
         values: dict[Path, list[str]] = {}
         metadata = {
             name: value for name, value in obj["metadata"].items() if name != "managedFields"
@@ -260,11 +265,11 @@ class Ignores:
         kept = {}
         for path, field_values in values.items():
             text = format_path(path)
-            matching = {rule for rule, field in rules if field and field.fullmatch(text)}
-            self.unused -= matching
-            if not matching:
+            ignored_by = {rule for rule, field in field_patterns if field and field.fullmatch(text)}
+            self.unused -= ignored_by
+            if not ignored_by:
                 kept[path] = tuple(sorted(field_values))
-            elif matching == {_GENERATIONS} and is_observed_generation(path):
+            elif ignored_by == {_GENERATIONS} and is_observed_generation(path):
                 is_current = set(field_values) == {str(metadata.get("generation"))}
                 kept[path] = (CURRENT if is_current else OUTDATED,)
         return kept

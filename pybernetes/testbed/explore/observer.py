@@ -91,7 +91,9 @@ class Observer:
         self._existing = set(start)
         """The objects that existed at the end of the previous step."""
         self._deleted: set[Key] = set()
+        """Those of `_existing` that have been deleted since, even if they were created again."""
         self._words: set[str] = set()
+        """The words in the names of all written objects, among which generated ones are found."""
         self._derived: dict[Key, Json | None] = {}
         """Like `_changed`, for the objects that built-in controllers derive from others."""
         self.changes: Counter[Key] = Counter()
@@ -101,7 +103,7 @@ class Observer:
         self.has_seen_kopf = False
         """Whether an object has had kopf's annotation. kopf retries much later than others."""
         self.has_changed = asyncio.Event()
-        """Set by each such change; the caller clears it."""
+        """Set by each change that `changes` counts; the caller clears it."""
         self._heard_at = time.monotonic()
         self._longest_silence_s = 0.0
 
@@ -218,7 +220,9 @@ class Observer:
         return [obj for obj in objects.values() if obj is not None]
 
     def end_step(self) -> None:
-        """Count deletions from here."""
+        """End a step of the scenario: only the objects that exist now can count as deleted in the
+        next.
+        """
         self._deleted.clear()
         self._existing = {key for key, obj in {**self._start, **self._changed}.items() if obj}
 

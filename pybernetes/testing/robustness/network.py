@@ -31,6 +31,7 @@ class MemberNetwork:
             raise NetworkUnavailable("networks need root")
         self._names = tuple(names)
         remove_leaked_networks()
+        # The pid lets `remove_leaked_networks` tell whether a network's owner is alive.
         self._prefix = f"rb{os.getpid()}x{rng.randrange(0x100):02x}"
         used = _run("ip", "-4", "route", "show", "table", "all").stdout
         free = [subnet for subnet in SUBNETS if f"{subnet}." not in used]

@@ -45,8 +45,8 @@ class Http1Reply:
     """One response; `request` is None if the request could not be parsed."""
 
     __slots__ = (
-        "_closes",
         "_connection",
+        "_ends_by_closing",
         "_has_body",
         "_is_chunked",
         "_request",
@@ -62,11 +62,12 @@ class Http1Reply:
         self.is_ended = False
         self.keeps_alive = False
         self._is_chunked = False
-        self._closes = False
+        self._ends_by_closing = False
         """Whether closing the connection marks the end of the body, as for an HTTP/1.0 stream."""
         self._has_body = True
 
     async def respond(self, status: int, headers: Fields, body: bytes = b"") -> None:
+        """Send a whole response."""
         connection = self._connection
         size = len(body)
         framing = b"" if status in BODILESS else b"Content-Length: %d\r\n" % size
@@ -85,6 +86,7 @@ class Http1Reply:
     async def respond_in_pieces(
         self, status: int, headers: Fields, size: int, chunks: Iterable[bytes | memoryview]
     ) -> None:
+        """Send a whole response whose body is `chunks`, which must add up to `size` bytes."""
         connection = self._connection
         head = self._head(status, headers, b"Content-Length: %d\r\n" % size)
         self.is_ended = True
@@ -101,9 +103,13 @@ class Http1Reply:
             raise ValueError(f"the body is {size} bytes shorter than its Content-Length")
 
     def start(self, status: int, headers: Fields, size: int | None = None) -> None:
+        """Send the head of a streamed response; `write` and `end` follow.
+
+        `size` is None if unknown.
+        """
         request = self._request
         self._is_chunked = size is None and request is not None and request.version != "1.0"
-        self._closes = size is None and not self._is_chunked and status not in BODILESS
+        self._ends_by_closing = size is None and not self._is_chunked and status not in BODILESS
         framing = b"Transfer-Encoding: chunked\r\n" if self._is_chunked else b""
         if size is not None:
             framing = b"Content-Length: %d\r\n" % size
@@ -134,6 +140,7 @@ class Http1Reply:
         return self._connection.is_writable
 
     def write_now(self, data: bytes) -> None:
+        """Like `write`, but without waiting for the client to read."""
         if self._has_body:
             framed = b"%x\r\n%b\r\n" % (len(data), data) if self._is_chunked else data
             self._connection.transport.write(framed)
@@ -149,6 +156,7 @@ class Http1Reply:
             self._connection.transport.write(LAST_CHUNK)
 
     def upgrade(self, headers: Fields) -> "Http1Duplex":
+        """Send `101 Switching Protocols`, and return the connection as a byte stream."""
         request = self._request
         if request is None or not request.upgrade or request.version == "1.0":
             raise HttpError(400, "Upgrade request required")
@@ -163,6 +171,7 @@ class Http1Reply:
         self._connection.allow_pauses()
 
     def keep_handler(self) -> None:
+        """Let the handler read up to EOF after an upgraded client has disconnected."""
         self._connection.keeps_handler = True
         # At EOF, uvloop drops the TLS records that it has read ahead while reading was paused.
         if limit_read_ahead := getattr(self._connection.transport, "set_read_buffer_limits", None):
@@ -183,7 +192,11 @@ class Http1Reply:
         connection.transport.write(head + body if self._has_body else head)
 
     def _head(self, status: int, headers: Fields, framing: bytes) -> bytes:
-        """Encode the status line and headers, and decide whether to keep the connection alive."""
+        """Encode the status line and headers, and decide whether to keep the connection alive.
+
+        This marks the response as started. `framing` holds the encoded headers that say what
+        follows the head: Content-Length, Transfer-Encoding or Upgrade.
+        """
         assert not self.is_started
         self.is_started = True
         connection = self._connection
@@ -196,7 +209,7 @@ class Http1Reply:
             if (
                 request.keep_alive
                 and request.body.is_complete
-                and not self._closes
+                and not self._ends_by_closing
                 and not connection.is_draining
             ):
                 self.keeps_alive = True

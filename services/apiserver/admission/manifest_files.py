@@ -139,7 +139,11 @@ class ManifestDirectory:
 
 
 def _check_static(tree: Json) -> None:
-    """Raise ValueError for a name that is not reserved, or a reference to a stored object."""
+    """Raise ValueError unless an object is allowed in a static manifest.
+
+    Its name must have the suffix that is reserved for these. It must not refer to parameters or a
+    Service, which are objects in the store.
+    """
     name = trees.name_of(tree)
     if not name.endswith(SUFFIX):
         raise ValueError(f'"{name}" must have a name ending with "{SUFFIX}"')

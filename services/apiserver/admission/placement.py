@@ -1,6 +1,8 @@
 """Admission plugins for pod placement.
 
-TaintNodesByCondition, PodTopologyLabels, PodNodeSelector and LimitPodHardAntiAffinityTopology.
+They are TaintNodesByCondition, PodTopologyLabels, PodNodeSelector and
+LimitPodHardAntiAffinityTopology. The admission chain may reuse a plugin's result for an equal
+object. A plugin's `cache_key` stands for what else the result depends on; None forbids the reuse.
 """
 
 from collections.abc import Mapping
@@ -55,7 +57,7 @@ class PodTopologyLabels:
 
     async def admit(self, attributes: Attributes) -> None:
         new = attributes.new
-        if attributes.subresource:
+        if attributes.subresource:  # `new` is a Binding
             is_node = trees.text(new, "target.kind") == "Node"
             node = trees.text(new, "target.name") if is_node else ""
         else:

@@ -58,7 +58,7 @@ class RuntimeClass:
         cache = self._objects.of(CLASSES)
         key = paths.key(CLASSES, "", name)
         entry = cache.get(key)
-        if entry is None:
+        if entry is None:  # the cache may not have a new class yet
             await self._objects.catch_up()
             entry = cache.get(key)
         if entry is None:

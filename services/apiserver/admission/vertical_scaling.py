@@ -32,6 +32,8 @@ UPDATES: Final = "vpaUpdates"
 
 
 class VerticalScaling:
+    """The admission plugin. It applies the oldest active VPA that targets one of a pod's owners."""
+
     name = "VerticalPodAutoscaler"
 
     def __init__(self, cache_of: Callable[[Resource], WatchCache]) -> None:
@@ -56,7 +58,11 @@ class VerticalScaling:
                 return
 
     def cache_key(self, attributes: Attributes) -> Hashable:
-        """Cacheable only in namespaces without VPAs, where nothing is mutated."""
+        """Return a constant key if the namespace has no VPAs, so that nothing is mutated; else
+        None.
+
+        None means that the result of admission must not be cached.
+        """
         return None if self._entries_in(AUTOSCALERS, attributes.namespace) else True
 
     def _entries_in(self, resource: Resource, namespace: str) -> list[Entry]:

@@ -15,7 +15,7 @@ from pybernetes.machinery.resource import Json, Resource
 from ..core import meta, trees
 from ..core.auth import review_rules
 from ..core.auth.accesses import from_resource_attributes
-from ..core.auth.grants import Access, Grant, PathGrant, ResourceGrant
+from ..core.auth.grants import Access, PathGrant, ResourceGrant
 from ..writing.ownership import UNKNOWN, set_unstored_managers
 from .authn import Authenticators, User
 from .authz import Authorizers
@@ -51,7 +51,10 @@ class Reviews:
     async def evaluate(
         self, resource: Resource, namespace: str, review: Json, user: User, manager: str = UNKNOWN
     ) -> Json:
-        """Return the review with its status. Raises Invalid or BadRequest."""
+        """Return the review with its status. Raises Invalid or BadRequest.
+
+        `user` has sent the review, and `manager` is the field manager of that request.
+        """
         metadata = review["metadata"] = trees.without(review.get("metadata") or {}, *_WIPED)
         meta.match_request_namespace(metadata, resource, namespace)
         set_unstored_managers(resource, review, manager, self._clock.now())
@@ -67,13 +70,13 @@ class Reviews:
                 status = self._rules_status(review, user)
                 review = {**head, "metadata": {}, "spec": {}}
             case "selfsubjectaccessreviews":
-                _check(resource, review_rules.validate_self(review))
+                _raise_if_invalid(resource, review_rules.validate_self(review))
                 status = await self._access_status(review, user)
             case "localsubjectaccessreviews":
-                _check(resource, review_rules.validate_local(review))
+                _raise_if_invalid(resource, review_rules.validate_local(review))
                 status = await self._access_status(review, _subject(review))
             case _:
-                _check(resource, review_rules.validate_subject(review))
+                _raise_if_invalid(resource, review_rules.validate_subject(review))
                 status = await self._access_status(review, _subject(review))
         return {**review, "status": status}
 
@@ -141,12 +144,12 @@ def _resource_rule(grant: ResourceGrant) -> Json:
     return rule
 
 
-def _path_rule(grant: Grant) -> Json:
-    assert isinstance(grant, PathGrant)
+def _path_rule(grant: PathGrant) -> Json:
     return {"verbs": list(grant.verbs), "nonResourceURLs": list(grant.paths)}
 
 
 def _subject(review: Json) -> User:
+    """Return the user whose access a review asks about."""
     extra = trees.members(review, "spec.extra")
     return User(
         trees.text(review, "spec.user"),
@@ -165,6 +168,6 @@ def _access(review: Json) -> tuple[Access, list[str]]:
     return from_resource_attributes(trees.members(review, "spec.resourceAttributes"))
 
 
-def _check(resource: Resource, causes: Iterable[Cause]) -> None:
+def _raise_if_invalid(resource: Resource, causes: Iterable[Cause]) -> None:
     if cause_list := list(causes):
         raise errors.invalid(replace(resource, kind=""), "", cause_list)

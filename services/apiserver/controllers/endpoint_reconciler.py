@@ -1,7 +1,8 @@
 """The lease endpoint reconciler: the `kubernetes` Service lists every live API server.
 
-Each server keeps a record in the store under an etcd lease. Each derives the same endpoints from
-all records, also those of the components' Services, so servers do not overwrite each other.
+Each server keeps a record in the store under an etcd lease. The record has the server's endpoint,
+and those of the other control-plane components on its machine, which have Services too. Every
+server derives all endpoints from all records, so the servers agree and do not undo each other.
 
 Source: Kubernetes pkg/controlplane/reconcilers/lease.go.
 """
@@ -81,6 +82,7 @@ class LeaseReconciler:
         self._is_withdrawn = True
         try:
             async with asyncio.timeout(WITHDRAW_S), self._busy:
+                # The supervisor has gone, so this stop is a restart: stay listed for longer.
                 if activation.is_orphaned():
                     await self._register(RESTART_TTL_S)
                     return

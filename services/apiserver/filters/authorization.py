@@ -23,24 +23,28 @@ class Filters:
     async def impersonate(
         self, user: User, headers: Headers, access: Access, *, accounts_first: bool = False
     ) -> User:
-        """Return the impersonated user of a request. Raises Forbidden, BadRequest.
+        """Return the user that a request impersonates, or `user` if none.
 
-        `accounts_first` tries unconstrained ServiceAccount impersonation first, which every
-        controller call uses.
+        Raises Forbidden, BadRequest.
+        With `accounts_first`, the plain `impersonate` permission on a ServiceAccount is checked
+        before the constrained modes. That is a shortcut for the controllers, which use it for every
+        call.
         """
-        pairs = impersonation.pairs_of(headers)
-        if not pairs:
+        impersonation_headers = impersonation.pairs_of(headers)
+        if not impersonation_headers:
             return user
         authorizers = self._authorizers
         account = None
         if accounts_first:
-            account = await impersonation.as_service_account(user, pairs, authorizers)
+            account = await impersonation.as_service_account(
+                user, impersonation_headers, authorizers
+            )
         if account is not None:
             user = account
             constraint = ""
         else:
             user, constraint = await impersonation.authorize_impersonation(
-                user, access, pairs, authorizers
+                user, access, impersonation_headers, authorizers
             )
         if self._auditor is not None:
             self._auditor.record_impersonation(user, constraint)

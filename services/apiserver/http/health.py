@@ -57,6 +57,7 @@ class Health:
         self._wait_for_cache = wait_for_cache
         self._is_stopping = False
         self._results: Counter[tuple[str, str, str]] = Counter()
+        """How often a scrape has seen each result, by check, endpoint and status."""
 
     @classmethod
     def of(cls, caches: Caches) -> "Health":
@@ -81,7 +82,10 @@ class Health:
         return _text(*format_checks(endpoint, checks, excluded, verbose="verbose" in request.query))
 
     async def slis(self) -> bytes:
-        """Return `/metrics/slis`. Differs: a scrape runs the checks, and only those are counted."""
+        """Return `/metrics/slis`: the state of each check, and counts of its results.
+
+        Unlike in Kubernetes, each scrape runs the checks itself, and only these runs are counted.
+        """
         problems = await self._run_checks(list(CHECKS["readyz"]))
         states = [
             ((name, endpoint), int(name not in problems))

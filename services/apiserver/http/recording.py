@@ -4,6 +4,9 @@ A `Recording` follows one request. When it ends, it updates the `Series` of the 
 Labels name only served resources; all other requests share one series, so that clients cannot
 increase the cardinality.
 
+An SLI latency is a request's duration without its waits in admission webhooks and in the queues of
+API Priority and Fairness (APF). Those filters leave their waiting time in `request_notes`.
+
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/metrics/metrics.go.
 """
 
@@ -131,15 +134,15 @@ class Recorder:
         verb = _VERBS.get(method, _OTHER)
         dry_run = ""
         if path is None:
-            labelled = _endpoint(request.path)
+            label_path = _endpoint(request.path)
             scope = ""
         else:
-            labelled = path if self._is_served(path) else _UNKNOWN_RESOURCE
+            label_path = path if self._is_served(path) else _UNKNOWN_RESOURCE
             scope = "resource" if path.name or method == "POST" else "cluster"
             if path.namespace and scope == "cluster":
                 scope = "namespace"
-            if is_stream or labelled.subresource in _CONNECT_SUBRESOURCES:
-                verb = "CONNECT" if labelled.subresource else "WATCH"
+            if is_stream or label_path.subresource in _CONNECT_SUBRESOURCES:
+                verb = "CONNECT" if label_path.subresource else "WATCH"
             elif not path.name:
                 verb = {"GET": "LIST", "DELETE": "DELETECOLLECTION"}.get(verb, verb)
             if method not in _READ_METHODS:
@@ -147,7 +150,7 @@ class Recorder:
                 dry_run = "All" if is_dry_run else ""
             if method == "PATCH" and request.header("content-type").startswith(_APPLY_TYPE):
                 verb = "APPLY"
-        return self._series_for(verb, labelled, scope, dry_run)
+        return self._series_for(verb, label_path, scope, dry_run)
 
     def of_call(self, access: Access, verb: str, dry_run: str) -> Series:
         """Return the series for a gRPC call, shared with the equivalent REST request."""
@@ -167,13 +170,14 @@ class Recorder:
             verb, path if self._is_served(path) else _UNKNOWN_RESOURCE, scope, dry_run
         )
 
-    def _series_for(self, verb: str, labelled: ResourcePath, scope: str, dry_run: str) -> Series:
+    def _series_for(self, verb: str, label_path: ResourcePath, scope: str, dry_run: str) -> Series:
+        """Return the series with these labels, which is created on first use."""
         key = (
             verb,
-            labelled.group,
-            labelled.version,
-            labelled.resource,
-            labelled.subresource,
+            label_path.group,
+            label_path.version,
+            label_path.resource,
+            label_path.subresource,
             scope,
             dry_run,
         )
@@ -270,7 +274,7 @@ class CallRecording(Recording):
 
     def record_response(self, code: int) -> None:
         """Record the equivalent HTTP status code; a stream's code is fixed when it starts."""
-        if self._inflight_kind:
+        if self._inflight_kind:  # it has not become a stream
             self._code = code
             self._series = self._recorder.of_call(self._access, self.verb, self._dry_run)
 

@@ -1,4 +1,9 @@
-"""Field selectors on custom resources that must first be converted by a webhook."""
+"""Field selectors on custom resources that must first be converted by a webhook.
+
+The watch cache holds each object (an `Entry`) in its stored version, but a selector names fields of
+the requested version. `split_selection` therefore takes the field selector away from the cache, and
+`ConvertedFields` applies it afterwards.
+"""
 
 from dataclasses import replace
 
@@ -15,7 +20,10 @@ from ..core.writing import versions
 
 
 class ConvertedFields:
-    """Applies a field selector to converted objects. Raises Unconverted for others."""
+    """Applies a field selector to objects in the requested version.
+
+    Its methods raise Unconverted if the webhook has not converted an object yet.
+    """
 
     def __init__(
         self, served: CustomResource, selector: FieldSelector, fields_of: FieldsOf

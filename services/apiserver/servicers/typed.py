@@ -1,8 +1,9 @@
-"""The typed services, such as kube.apps.v1.Deployments, and CustomResources.
+"""The typed gRPC services, such as kube.apps.v1.Deployments, and the service CustomResources.
 
-One generic handler translates their calls to those of the Objects service, which authorizes and
-performs them. Objects pass through as bytes: Kubernetes' protobuf messages, or JSON.
-Before authorization only the name and namespace of an object are parsed.
+An instance of `CustomCalls` or `BuiltInCalls` serves one gRPC method. It translates each call to
+one of the generic Objects service, which authorizes and performs it. Objects pass through as bytes:
+Kubernetes' protobuf messages, or JSON. Before authorization only the name and namespace of an
+object are parsed.
 """
 
 from collections.abc import AsyncIterator, Callable
@@ -70,7 +71,9 @@ class CustomCalls:
         self._parse = parser(request_class)
 
     def handler(self, action: str) -> "grpc.RpcMethodHandler[bytes, bytes]":
-        """Return the handler that performs an action."""
+        """Return the gRPC handler for an action, which is the name of a method here, such as
+        `Get`.
+        """
         if action == "Watch":
             return grpc.unary_stream_rpc_method_handler(self.Watch)
         return grpc.unary_unary_rpc_method_handler(getattr(self, action))
@@ -293,9 +296,10 @@ def write_options(context: Context, *, is_apply: bool = False) -> tuple[pb.Write
     manager = values.get("field-manager", "")
     if is_apply and not manager:
         raise BadRequest('server-side apply requires the metadata "field-manager"')
+    client_name, _, _version = values.get("user-agent", "").partition("/")
     options = pb.WriteOptions(
         dry_run="dry-run" in values,
-        field_manager=manager or values.get("user-agent", "").partition("/")[0][:NAME_CHARS_MAX],
+        field_manager=manager or client_name[:NAME_CHARS_MAX],
         field_validation=values.get("field-validation", ""),
     )
     return options, force

@@ -133,7 +133,7 @@ class Allocation:
         allocated = self.claims_of(old)
         needed = self.claims_of(new)
         for key in sorted(needed.keys() - allocated.keys()):
-            transaction.guards[key] = 0
+            transaction.guards[key] = 0  # the key must not exist
             transaction.puts[key] = needed[key]()
         transaction.deletes.extend(sorted(allocated.keys() - needed.keys()))
 
@@ -243,20 +243,29 @@ def _allocate_ports(new: Json, old: Json | None, free: _Ports) -> None:
             if port.get("port") in node_port_by_port:
                 port["nodePort"] = node_port_by_port[port.get("port")]
 
-    any_port = 0
-    held = {(any_port, node_port) for node_port in services.node_ports(old or {})}
-    for index, port in enumerate(ports):
-        node_port = port.get("nodePort")
-        holder = port.get("port") if is_new else any_port
-        if node_port and (holder, node_port) not in held:
-            if why := free.take(node_port):
-                raise _invalid(new, f"spec.ports[{index}].nodePort", node_port, why)
-            held.add((holder, node_port))
+    _take_requested_ports(new, old, free)
 
     for port in services.ports_without_node_port(new):
         if not is_new or port.get("port") not in node_port_by_port:
             node_port_by_port[port.get("port")] = free.take_free("a nodePort")
         port["nodePort"] = node_port_by_port[port.get("port")]
+
+
+def _take_requested_ports(new: Json, old: Json | None, free: _Ports) -> None:
+    """Take each node port that a Service names and does not have yet. Raises Invalid.
+
+    A node port is taken once per holder, so a second holder fails. On a create each `port` number
+    is a holder; on an update the whole Service is one.
+    """
+    whole_service = 0
+    held = {(whole_service, node_port) for node_port in services.node_ports(old or {})}
+    for index, port in enumerate(trees.items(new, "spec.ports")):
+        node_port = port.get("nodePort")
+        holder = port.get("port") if old is None else whole_service
+        if node_port and (holder, node_port) not in held:
+            if why := free.take(node_port):
+                raise _invalid(new, f"spec.ports[{index}].nodePort", node_port, why)
+            held.add((holder, node_port))
 
 
 def _invalid(service: Json, field: str, value: object, reason: str) -> errors.ApiError:

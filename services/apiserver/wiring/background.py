@@ -1,4 +1,8 @@
-"""Creates the system objects, and starts the API server's controllers and periodic tasks."""
+"""Creates the system objects, and starts the API server's controllers and periodic tasks.
+
+Each function is one step of the server's startup. `base` holds the parts that they share, such as
+the settings, the store's client, the caches and the task group.
+"""
 
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -45,10 +45,12 @@ class Ownership:
 
     def __init__(self, clock: Clock, release: Release = DEFAULT) -> None:
         self._clock = clock
-        # Where the emulated release differs from the latest: the fields that have an owner only in
-        # the emulated one, and those that lack one only there. Each is "ENDPOINT PATH".
+        # An older, emulated release ignores other fields than the latest one. Each entry is an
+        # endpoint (`PLURAL` or `PLURAL/SUBRESOURCE`) and a field's path, with a space between.
         self._owned = frozenset(release.without("owned"))
+        """The fields that get an owner only in the emulated release."""
         self._unowned = [entry.split() for entry in release.without("unowned")]
+        """The fields that lack an owner only in the emulated release."""
 
     def after_create(self, served: ResourceType, new: Json, manager: str) -> list[Json]:
         """Return the managedFields of a new object, before the server adds its own fields.
@@ -141,6 +143,8 @@ class Ownership:
                 tree, new_managers = merge(force=force)
             except Conflicts as conflicts:
                 remaining = conflicts.found
+                # kubectl may take over, without force, the fields that its client-side apply has
+                # set.
                 if manager == client_side.MANAGER:
                     remaining = client_side.remaining_conflicts(served.type, live, remaining)
                 if remaining:

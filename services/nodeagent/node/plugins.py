@@ -64,7 +64,8 @@ class PluginHandler(Protocol):
     async def connect(self, info: pb.PluginInfo, endpoint: str) -> Plugin:
         """Validate a plugin and connect to it. Raises ConfigError to reject it.
 
-        `endpoint` differs from the plugin's own if that is empty or in the node's /var/lib/kubelet.
+        `endpoint` is the path at which this process reaches the plugin's socket. Use it instead of
+        `info.endpoint`, which may be empty or valid only inside the plugin's pod.
         """
         ...
 
@@ -81,10 +82,10 @@ def registry_dir(config: Config) -> Path:
 class Plugins:
     """Watches the plugin directory and notifies each handler of its plugins."""
 
-    def __init__(self, config: Config, kinds: Mapping[str, PluginHandler]) -> None:
-        """`kinds` is keyed by plugin type."""
+    def __init__(self, config: Config, handlers: Mapping[str, PluginHandler]) -> None:
+        """`handlers` has the handler for each plugin type, such as `CSIPlugin`."""
         self._config = config
-        self._handlers = kinds
+        self._handlers = handlers
         self._registered: dict[Socket, _Registration | None] = {}
         """The plugin behind each socket; None if its type has no handler."""
         self._data_dir = config.data_dir.absolute()
@@ -101,6 +102,7 @@ class Plugins:
             await self._follow()
 
     async def _follow(self) -> None:
+        """Reconcile whenever the directory changes, and with backoff after a failure."""
         watcher = DirectoryWatcher(registry_dir(self._config))
         entries: set[Path] = set()
         failures = 0

@@ -3,6 +3,9 @@
 Several nodes share a host, so a node's path may be elsewhere on it. An *extra mount* shows a host
 path at another path of the node, as in kind. A *private* path does not exist on the host, and is
 kept in the node's data directory.
+
+A `Content` describes one volume of a pod. Only `Host` (hostPath) and `Local` (a local PV) have a
+path of the node.
 """
 
 import errno
@@ -32,7 +35,7 @@ class NodePaths:
     """
 
     def __init__(self, config: Config) -> None:
-        self._mounts = extra_mounts.parse(config.extra_mounts)
+        self._extra_mounts = extra_mounts.parse(config.extra_mounts)
         self._data_dir = config.data_dir.absolute()
         self._has_private = config.private_host_paths
         # Docker or a CRI runtime can mount paths that this user cannot see, such as Docker's logs.
@@ -40,7 +43,7 @@ class NodePaths:
 
     def applies_to(self, contents: Iterable[Content]) -> bool:
         """Whether one of these volumes may be elsewhere than its path says."""
-        moves_paths = bool(self._mounts) or self._has_private or self._lacks_root
+        moves_paths = bool(self._extra_mounts) or self._has_private or self._lacks_root
         return moves_paths and any(isinstance(content, Host | Local) for content in contents)
 
     def locate(self, content: Content) -> Content:
@@ -49,7 +52,7 @@ class NodePaths:
             return content
         path = Path(content.path)
         try:
-            if mount := extra_mounts.resolve(self._mounts, path):
+            if mount := extra_mounts.resolve(self._extra_mounts, path):
                 if mount.read_only and not mount.host_path.exists():
                     raise OSError(errno.ENOENT, "not found in a read-only mount", content.path)
                 read_only = content.read_only or mount.read_only
@@ -78,8 +81,10 @@ class NodePaths:
     ) -> list[BoundMount]:
         """Return a container's bind mounts, with the extra mounts that are below its volumes.
 
-        Differs: a directory that the node shares with the host gets none, because their mount
-        points would be created on the host.
+        `mounts` are its volumeMounts, and `bound` the bind mounts made for them. For example, if
+        the node's /mnt is mounted at /data, an extra mount at /mnt/a is added at /data/a. Nothing
+        is added below a directory that the node shares with the host, because the mount points
+        would be created on the host.
         """
         volumes = {
             content.name: Path(content.path)
@@ -92,10 +97,10 @@ class NodePaths:
             path = volumes.get(mount.volume)
             if path is None:
                 continue
-            if not (extra_mounts.resolve(self._mounts, path) or self._is_private(path)):
+            if not (extra_mounts.resolve(self._extra_mounts, path) or self._is_private(path)):
                 continue
             parent = path / mount.sub_path
-            for extra in self._mounts:
+            for extra in self._extra_mounts:
                 if extra.node_path == path or not extra.node_path.is_relative_to(parent):
                     continue
                 target = str(mount.target / extra.node_path.relative_to(parent))
@@ -128,7 +133,7 @@ class NodePaths:
         """Return a private path, after creating its parent and the mount points below it."""
         private = self._private_path(path)
         public_paths.create_directory(private.parent)
-        for extra in self._mounts:
+        for extra in self._extra_mounts:
             if extra.node_path.is_relative_to(path):
                 point = private / extra.node_path.relative_to(path)
                 if not os.path.lexists(point):

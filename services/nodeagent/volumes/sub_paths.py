@@ -29,7 +29,11 @@ def open_inside(volume: Path, relative: str) -> int:
 
 
 def open_or_create_inside(volume: Path, relative: str, owners: OwnerKeeping) -> int:
-    """Like `open_inside`, but create missing directories, with the volume's mode."""
+    """Like `open_inside`, but create missing directories, with the volume's mode.
+
+    `owners` says how this node keeps the owners of files. A node that cannot chown keeps a file's
+    owner and mode in an xattr, its *record*.
+    """
     record = record_of(volume, owners)
     mode = stat.S_IMODE(record.mode if record else volume.stat().st_mode)
 
@@ -59,6 +63,7 @@ def bind_descriptor(descriptor: int, target: Path) -> Path:
 
 
 def _descend(volume: Path, relative: str, open_component: Callable[[int, str], int]) -> int:
+    """Resolve a path in a volume, open its components in turn, and return the last descriptor."""
     root = Path(os.path.realpath(volume))
     path = Path(os.path.realpath(root / relative))  # the only place where symlinks are followed
     if not path.is_relative_to(root):

@@ -110,6 +110,7 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
     name = query.name
     owner = wire.OWNER_IS_QUESTION
     for _ in range(ALIASES_MAX):
+        # The user's DNS configuration may rewrite the name, or give it fixed records.
         try:
             target = zone.target_of(name) if zone.target_of else Target(name, name, {})
         except ValueError:  # a rewrite has made an invalid name
@@ -118,9 +119,8 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
         if record_sets is Missing.OUTSIDE:
             if not cname_records and target.name == name:
                 return Forward(query), False
-            return Chase(
-                query, tuple(cname_records), target.name, owner, target.forwarded_as
-            ), False
+            chase = Chase(query, tuple(cname_records), target.name, owner, target.forwarded_as)
+            return chase, False
         if record_sets is Missing.NO_NAME:
             return _negative_response(zone, query, wire.NAME_ERROR, cname_records), False
         if answer := record_sets.get(query.qtype):
@@ -136,7 +136,8 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
                 additional=answer.additional,
             )
             if target.name in HOST_WIRE_NAMES and not target.records:
-                # In the VM of Docker Desktop, only its resolver knows the user's machine.
+                # The name is one for the user's machine, such as host.docker.internal. In the VM of
+                # Docker Desktop only the upstream resolver knows that address, so ask it first.
                 docker_host = HOST_WIRE_NAMES[0]
                 chase = Chase(
                     query,

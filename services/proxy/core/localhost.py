@@ -47,7 +47,10 @@ class LocalhostNames:
                 del self._claims[host]
 
     def address_of(self, labels: list[str]) -> bytes:
-        """Return the address of a host, or else of its longest wildcard; empty if there is none."""
+        """Return the packed IP of a host, or else of its longest wildcard; empty if there is none.
+
+        `labels` are the dot-separated parts of the host's name.
+        """
         if labels[-1:] == ["localhost"]:
             wildcards = (["*", *labels[start:]] for start in range(1, len(labels)))
             for pattern in (labels, *wildcards):

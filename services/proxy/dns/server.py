@@ -50,23 +50,25 @@ def configure_dns(
     tasks: asyncio.TaskGroup,
 ) -> "DnsServer":
     """Build the DNS server, and start applying its ConfigMaps once one exists."""
-    host = Resolvers(config.resolv_conf, own_addresses=(config.dns_address,))
-    forwarder = Forwarder(host, tasks, random.SystemRandom(), network)
-    maps = {
+    host_resolvers = Resolvers(config.resolv_conf, own_addresses=(config.dns_address,))
+    forwarder = Forwarder(host_resolvers, tasks, random.SystemRandom(), network)
+    config_maps = {
         name: informers.of(
             ConfigMap, namespace="kube-system", field_selector=f"metadata.name={name}"
         )
         for name in SETTINGS_FILES
     }
     directory = config.data_dir
-    saved = {name: directory / file for name, file in SETTINGS_FILES.items()} if directory else {}
+    saved_files = (
+        {name: directory / file for name, file in SETTINGS_FILES.items()} if directory else {}
+    )
 
     async def configure() -> None:
-        if not any(path.exists() for path in saved.values()):
-            await first_object(*maps.values())
+        if not any(path.exists() for path in saved_files.values()):
+            await first_object(*config_maps.values())
         from .config_maps import DnsConfig
 
-        await DnsConfig(config, saved, maps, zone, forwarder, events).run()
+        await DnsConfig(config, saved_files, config_maps, zone, forwarder, events).run()
 
     # start first, so that saved settings apply to all queries
     tasks.create_task(configure(), name="dns-config")
@@ -92,7 +94,7 @@ class DnsServer:
         self._forwarder = forwarder
         self._network = network or Network()
         self._is_replaced = asyncio.Event()
-        self._rotation = 0
+        self._rotation = 0  # counts queries, to vary the order of the addresses in responses
         self._tcp_clients: set[_TcpClient] = set()
 
     async def run(self) -> None:

@@ -2,6 +2,9 @@
 
 An *exchange* is one proxied request with its response. It sends the request through the `Upstream`
 methods here, and is called back as the response arrives. `peers` defines these interfaces.
+
+The base class batches writes: `_write_soon` keeps its data in `_held` for a moment. While `_held`
+is not empty, the backend has not seen the request.
 """
 
 import asyncio
@@ -75,6 +78,7 @@ class Http1Backend(BatchingProtocol):
         self._method = request.method
         self._is_request_sent = is_end
         self._is_chunked = request.length is None
+        # Only a whole request on a reused connection is batched.
         write = self._write_soon if is_end and self._released_s else self._write
         write(http1.format_request(request, body, is_end=is_end))
 

@@ -1,5 +1,10 @@
 """Maintains this machine's routes, and its VXLAN tunnel, to pods on other machines.
 
+`Machines` reduces each Node to a `Site`, its routing-related fields. From these, `core/machines.py`
+makes a `Plan`: the next hop (`Path`) for each remote pod CIDR. `KernelRoutes` applies the plan. It
+also keeps an nftables table that admits only the other machines to the tunnel, and installs the
+*relays*: routes by which a worker passes Ingress and Gateway addresses on to a control-plane
+machine.
 The routes and the tunnel outlive the process. A single-machine cluster needs no changes.
 """
 
@@ -47,12 +52,14 @@ class Machines:
         self._clients = clients
         self._events = events
         self._nodes: Informer[Node] = informers.of(Node, label_selector=MACHINES)
-        self._pods = IPv4Network(config.cluster_cidr)
+        self._cluster_cidr = IPv4Network(config.cluster_cidr)
         self._kernel = KernelRoutes(config)
         self._changed = asyncio.Event()
         self._relay = GatewayRelay(config, informers, self._changed.set)
         self._problems: Mapping[str, str] = {}
+        """The reason why a node is not routed, by its name, as last reported."""
         self._error = ""
+        """Why the last sync failed; empty if it succeeded."""
         self._nodes.add_handler(self._node_changed)
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
@@ -69,6 +76,7 @@ class Machines:
             while True:
                 self._changed.clear()
                 sites = [machines.site_of(node) for node in self._nodes.list()]
+                # A site names its machine only in a cluster of several machines.
                 if not is_watching and any(site.machine for site in sites):
                     is_watching = True
                     # route changes occur when the bridge appears, for example
@@ -84,7 +92,7 @@ class Machines:
     async def _sync(self, sites: Collection[Site]) -> None:
         try:
             local_ips = self._kernel.addresses() if sites else set()
-            plan = machines.plan(sites, self._pods, local_ips)
+            plan = machines.plan(sites, self._cluster_cidr, local_ips)
             if self._clients is not None:
                 self._clients.set_remote(plan.paths)
             self._report(plan.problems)
@@ -121,10 +129,10 @@ class KernelRoutes:
     """The routes and the tunnel of one cluster. Methods that are not async block."""
 
     def __init__(self, config: Config) -> None:
-        self._pods = IPv4Network(config.cluster_cidr)
+        self._cluster_cidr = IPv4Network(config.cluster_cidr)
         self._port = config.vxlan_port
-        self._device = firewall.tunnel_device(self._pods)
-        self._table = firewall.tunnel_table(self._pods)
+        self._device = firewall.tunnel_device(self._cluster_cidr)
+        self._table = firewall.tunnel_table(self._cluster_cidr)
         self._nftables = Nftables()
         self._admitted_peers: frozenset[IPv4Address] = frozenset()
         """The peers allowed by the tunnel's nftables table, if this process has written it."""
@@ -145,7 +153,9 @@ class KernelRoutes:
             except OSError as error:  # directly reachable peers are still routed
                 errors.append(f"VXLAN device {self._device} on UDP port {self._port}: {error}")
             errors += self._set_routes(links, plan.paths, tunnel, owner=0)
-            errors += self._set_routes(links, relays, tunnel, owner=int(self._pods.network_address))
+            errors += self._set_routes(
+                links, relays, tunnel, owner=int(self._cluster_cidr.network_address)
+            )
         return errors
 
     def remove(self) -> None:
@@ -180,9 +190,9 @@ class KernelRoutes:
         peers = frozenset(path.machine for path in plan.paths.values() if path.is_tunneled)
         if peers != self._admitted_peers or not self._nftables.has_table(self._table):
             self._admitted_peers = frozenset()
-            self._nftables.commit(firewall.tunnel(self._pods, self._port, peers))
+            self._nftables.commit(firewall.tunnel(self._cluster_cidr, self._port, peers))
             self._admitted_peers = peers
-        index = vxlan.ensure_device(links, self._pods, self._port, plan.tunnel)
+        index = vxlan.ensure_device(links, self._cluster_cidr, self._port, plan.tunnel)
         vxlan.set_peers(links, index, peers)
         return index
 
@@ -196,7 +206,9 @@ class KernelRoutes:
         """
         existing = links.routes(owner)
         for network in existing.keys() - paths.keys():
-            if owner or network.subnet_of(self._pods):  # otherwise it belongs to another cluster
+            if owner or network.subnet_of(
+                self._cluster_cidr
+            ):  # otherwise it belongs to another cluster
                 links.remove_route(network, owner)
         for network, path in paths.items():
             if path.is_tunneled and not tunnel:

@@ -1,4 +1,8 @@
-"""Writes the policy table to the kernel."""
+"""Writes the nftables table that enforces NetworkPolicies to the kernel.
+
+A `Compiler` describes the table in two parts: the `Layout` determines its rules, and the elements
+fill the sets that the rules look up. Usually only what has changed is written.
+"""
 
 import asyncio
 import errno
@@ -27,7 +31,7 @@ class KernelTable:
     def __init__(self, nftables: Nftables, pods: IPv4Network, bridge: str = "") -> None:
         self._bridge = bridge
         self._nftables = nftables
-        self._pods = pods
+        self._pod_cidr = pods
         self._name = policy_table.name(pods)
         self._staging_name = policy_table.staging_name(pods)
         self._layout: Layout | None = None
@@ -66,8 +70,11 @@ class KernelTable:
         await asyncio.to_thread(self._nftables.remove, self._name)
 
     def _update(self, layout: Layout | None, changes: Changes) -> bool:
-        """Apply changes to the existing table; return False if it has to be replaced instead."""
-        if not (messages := ruleset.update(self._name, self._pods, layout, changes)):
+        """Apply changes to the existing table; return False if it has to be replaced instead.
+
+        `layout` is None if it has not changed.
+        """
+        if not (messages := ruleset.update(self._name, self._pod_cidr, layout, changes)):
             return self.exists()
         try:
             self._nftables.commit(messages)
@@ -82,7 +89,7 @@ class KernelTable:
         A larger one is written in parts, and twice. A staging copy comes first, and filters while
         the real table is incomplete.
         """
-        table = ruleset.creation(self._name, self._pods, layout, elements, self._bridge)
+        table = ruleset.creation(self._name, self._pod_cidr, layout, elements, self._bridge)
         table += nft.deletion(self._staging_name)
         try:
             self._nftables.commit(table)
@@ -90,7 +97,7 @@ class KernelTable:
             if error.errno != errno.EMSGSIZE:
                 raise
             staging = ruleset.creation(
-                self._staging_name, self._pods, layout, elements, self._bridge
+                self._staging_name, self._pod_cidr, layout, elements, self._bridge
             )
             for part in (*_parts(staging), *_parts(table)):
                 self._nftables.commit(part)

@@ -6,6 +6,13 @@ Each Gateway is an *owner* here, and so is the Ingress controller. An owner's po
 - 127.0.0.1, under another number if the port's own is not free;
 - the machine's address, with `--ingress-address`. Owners compete for these ports: the oldest wins.
 
+A *number* is a port as the owner declares it; the port that really listens may differ. For example,
+number 80 may be served at 127.0.0.1:8080, which is `{80: 8080}` in `_Owner.localhost_ports`. A
+`Front` is an IP and port that clients connect to, and a `Place` is where a socket for it is bound.
+
+`publish` recomputes everything for one owner. Whatever affects an owner later, such as a failed
+bind or a lost port, only marks its key as stale in `Lookups`, and `publish` is then called again.
+
 Where several machines serve the owners (`--ingress-address`), each writes the Services and the
 status. These therefore hold nothing machine-specific, and a port that one machine cannot use only
 causes an Event.
@@ -57,14 +64,14 @@ class _Owner:
     """The key that is marked stale when the owner must be republished."""
     ports: tuple[Port, ...] = ()
     """The ports that the gateway server has been given, with their addresses."""
-    on_host: dict[int, int] = field(default_factory=dict)
+    localhost_ports: dict[int, int] = field(default_factory=dict)
     """The port on 127.0.0.1 for each port number."""
     is_fixed: bool = False
     """Whether the user chose the localhost ports, so that they must not move."""
     service: Service | None = None
     numbers: tuple[int, ...] = ()
     """The ports that the owner requests at the machine's address."""
-    on_machine: tuple[int, ...] = ()
+    machine_ports: tuple[int, ...] = ()
     """The subset of `numbers` that it gets."""
     warnings: frozenset[str] = frozenset()
     urls: tuple[str, ...] = ()
@@ -83,7 +90,7 @@ class Publisher:
         self, proxy: Proxy, claimed: Container[Front], lookups: Lookups, writer: Writer
     ) -> None:
         self._proxy = proxy
-        self._claimed = claimed  # the addresses that Services and host ports use
+        self._used_by_others = claimed  # the addresses that Services and host ports use
         self._lookups = lookups
         self._writer = writer
         self._machine_ip = proxy.config.ingress_address
@@ -124,22 +131,22 @@ class Publisher:
             return Published(error=f"{subject} already exists, and is not managed by Pybernetes")
         numbers = [port.number for port in ports]
         owner.is_fixed = bool(fixed)
-        owner.on_host = fixed or self._choose_localhost_ports(owner, numbers, service)
+        owner.localhost_ports = fixed or self._choose_localhost_ports(owner, numbers, service)
         owner.service = service
         ips = addresses.addresses_of(service)
-        owner.on_machine = self._claim_machine_ports(name, owner, numbers if service else [])
+        owner.machine_ports = self._claim_machine_ports(name, owner, numbers if service else [])
         at_service, from_host = self._service_ports(ips, numbers)
         hosts = addresses.localhost_hosts(ports)
 
         listening_ports = list(addresses.with_addresses(ports, ips, at_service, aliases=from_host))
         if hosts and not self._machine_ip:
-            listening_ports.extend(_ports_for_pods(ports, ips, owner.on_host, at_service))
+            listening_ports.extend(_ports_for_pods(ports, ips, owner.localhost_ports, at_service))
         listening_ports.extend(self._ports_on_this_machine(ports, owner))
         self._serve(name, owner, tuple(listening_ports))
         self._update_urls(owner, ports)
 
         desired = addresses.service_for(
-            metadata, numbers, None if self._machine_ip else owner.on_host, hosts
+            metadata, numbers, None if self._machine_ip else owner.localhost_ports, hosts
         )
         self._writer.add(_service_key(metadata), partial(self._apply_service, owner, desired))
         if endpoints := addresses.endpoints_for(service, ports, at_service):
@@ -155,8 +162,8 @@ class Publisher:
 
     def _ports_on_this_machine(self, ports: Sequence[Port], owner: _Owner) -> Iterator[Port]:
         """Yield the ports as they listen on 127.0.0.1, and at the machine's address."""
-        yield from addresses.with_addresses(ports, [LOOPBACK], owner.on_host, aliases={})
-        same_numbers = {number: number for number in owner.on_machine}
+        yield from addresses.with_addresses(ports, [LOOPBACK], owner.localhost_ports, aliases={})
+        same_numbers = {number: number for number in owner.machine_ports}
         yield from addresses.with_addresses(ports, [self._machine_ip], same_numbers, aliases={})
 
     def _serve(self, name: str, owner: _Owner, ports: tuple[Port, ...]) -> None:
@@ -210,9 +217,9 @@ class Publisher:
     def yield_port(self, front: Front) -> bool:
         """Make an owner give up a port that a Service or pod needs; False if none can."""
         for owner in self._owners.values():
-            movable = [Front(self._machine_ip, port) for port in owner.on_machine]
+            movable = [Front(self._machine_ip, port) for port in owner.machine_ports]
             if not owner.is_fixed:
-                movable.extend(Front(LOOPBACK, port) for port in owner.on_host.values())
+                movable.extend(Front(LOOPBACK, port) for port in owner.localhost_ports.values())
             if front in movable and (front.address, front.port) not in owner.unbound:
                 self._lookups.mark(owner.key)
                 return True
@@ -260,12 +267,12 @@ class Publisher:
         return tuple(
             front.port
             for front in fronts
-            if front not in self._claimed and front not in self._reserved
+            if front not in self._used_by_others and front not in self._reserved
         )
 
     def _warn(self, owner: _Owner) -> None:
         """Record an event on the Service for each new port that this machine does not serve."""
-        missing = (port for port in owner.numbers if port not in owner.on_machine)
+        missing = (port for port in owner.numbers if port not in owner.machine_ports)
         reason = "it belongs to an older Gateway, to the Ingresses, or to another Service or pod"
         warnings = {f"cannot listen on {self._machine_ip}:{port}: {reason}" for port in missing}
         warnings.update(f"on {self._machine_ip}: {error}" for error in owner.unbound.values())
@@ -288,9 +295,11 @@ class Publisher:
         reserved = ingress_ports.parse(self._proxy.config.ingress).values()
         inherited = self._proxy.engine.network.bound.inherited  # from the proxy before an upgrade
         for number in numbers:
-            for port in _candidates(number, remembered.get(number) or owner.on_host.get(number)):
+            for port in _candidates(
+                number, remembered.get(number) or owner.localhost_ports.get(number)
+            ):
                 is_taken = port in assigned.values() or port in reserved
-                if is_taken or Front(LOOPBACK, port) in self._claimed:
+                if is_taken or Front(LOOPBACK, port) in self._used_by_others:
                     continue
                 place = Place(LOOPBACK, port)
                 if port in bound_ports or place.key() in inherited or _bind_error(place) is None:
@@ -301,9 +310,10 @@ class Publisher:
     def _service_ports(
         self, ips: list[str], numbers: list[int]
     ) -> tuple[dict[int, int], dict[int, int]]:
-        """Return the port to listen on at a Service's IP, and the one that the host connects to.
+        """Return two maps by number: the port to listen on at a Service's IP, and the host's alias.
 
-        They differ from the Service's own only below 1024 in a rootless cluster.
+        The alias is the port that the host's own programs connect to; it is left out if it is the
+        number. Both differ from the number only where the cluster cannot bind that.
         """
         if not ips:
             return {}, {}
@@ -369,23 +379,28 @@ class Publisher:
 
 
 def _ports_for_pods(
-    ports: Sequence[Port], ips: list[str], on_host: dict[int, int], at_service: dict[int, int]
+    ports: Sequence[Port],
+    ips: list[str],
+    localhost_ports: dict[int, int],
+    at_service: dict[int, int],
 ) -> Iterator[Port]:
     """Yield the ports as they listen at the ClusterIP under their localhost numbers.
 
     Pods resolve `.localhost` hosts to the ClusterIP, and use the same ports as the browser.
     """
-    cluster_ips = ips[-1:]
-    numbers = {number: port for number, port in on_host.items() if port not in at_service.values()}
+    cluster_ips = ips[-1:]  # the ClusterIP comes last
+    numbers = {
+        number: port for number, port in localhost_ports.items() if port not in at_service.values()
+    }
     for port in addresses.with_addresses(ports, cluster_ips, numbers, aliases={}):
         yield replace(port, is_for_pods=True)
 
 
 def _bound_localhost_ports(owner: _Owner) -> dict[int, int]:
-    """Return the part of `owner.on_host` that has no bind error."""
+    """Return the part of `owner.localhost_ports` that has no bind error."""
     return {
         number: port
-        for number, port in owner.on_host.items()
+        for number, port in owner.localhost_ports.items()
         if (LOOPBACK, port) not in owner.unbound
     }
 
@@ -396,7 +411,7 @@ def _bind_errors_by_number(
     """Return an error for each port that cannot listen on 127.0.0.1 or at its Service."""
     bind_errors = {}
     for number in numbers:
-        on_localhost = (LOOPBACK, owner.on_host.get(number, 0))
+        on_localhost = (LOOPBACK, owner.localhost_ports.get(number, 0))
         on_service = [(ip, at_service[number]) for ip in ips]
         for address in (on_localhost, *on_service):
             if address in owner.unbound:

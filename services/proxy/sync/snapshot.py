@@ -1,4 +1,4 @@
-"""The last known table on disk: served after a restart until the API server responds.
+"""Saves the inputs of the proxy's routing table, to serve after a restart until the API responds.
 
 It is only a cache. A file that cannot be read is ignored, and so is one from before a reboot: the
 addresses in it may belong to other pods by now.

@@ -1,4 +1,9 @@
-"""The autoscaler's loop: simulate, then add, drain and remove nodes."""
+"""The cluster autoscaler's loop: simulate scheduling, then add, drain and remove nodes.
+
+Each step plans a scale-up for the pending pods. A *scan*, the search for unneeded nodes, is part of
+a step only when it is due. Nodes belong to node groups, and are named `GROUP-NUMBER`. The plans are
+made in `core/autoscaling`; a `Provider` and the `Writer` carry them out.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -76,7 +81,7 @@ class Autoscaler:
         self._policy = policy
         self._clock = clock
         self._progress = progress
-        self._since: dict[str, datetime] = {}
+        self._unneeded_since: dict[str, datetime] = {}
         """By node: when it became unneeded, or when its drain last made progress."""
         self._starting_since: dict[str, datetime] = {}
         """By node: since when it has been expected to become Ready."""
@@ -130,7 +135,7 @@ class Autoscaler:
         self._writer.report(up, groups, now)
         if down is not None:
             evicted = await self._writer.drain(down, self._observed.nodes, now)
-            self._since |= {pod.spec.node_name: now for pod in evicted}
+            self._unneeded_since |= {pod.spec.node_name: now for pod in evicted}
             await write_all(partial(self._remove, providers, node) for node in down.remove)
         retry_s = 0 if has_added else RETRY_S
         return max(PAUSE_MIN_S, spent_s * PAUSE_FACTOR, retry_s)
@@ -162,12 +167,12 @@ class Autoscaler:
                 observed.daemon_pods,
                 observed.pdbs,
                 self._policy,
-                since=self._since,
+                since=self._unneeded_since,
                 now=now,
             )
         finally:
             simulation.undo()
-        self._since = down.since
+        self._unneeded_since = down.since
         is_draining = scale_down.DRAINING in down.statuses.values()
         interval_s = 0 if is_draining else min(SCAN_S, self._policy.delay_s / 4)
         self._scan_due_s = now_s + max(DRAIN_SCAN_S, interval_s)
@@ -178,7 +183,9 @@ class Autoscaler:
     ) -> set[str]:
         """Simulate the starting nodes as Ready, and return their names.
 
-        Otherwise the pods that wait for them would get further nodes.
+        Otherwise the pods that wait for them would get further nodes. A member of a group is
+        starting while its Node is missing or not Ready, for at most START_MAX. This also rebuilds
+        `_starting_since`.
         """
         before = self._starting_since
         self._starting_since = {}
@@ -189,16 +196,18 @@ class Autoscaler:
                 node = self._observed.nodes.get("", name)
                 started = node.metadata.creation_timestamp if node else before.get(name)
                 since = started or now
-                if now >= since + START_MAX:
-                    if node is None:
-                        self._starting_since[name] = since
-                elif node is None or any(
+                is_starting = node is None or any(
                     taint.key == well_known.NOT_READY for taint in node.spec.taints
-                ):
+                )
+                if now >= since + START_MAX:
+                    if node is None:  # keep the time, or the next step would start it anew
+                        self._starting_since[name] = since
+                elif is_starting:
                     self._starting_since[name] = since
                     simulation.add_node(new_node(group, number), self._observed.daemon_pods)
                     starting.add(name)
-                elif not drain_taint(node):  # its DaemonSet pods follow only once it is Ready
+                elif node is not None and not drain_taint(node):
+                    # The node has only just become Ready, and may still lack its DaemonSet pods.
                     simulation.add_node(node, self._observed.daemon_pods)
         return starting
 

@@ -2,6 +2,10 @@
 
 An assumed pod has been assigned a node, but its binding has not appeared in the watch yet. It
 counts like a bound pod, so that the next decision does not reuse its resources.
+
+A `NodeInfo` holds a node's pods and their totals. Its `node` is None if pods name a Node that is
+not in the cache. An update returns a set of `Change`s, by which the queue decides which
+unschedulable pods to retry. A large cluster also has a *node table*: the nodes as NumPy columns.
 """
 
 from collections import Counter
@@ -42,6 +46,7 @@ class Cluster:
         """The PVC, PV and StorageClass cache."""
         self.devices = Devices(release)
         self.counts = PodCounts()
+        """The pod counts that affinity and topology spread need, for existing nodes only."""
         self.owners = OwnerSelectors()
         self.images = Images()
         self.attachments = Attachments()
@@ -156,11 +161,13 @@ class Cluster:
         is_new = cached is None or old_node_name != node_name or uid in self._assumed
         self._assumed.discard(uid)
         has_same_metadata = cached is not None and _has_same_metadata(cached.pod, pod)
+        # `held_spec` is the spec with the resources that the pod holds during a resize.
         if cached is not None and has_same_metadata and held_spec(cached.pod) == held_spec(pod):
             if cached.pod.status.start_time != pod.status.start_time:  # it orders victims
                 self._nodes[node_name].pods[uid] = replace(cached, pod=pod)
             return frozenset()  # a status-only change, the most frequent event
         info = PodInfo.of(pod)
+        # If the node's totals and counts stay the same, only the entry is replaced.
         if cached is not None and old_node_name == node_name and cached.weighs_like(info):
             self._nodes[node_name].pods[uid] = info  # typically the confirmation of an assumed pod
         else:

@@ -4,6 +4,10 @@ For each node on which evictions could help, `victims.py` finds a minimal set of
 to evict. Such a node with its victims is a candidate. The search stops when it has enough
 candidates and one of them violates no PDB. The candidate with the lowest `cost` wins.
 
+The search is cut shorter in a large cluster, and for a pod whose victims can only be found by
+rerunning the filter plugins (`Victims.is_slow`). If no node helps, the reasons are counted by node
+for the pod's "0/N nodes are available" message.
+
 Source: kube-scheduler framework/preemption, plugins/defaultpreemption.
 """
 
@@ -69,6 +73,7 @@ class Preemption:
         oldest = min(
             (_started_s(victim) for victim in self.victims if victim.priority == highest), default=0
         )
+        # The offset makes every term non-negative, so that a further victim never lowers the sum.
         total = sum(priority - _PRIORITY_MIN for priority in priorities)
         return self.violations, highest, total, len(priorities), -oldest
 
@@ -91,6 +96,7 @@ class PreemptionEvaluator:
         self._rng = rng
         self.pdbs = PdbIndex(needs_labels=True)
         self._declined: tuple[Unschedulable, Declined] | None = None
+        """The last fruitless search: its input, and its result."""
         self.evicted: set[str] = set()
         """The uids of victims whose deletion has not been observed yet."""
 
@@ -116,14 +122,15 @@ class PreemptionEvaluator:
             last_unschedulable, declined = self._declined
             if last_unschedulable is unschedulable:
                 return declined  # an equivalent pod in an unchanged cluster
-        if unschedulable.is_for_all:
-            return Declined(format_fit_error(Counter({NOT_HELPFUL: len(unschedulable.rejections)})))
+        node_count = len(unschedulable.rejections)
+        if unschedulable.is_for_all:  # a PreFilter has rejected the pod, whatever the node
+            return Declined(format_fit_error(Counter({NOT_HELPFUL: node_count})))
         unresolvable = sum(
             count for reason, count in unschedulable.counts.items() if reason.is_final
         )
         rejections = Counter({NOT_HELPFUL: unresolvable})
         victims = Victims(pod, profile, self._cluster, self._nominations)
-        limit = profile.preemption.candidates(len(unschedulable.rejections) - unresolvable)
+        limit = profile.preemption.candidates(node_count - unresolvable)
         if self._cluster.is_large:
             limit = min(limit, RANKED_CANDIDATES_MAX)
         if victims.is_slow:
@@ -134,7 +141,7 @@ class PreemptionEvaluator:
         is_protected = dict[Likeness, bool]()
         for attempts, (node, count) in enumerate(self._nodes_to_try(pod, unschedulable, profile)):
             if victims.is_slow and attempts == TRIED_MAX:
-                rejections[NOT_TRIED] = len(unschedulable.rejections) - rejections.total()
+                rejections[NOT_TRIED] = node_count - rejections.total()
                 break
             # Beyond the limit, the search continues only for a candidate that violates no PDB.
             has_enough = len(preemptions) >= limit
@@ -245,7 +252,11 @@ class PreemptionEvaluator:
         pending: Counter[str],
         is_protected: dict[Likeness, bool],
     ) -> bool:
-        """Whether the node has a victim that violates no PDB; `is_protected` caches results."""
+        """Whether the node has a lower-priority pod whose eviction violates no PDB.
+
+        `pending` comes from `_pending_disruptions`. `is_protected` caches the answer for pods that
+        are alike.
+        """
         for other in node.pods.values():
             if other.priority < pod.priority:
                 if other.alike not in is_protected:
@@ -264,17 +275,20 @@ class PreemptionEvaluator:
         if min(node.priorities, default=pod.priority) >= pod.priority:
             return NO_VICTIMS
         lower = [other for other in node.pods.values() if other.priority < pod.priority]
+        # An excess is something that the node's pods hold too much of for `pod` to fit, such as
+        # CPU.
         excesses = victims.find_excesses(node, lower)
         if isinstance(excesses, Rejection):
             return excesses
         if not self.pdbs and not victims.is_slow:  # other pods would be reprieved anyway
             lower = [other for other in lower if any(excess.held(other) for excess in excesses)]
+        # `victims.select` spares pods in this order: first those protected by a PDB, then by
+        # importance.
         lower.sort(key=self._importance)
         violating = set()
         if self.pdbs:
-            uncounted = [
-                other for other in lower if other.uid not in self.evicted
-            ]  # not in `pending`
+            # `pending` already counts the pods that have been evicted.
+            uncounted = [other for other in lower if other.uid not in self.evicted]
             violating = self.pdbs.violating(uncounted, pending)
             lower.sort(key=lambda other: other.uid not in violating)
         evicted = victims.select(node, lower, excesses)
@@ -303,7 +317,10 @@ def _started_s(pod: PodInfo) -> float:
 def declined_message(
     unschedulable: Unschedulable, profile: Profile, claims: str, preemption: str
 ) -> str:
-    """Return the message for a pod that no PostFilter plugin helps, from each plugin's text."""
+    """Return the message for a pod that no PostFilter plugin helps.
+
+    `claims` is the text of the DynamicResources plugin, and `preemption` that of this one.
+    """
     texts = [claims] if profile.deallocates else []
     if profile.deallocates and unschedulable.is_for_all:
         names = [plugin.name for plugin in profile.prefilters]

@@ -39,6 +39,7 @@ class Attempts:
         self.waited_s: dict[tuple[str], Histogram] = {}
         """End-to-end latency from a pod's arrival to its binding, by the number of attempts."""
         self.tries = Histogram(ATTEMPT_COUNT_BUCKETS)
+        """The number of attempts that each scheduled pod has needed."""
 
     def end(self, queued: Queued, result: Result, now_s: float) -> None:
         """Record a finished attempt."""

@@ -95,14 +95,20 @@ def read(path: Path) -> tuple[Head, State]:
 def status(path: Path) -> BackupStatus:
     """Verify a backup and summarize its contents."""
     _, state = read(path)
+    checksum = _hash_keys(state)
+    keys = state.mvcc.count(b"\0", b"\0")  # etcd's range for all keys
+    return BackupStatus(checksum, state.mvcc.revision, keys, path.stat().st_size)
+
+
+def _hash_keys(state: State) -> int:
+    """Return the hash of all keys, by running the generator `hash_kv` to its end at once."""
     steps = hash_kv(state.mvcc)
     try:
         while True:
             next(steps)
     except StopIteration as done:
-        checksum, _, _ = done.value
-    keys = state.mvcc.count(b"\0", b"\0")  # etcd's range for all keys
-    return BackupStatus(checksum, state.mvcc.revision, keys, path.stat().st_size)
+        checksum: int = done.value[0]
+        return checksum
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,6 +117,7 @@ class Restore:
 
     name: str
     members: dict[str, str]
+    """The peer address of each member of the new cluster, by name."""
     data_dir: Path
     is_tls: bool = False
     """Whether the members use peer TLS; sets the scheme of their peer URLs."""

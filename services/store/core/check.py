@@ -42,8 +42,9 @@ def check(operation: Operation, *, operations_max: int = TXN_OPERATIONS_MAX) -> 
     if isinstance(operation, Txn):
         _check_txn(operation, operations_max)
         for branch in (operation.success, operation.failure):
-            if len(branch) > 1 or (branch and isinstance(branch[0], Txn)):
-                _write_set(branch)  # only for its DuplicateKey
+            may_overlap = len(branch) > 1 or (branch and isinstance(branch[0], Txn))
+            if may_overlap:
+                _write_set(branch)  # raises DuplicateKey; the result is not needed
         return
     if not operation.key:
         raise EmptyKey
@@ -98,6 +99,7 @@ def _reject_overlap(
     more_puts: list[bytes],
     more_deletes: list[DeleteRange],
 ) -> None:
+    """Raise DuplicateKey if one group of writes puts a key that the other puts or deletes."""
     put_keys = set(puts)
     for key in more_puts:
         if key in put_keys or any(covers(delete.key, delete.end, key) for delete in deletes):

@@ -29,7 +29,7 @@ ALL_FROM = b"\0"
 _HISTORY_SLACK = 4_096
 """Swept entries tolerated at the front of the history log, to amortize their removal."""
 
-_SWEPT = key_value(b"", b"", 0, 0, 0)
+_SWEPT = key_value(b"", b"", create_revision=0, mod_revision=0, version=0)
 """The placeholder for a swept entry of the history log."""
 
 
@@ -43,11 +43,11 @@ class Mvcc:
         self.puts = self.deletes = 0  # counted since this instance was created
         self._versions: dict[bytes, list[KeyValue]] = {}
         self._keys: SortedList = SortedList()
-        self._dead: SortedList = SortedList()  # keys whose newest version is a tombstone
+        self._deleted_keys: SortedList = SortedList()  # keys whose newest version is a tombstone
         self._base: dict[bytes, KeyValue] = {}
         self._history: list[KeyValue] = []
         self._swept = 0  # entries at the front of _history that are in _base already
-        self._holds = 0
+        self._holds = 0  # snapshots that are being read; `sweep` waits until there are none
 
     # Writing. One revision may hold many writes: `begin`, then any number of them.
 
@@ -61,7 +61,7 @@ class Mvcc:
         revision = self.revision
         versions = self._versions.get(key)
         if versions is None:
-            record = key_value(key, value, revision, revision, 1, lease)
+            record = key_value(key, value, revision, revision, version=1, lease=lease)
             self._versions[key] = [record]
             self._keys.add(key)
         else:
@@ -71,8 +71,8 @@ class Mvcc:
                     key, value, newest.create_revision, revision, newest.version + 1, lease
                 )
             else:
-                record = key_value(key, value, revision, revision, 1, lease)
-                self._dead.remove(key)
+                record = key_value(key, value, revision, revision, version=1, lease=lease)
+                self._deleted_keys.remove(key)
             versions.append(record)
         self._history.append(record)
         self.size_bytes += len(record.wire)
@@ -84,9 +84,9 @@ class Mvcc:
         versions = self._versions[key]
         live = versions[-1]
         assert live.version, key
-        tombstone = key_value(key, b"", 0, self.revision, 0)
+        tombstone = key_value(key, b"", create_revision=0, mod_revision=self.revision, version=0)
         versions.append(tombstone)
-        self._dead.add(key)
+        self._deleted_keys.add(key)
         self._history.append(tombstone)
         self.size_bytes += len(tombstone.wire)
         self.deletes += 1
@@ -142,15 +142,16 @@ class Mvcc:
         if upper_bound is not None and upper_bound <= key:
             return 0
         total = _count_between(self._keys, key, upper_bound)
-        count = total - _count_between(self._dead, key, upper_bound)
+        count = total - _count_between(self._deleted_keys, key, upper_bound)
         if not 0 < revision < self.revision:
             return count
         first_later = self._history_position(revision + 1)
         if total < len(self._history) - first_later:
             return sum(1 for _ in self.live_records(key, end, revision))
+        # Go back from the current count. Version 1 created a key, and version 0 deleted one.
         for record in self._history[first_later:]:
             if record.version <= 1 and covers(key, end, record.key):
-                count += -1 if record.version else 1  # undo a creation or a deletion
+                count += -1 if record.version else 1
         return count
 
     def events(self, start: int) -> Iterator[KeyValue]:
@@ -237,7 +238,7 @@ class Mvcc:
         if not versions:
             del self._versions[record.key]
             self._keys.remove(record.key)
-            self._dead.remove(record.key)
+            self._deleted_keys.remove(record.key)
 
     # Snapshots.
 
@@ -249,9 +250,9 @@ class Mvcc:
         self._holds += 1
         history = self._history
         end = len(history)
-        return iter(self._base.values()), (
-            history[position] for position in range(self._swept, end)
-        )
+        base = iter(self._base.values())
+        unswept = (history[position] for position in range(self._swept, end))
+        return base, unswept
 
     def release(self) -> None:
         """End a `hold`."""
@@ -276,7 +277,7 @@ class Mvcc:
             mvcc._versions.setdefault(record.key, []).append(record)
             mvcc.size_bytes += len(record.wire)
         mvcc._keys = SortedList(mvcc._versions)
-        mvcc._dead = SortedList(
+        mvcc._deleted_keys = SortedList(
             key for key, versions in mvcc._versions.items() if not versions[-1].version
         )
         mvcc.revision = revision

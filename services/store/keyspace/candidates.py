@@ -63,8 +63,12 @@ class Candidates:
         self._store = store
         self._hub = hub
         self._rng = rng
-        # For each key to delete, its condition, and the copy that has its caller's permissions.
         self._pending_deletes: dict[Compare, Candidates] = {}
+        """The deletions that `run` has to make, each keyed by its condition on the key.
+
+        All copies from `with_store` share this. The value is the copy that asked, so that the key
+        is deleted with its caller's permissions.
+        """
         self._wake = asyncio.Event()
 
     async def run(self) -> None:
@@ -108,18 +112,19 @@ class Candidates:
             # The write may still commit. Delete the key then, but not one that existed before.
             self._schedule_delete(_if_created_at(key, revision_before, CompareResult.GREATER))
             raise
-        own_response, first = result.responses
-        assert isinstance(first, RangeResult)
-        record = own_response.kvs[0] if isinstance(own_response, RangeResult) else None
-        created = record.create_revision if record else revision
+        own_response, oldest = result.responses
+        assert isinstance(oldest, RangeResult)
+        # The first response is that of the Put, or of the Range if the key existed already.
+        existing = own_response.kvs[0] if isinstance(own_response, RangeResult) else None
+        created = existing.create_revision if existing else revision
         return Candidate(
             name,
             lease,
             key,
             created=created,
             revision=revision,
-            value=record.value if record else value,
-            is_first=first.kvs[0].create_revision == created,
+            value=existing.value if existing else value,
+            is_first=oldest.kvs[0].create_revision == created,
         )
 
     async def wait_until_first(self, candidate: Candidate) -> int | None:

@@ -1,8 +1,11 @@
-"""Snapshot transfer between members, and the decision when to take a snapshot.
+"""Raft snapshots: when to take one, and their transfer from the leader to a lagging follower.
 
-The follower drives the transfer by requesting the next chunk, so a lost chunk or a restart by the
-leader costs nothing. A complete snapshot is verified and decoded in a thread before it is
-installed.
+The leader sends the first chunk. The follower then drives the transfer by requesting each next one,
+so a lost chunk or a restart by the leader costs nothing. A complete snapshot is verified and
+decoded in a thread before it is installed. The task `run` does all taking and installing; the other
+methods only wake it.
+`Engine` is the Raft protocol, `Journal` its log, and `Machine` the state to which entries are
+applied.
 """
 
 import asyncio
@@ -130,6 +133,7 @@ class Transfers:
             incoming.received += len(chunk.data)
         elif chunk.offset:
             return  # a response to an earlier request
+        # A repeated first chunk gets here too, and is answered with the offset to resume from.
         if incoming.received < chunk.total_bytes:
             self._send(peer, SnapshotRequest(engine.term, chunk.index, incoming.received))
             return
@@ -217,10 +221,14 @@ class Transfers:
             covered_bytes = self._applied_bytes
             term = self._journal.term_at(index)
             assert term is not None
-            urgent_bytes = covered_bytes + self._threshold_bytes()  # the log outgrows the snapshots
+            urgent_bytes = covered_bytes + self._threshold_bytes()
 
             def is_urgent() -> bool:
-                # We apply nothing until the leader's snapshot is installed, which waits for ours.
+                """Whether to write at full speed.
+
+                That is so if the next snapshot is due already, or if the leader's snapshot waits
+                for this one: nothing is applied until that is installed.
+                """
                 return self._applied_bytes >= urgent_bytes or self._to_install is not None
 
             try:

@@ -18,7 +18,7 @@ PROPAGATION = {"": MS.PRIVATE, "HostToContainer": MS.SLAVE, "Bidirectional": AS_
 
 def clone_volume(mount: Mount, spec: Spec) -> int:
     """Return the descriptor of a clone. Raises OSError, StartError."""
-    if not mount.is_resolved:
+    if not mount.is_resolved:  # only a subPath has been resolved and checked
         return _clone(mount.source, mount, spec)
     # Another container may put a symlink into a subPath at any time, so it is held open.
     with opened(mount.source, os.O_NOFOLLOW) as held:
@@ -30,6 +30,7 @@ def clone_volume(mount: Mount, spec: Spec) -> int:
 
 def _clone(path: str, mount: Mount, spec: Spec) -> int:
     top_flags = MS.RDONLY if mount.read_only else 0
+    # Device files are disabled, unless the container is privileged or this is a standard device.
     recursive_flags = 0 if is_harmless(mount.source) else device_flags(spec)
     if mount.recursive_read_only:
         recursive_flags |= top_flags

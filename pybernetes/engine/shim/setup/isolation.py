@@ -3,6 +3,9 @@
 Each takes two calls: one in the shim, the container's parent process, and one in its forked child.
 A PID namespace applies only to later children, so the shim prepares that, and the user namespace
 that owns it, before its fork. The child does the rest.
+
+The fields `pidns`, `netns`, `ipcns`, `userns` and `cluster_userns` of a `Spec` are the paths of
+existing namespaces that the container shares, or else empty.
 """
 
 import fcntl
@@ -43,6 +46,7 @@ def create(spec: Spec) -> None:
         socket.sethostname(spec.hostname)
         enter_new_root(spec)
     elif host_secrets.is_masked_only(spec):
+        # The container is not isolated, but some files of the host must be hidden from it.
         host_secrets.mask_in_new_namespace(spec.masked)
 
 
@@ -79,7 +83,10 @@ def join(spec: Spec, container_pid: int) -> None:
 
 
 def open_user_namespace(spec: Spec) -> int | None:
-    """Open the spec's user namespace, which is entered only when its path is out of reach."""
+    """Return a descriptor of the spec's user namespace; None if it has none.
+
+    It is opened early, because its path is out of reach by the time that the child enters it.
+    """
     return os.open(spec.userns, os.O_RDONLY) if spec.userns else None
 
 

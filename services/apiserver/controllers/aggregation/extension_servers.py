@@ -73,6 +73,7 @@ class ExtensionServers:
         self._rng = parts.rng
         self._tls = parts.tls
         self._outages = parts.outages
+        """How often each APIService has become unavailable, by its name and the reason."""
         self._update_discovery = parts.documents.describe
         parts.documents.swaggers = self.swaggers
         resource_path = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
@@ -191,9 +192,9 @@ class ExtensionServers:
             group_priority=spec["groupPriorityMinimum"],
             version_priority=spec["versionPriority"],
         )
-        if before is not None:
+        if before is not None:  # if the check fails, the old discovery stays, marked as stale
             discovery = replace(discovery, resources=before.resources, openapi=before.openapi)
-        if condition is None:
+        if condition is None:  # the Service and its endpoints are in order, so ask the server
             try:
                 discovery = await self._discover(spec, discovery)
                 condition = conditions.PASSED

@@ -98,6 +98,10 @@ def node_of(user: str) -> str:
 def _constrained_mode(
     kind: str, requested: ImpersonatedUser, access: Access, node: str = ""
 ) -> Mode:
+    """Return the constrained mode of a `kind` of identity, such as `user-info`.
+
+    If a node is impersonated, `node` is the resource name that the requester needs permission for.
+    """
     verb = f"impersonate:{kind}"
     request_access = replace(access, verb=f"impersonate-on:{kind}:{access.verb}")
     needs = [

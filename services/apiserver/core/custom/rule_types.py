@@ -53,6 +53,7 @@ _IDENTITY: Final[Json] = {
         "properties": {"name": _STRING_SCHEMA, "generateName": _STRING_SCHEMA},
     },
 }
+"""The properties that rules can read in every resource, even if its schema omits them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +67,7 @@ class Declared:
     @property
     def times_max(self) -> int:
         """The maximum number of such values in one request."""
-        return REQUEST_BYTES_MAX // (self.bytes_min + 1)
+        return REQUEST_BYTES_MAX // (self.bytes_min + 1)  # each is followed by a comma
 
 
 def declare(schema: Json, name: str = "selfType", *, is_resource: bool = False) -> Declared | None:
@@ -134,6 +135,7 @@ def _declare_list(schema: Json, name: str) -> Declared | None:
     if item_type is None:
         return None
     size_max = _limit(schema, "maxItems", _CONTENT_BYTES_MAX // (item_type.bytes_min + 1))
+    # `keys` says what identifies an item: its value (empty), these fields, or its position (None).
     match schema.get("x-kubernetes-list-type"):
         case "set":
             keys: tuple[str, ...] | None = ()
@@ -193,6 +195,9 @@ def _declare_string(schema: Json) -> Declared:
 
 
 def _enum_bytes_max(allowed: list[Any] | None) -> int:
+    """Return the size of the longest enum value; without an enum, of the longest possible
+    string.
+    """
     if not allowed:
         return _CONTENT_BYTES_MAX
     return max((len(choice.encode()) for choice in allowed if isinstance(choice, str)), default=0)
@@ -205,5 +210,6 @@ def _string_bytes_max(schema: Json, default: int) -> int:
 
 
 def _limit(schema: Json, key: str, default: int) -> int:
+    """Return the schema's limit `key`, such as `maxItems`, or `default` if it has none."""
     limit = schema.get(key)
     return default if limit is None else max(int(limit), 0)

@@ -1,8 +1,12 @@
 """Converts custom resources between the versions of their CRD.
 
 A stored object is first pruned and defaulted by the current schema of its own version, then pruned
-to the target version. Most CRDs only change apiVersion. With a conversion webhook, the webhook's
-response must have been fetched beforehand.
+to the target version. Most CRDs only change apiVersion.
+
+Conversion is synchronous, so it cannot call a conversion webhook. `Versions.converted` raises
+`Unconverted` instead. The caller awaits its `fetch`, which puts the webhook's response into a
+cache, and then converts again.
+
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/
 customresource_handler.go (crdConversionRESTOptionsGetter).
 """
@@ -85,7 +89,7 @@ class Versions:
             version["name"]: trees.at(version, "schema.openAPIV3Schema") or _ANYTHING
             for version in spec["versions"]
         }
-        self._handlings: dict[str, Structural] = {}
+        self._compiled_schemas: dict[str, Structural] = {}
         self._responses: OrderedDict[tuple[str, bytes], bytes] = OrderedDict()
         """The webhook's results, oldest first, by target version and the original object's JSON."""
         self._responses_bytes = 0
@@ -97,17 +101,17 @@ class Versions:
 
     def handling(self, version: str) -> "Structural":
         """Return a version's compiled schema; versions with equal schemas share one."""
-        cached = self._handlings.get(version)
+        cached = self._compiled_schemas.get(version)
         if cached is None:
             from .schema import Structural  # lazy: imports object validation
 
             schema = self._schemas[version]
             same_schema = (
                 other
-                for name, other in self._handlings.items()
+                for name, other in self._compiled_schemas.items()
                 if equal(self._schemas[name], schema)
             )
-            cached = self._handlings[version] = next(same_schema, None) or Structural(schema)
+            cached = self._compiled_schemas[version] = next(same_schema, None) or Structural(schema)
         return cached
 
     def is_renamed(self, version: str, other_version: str) -> bool:

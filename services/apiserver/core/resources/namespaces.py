@@ -51,6 +51,7 @@ class Namespaces(Strategy):
         return ("spec",) if subresource == "status" else ("status",)
 
     def validate_metadata(self, obj: Json) -> Causes:
+        """Validate the namespace's settings for automatic rollbacks, an extension of Pybernetes."""
         return rollbacks.validate_settings(obj)
 
     def validate_create(self, obj: Json) -> Causes:

@@ -1,5 +1,8 @@
 """Validation of pod updates through the `ephemeralcontainers` and `resize` subresources.
 
+Such a request carries a whole pod. `keep_all_but_*` first resets what the subresource may not
+change to the stored value; `keep(target, source, key)` copies one key, or its absence.
+
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodEphemeralContainersUpdate,
 ValidatePodResize) and pkg/registry/core/pod/strategy.go (dropNonEphemeralContainerUpdates,
 dropNonResizeUpdates).
@@ -41,9 +44,9 @@ def keep_all_but_resources(new: Json, old: Json, release: Release) -> None:
     for list_name in _RESIZABLE_LISTS:
         requested = trees.items(after, list_name)
         previous = trees.items(before, list_name)
-        if [container.get("name") for container in requested] != [
-            container["name"] for container in previous
-        ]:
+        requested_names = [container.get("name") for container in requested]
+        previous_names = [container["name"] for container in previous]
+        if requested_names != previous_names:
             spec[list_name] = requested
         elif previous:
             spec[list_name] = [
@@ -100,18 +103,20 @@ def validate_resize(new: Json, old: Json, *, new_qos: str, old_qos: str) -> Caus
             yield from _validate_only_resized(new, old, list_name)
 
 
-def _validate_pod_level(new: Json, old: Json) -> Causes:
+def _validate_pod_level(new_spec: Json, old_spec: Json) -> Causes:
     """Validate a resize of pod-level resources."""
-    after = new.get("resources")
-    before = old.get("resources")
+    after = new_spec.get("resources")
+    before = old_spec.get("resources")
     if before is not None and after is None:
         yield checks.forbidden("spec.resources", "pod-level resources cannot be removed")
         return
     for kind in ("requests", "limits"):
-        if trees.members(old, f"resources.{kind}").keys() - trees.members(new, f"resources.{kind}"):
+        if trees.members(old_spec, f"resources.{kind}").keys() - trees.members(
+            new_spec, f"resources.{kind}"
+        ):
             text = f"pod-level resource {kind} cannot be removed"
             yield checks.forbidden(f"spec.resources.{kind}", text)
-    if _immutable_part(new)["resources"] != _immutable_part(old)["resources"]:
+    if _immutable_part(new_spec)["resources"] != _immutable_part(old_spec)["resources"]:
         text = "only cpu and memory resources are mutable at pod-level"
         yield checks.forbidden("spec", text)
 

@@ -28,8 +28,8 @@ def check_create(
 ) -> None:
     """Raise Invalid unless the object may be stored.
 
-    `structural` are the schema's errors, unless the strategy skips them. `is_validated`:
-    `strategy.validate` is already known to pass.
+    `structural` are the errors from schema validation, which a strategy may skip. `is_validated`
+    means that `strategy.validate` is already known to pass, so it is not run again.
     """
     strategy_errors = () if is_validated else tuple(strategy.validate(obj))
     _raise_if_any(

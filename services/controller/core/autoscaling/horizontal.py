@@ -3,6 +3,9 @@
 Each metric proposes a replica count (`metrics.py`), and the highest one wins. It is then stabilized
 and limited (`behavior.py`), and written to the target's scale subresource.
 
+`reconcile` does no I/O. It yields actions, and its caller performs each before resuming it. It
+returns the `History` of recent recommendations and scale events, for the next reconcile.
+
 Source: Kubernetes pkg/controller/podautoscaler/horizontal.go (reconcileAutoscaler).
 """
 
@@ -198,7 +201,8 @@ def _scale(
     metrics: tuple[MetricStatus, ...] = ()
     is_active = uses_metrics(hpa, current, observed.settings.release)
     if current and _is_scaled_to_zero(hpa):
-        # Differs: Kubernetes waits for its next rescale, and meanwhile undoes a user's zero
+        # Clear the condition at once. Kubernetes keeps it until its next rescale, and so would
+        # scale up again if the user set the replicas to zero meanwhile.
         builder.set_scaled_to_zero(False)
     if current == 0 and not is_active:
         text = "scaling is disabled since the replica count of the target is zero"
@@ -208,7 +212,7 @@ def _scale(
     if current > bounds.max_replicas:
         desired = bounds.max_replicas
         reason = "Current number of replicas above Spec.MaxReplicas"
-    elif not is_active:
+    elif not is_active:  # the count is below minReplicas
         desired = bounds.min_replicas
         reason = _BELOW_MIN
     else:
@@ -236,10 +240,27 @@ def _scale(
         yield from builder.write_counts(current, current, metrics)
         return history
     if desired == 0:
-        # Differs: the condition comes first, or a crash would leave the target at zero for good
+        # Unlike Kubernetes, write the condition first. Without it, zero replicas look like the
+        # user's choice, so a crash in between would leave the target at zero for good.
         builder.set_scaled_to_zero(True)
         yield from builder.write({})
-    outcome = Outcome()
+    is_scaled = yield from _rescale(hpa, scale, desired, reason, builder)
+    if not is_scaled:
+        yield from builder.write_counts(current, hpa.status.desired_replicas, metrics)
+        return history
+    yield from builder.write_counts(current, desired, metrics, is_scaled=True)
+    return history.with_scale_event(desired - current, observed.now, bounds.period_s)
+
+
+def _rescale(
+    hpa: HorizontalPodAutoscaler,
+    scale: TargetScale,
+    desired: int,
+    reason: str,
+    builder: _StatusBuilder,
+) -> Generator[Action, None, bool]:
+    """Patch the target's replicas, and set the conditions; return whether the patch succeeded."""
+    outcome = Outcome()  # filled in when the TryPatch is performed
     size = f"New size: {desired}; reason: {reason}"
     patch = {"spec": {"replicas": desired}}
     yield TryPatch(scale, patch, subresource="scale", is_versioned=False, outcome=outcome)
@@ -247,14 +268,12 @@ def _scale(
         yield RecordEvent(hpa, "Warning", "FailedRescale", f"{size}; error: {outcome.error}")
         text = f"the HPA controller was unable to update the target scale: {outcome.error}"
         builder.set_condition("AbleToScale", "False", "FailedUpdateScale", text)
-        yield from builder.write_counts(current, hpa.status.desired_replicas, metrics)
-        return history
+        return False
     yield RecordEvent(hpa, "Normal", "SuccessfulRescale", size)
     builder.set_scaled_to_zero(desired == 0)
     text = f"the HPA controller was able to update the target scale to {desired}"
     builder.set_condition("AbleToScale", "True", "SucceededRescale", text)
-    yield from builder.write_counts(current, desired, metrics, is_scaled=True)
-    return history.with_scale_event(desired - current, observed.now, bounds.period_s)
+    return True
 
 
 def _initial_history(observed: Observed, current: int) -> History:

@@ -33,7 +33,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     ref = controller_of(observed.pod.metadata)
     if not is_tracked(observed.pod) or (ref is not None and not is_job_reference(ref)):
         return
-    if observed.job is None or (
-        is_managed(observed.job) and job_conditions.final_condition(observed.job) is not None
-    ):
+    job = observed.job
+    # The pods of a Job that another controller manages (`spec.managedBy`) are left to that one.
+    is_job_finished = (
+        job is not None and is_managed(job) and job_conditions.final_condition(job) is not None
+    )
+    if job is None or is_job_finished:
         yield Patch(observed.pod, {"metadata": without_finalizer(observed.pod, TRACKING)})

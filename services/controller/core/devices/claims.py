@@ -29,7 +29,10 @@ class Observed:
 
 
 def needs_claims(pod: Pod) -> bool:
-    """Whether the pod's containers are running or may still run. Kubernetes: `isPodDone`."""
+    """Whether the pod's containers are running or may still run.
+
+    Kubernetes: `isPodDone`, negated.
+    """
     is_scheduled = bool(pod.spec.node_name)
     return not pods.is_terminal(pod) and (is_scheduled or pod.metadata.deletion_timestamp is None)
 
@@ -47,23 +50,16 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         consumer for consumer in status.reserved_for if consumer.uid not in observed.stale_consumers
     ]
     has_stale = len(remaining) < len(status.reserved_for)
-    should_deallocate = (
-        has_finalizer
-        and not remaining
-        and (has_stale or is_deleted)
-        and status.allocation is not None
-    )
+    # The scheduler's finalizer marks the claims whose allocation this controller may clear.
+    is_releasable = has_finalizer and not remaining
+    is_allocated = status.allocation is not None
+    should_deallocate = is_releasable and is_allocated and (has_stale or is_deleted)
     if has_stale or should_deallocate:
         change: Json = {"reservedFor": [*map(tree_of, remaining)] or None}
         if should_deallocate:
             change["allocation"] = None
         yield Patch(claim, {"status": change}, subresource="status")
-    elif (
-        has_finalizer
-        and status.allocation is None
-        and not remaining
-        and (is_deleted or observed.was_deallocated)
-    ):
+    elif is_releasable and not is_allocated and (is_deleted or observed.was_deallocated):
         others = [name for name in claim.metadata.finalizers if name != well_known.DRA_FINALIZER]
         yield Patch(claim, {"metadata": {"finalizers": others or None}})
     if observed.is_obsolete and not remaining and not is_deleted:

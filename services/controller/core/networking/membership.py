@@ -132,8 +132,9 @@ def trigger_time(
 ) -> str | None:
     """Return the last-change-trigger-time annotation; None if no pod's readiness changed.
 
-    It is the earliest transition of the pods whose readiness differs in `old` and `new`, by uid.
-
+    `old` and `new` hold each pod's readiness by uid, and `transitions` comes from
+    `transition_times`. The result is the earliest transition among the pods whose readiness
+    differs.
     Kubernetes: `ComputeEndpointLastChangeTriggerTime`.
     """
     changed = [transitions[uid] for uid in new if uid in transitions and old.get(uid) != new[uid]]
@@ -163,7 +164,10 @@ def _sidecars(pod: Pod) -> Iterable[Container]:
 
 
 def has_same_endpoint(old: Pod, new: Pod) -> bool:
-    """Whether a pod update leaves its endpoint unchanged. Kubernetes: `podEndpointsChanged`."""
+    """Whether a pod update leaves its endpoint unchanged.
+
+    Kubernetes: `podEndpointsChanged`, negated.
+    """
     return (
         old.metadata.labels == new.metadata.labels
         and old.status.pod_ip == new.status.pod_ip

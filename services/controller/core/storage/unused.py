@@ -1,7 +1,7 @@
-"""The Unused condition of bound PVCs.
+"""Maintains the Unused condition of a bound PVC, which says whether any live pod refers to it.
 
-Source: Kubernetes pkg/controller/volume/pvcprotection. Differs: the pod cache decides alone,
-without a list of the namespace's pods; a pod that the cache shows late corrects the condition.
+Source: Kubernetes pkg/controller/volume/pvcprotection. Unlike there, the pod cache decides alone,
+without listing the namespace's pods. A pod that reaches the cache late corrects the condition.
 """
 
 from collections.abc import Iterator, Sequence
@@ -16,7 +16,7 @@ from ..actions import Action, Patch, tree_of
 from ..ownership import controller_of
 
 UNUSED = "Unused"
-_TEXTS = {
+_REASON_AND_MESSAGE = {
     "True": ("NoPodsUsingPVC", "No pods are currently referencing this PVC"),
     "False": ("PodUsingPVC", "A pod is currently referencing this PVC"),
 }
@@ -40,12 +40,13 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     claim = observed.claim
     if claim.status.phase != "Bound" or claim.metadata.deletion_timestamp is not None:
         return
-    status = str(not any(_uses(pod, claim) for pod in observed.pods))
+    is_used = any(_uses(pod, claim) for pod in observed.pods)
+    status = "False" if is_used else "True"
     if not any(
         (condition.type, condition.status) == (UNUSED, status)
         for condition in claim.status.conditions
     ):
-        reason, message = _TEXTS[status]
+        reason, message = _REASON_AND_MESSAGE[status]
         old = map(tree_of, claim.status.conditions)
         new = conditions.put(old, UNUSED, status, now=observed.now, reason=reason, message=message)
         yield Patch(claim, {"status": {"conditions": new}}, subresource="status")

@@ -83,25 +83,37 @@ def status(
     is_rolling_out = not (deployment.spec.paused or is_terminating)
     if is_rolling_out:
         conditions = _copy_replica_failure(conditions, (new, *all_sets) if new else all_sets)
+    conditions = _with_rollout_state(deployment, new_status, conditions, new, timestamp)
+    return msgspec.structs.replace(new_status, conditions=conditions)
+
+
+def _with_rollout_state(
+    deployment: Deployment,
+    counts: DeploymentStatus,
+    conditions: Conditions,
+    new: ReplicaSet | None,
+    now: datetime,
+) -> Conditions:
+    """Return the conditions with Progressing set, or removed, for the state of the rollout."""
     rollback = _find(conditions, ROLLED_BACK)
     if rollback is not None and rollback.status == "True":
-        # the only reason that makes `kubectl rollout status` fail
+        # Our automatic rollback has undone the rollout. This is the only reason that makes
+        # `kubectl rollout status` fail.
         failed = ProgressUpdate("ProgressDeadlineExceeded", rollback.message, "False")
-        conditions = _set_condition(conditions, "Progressing", failed, timestamp)
-        return msgspec.structs.replace(new_status, conditions=conditions)
-    if is_rolling_out and not _has_deadline(deployment):
-        conditions = tuple(condition for condition in conditions if condition.type != "Progressing")
-    new_status = msgspec.structs.replace(new_status, conditions=conditions)
-    if is_terminating or not _has_deadline(deployment):
-        return new_status
-    if deployment.spec.paused or _was_paused(new_status.conditions):
-        conditions = _set_condition(
-            conditions, "Progressing", _pause_update(deployment, conditions), timestamp
-        )
-        if deployment.spec.paused:
-            return msgspec.structs.replace(new_status, conditions=conditions)
-    conditions = _update_progressing(deployment, new_status, conditions, new, timestamp)
-    return msgspec.structs.replace(new_status, conditions=conditions)
+        return _set_condition(conditions, "Progressing", failed, now)
+    if deployment.metadata.deletion_timestamp is not None:
+        return conditions
+    is_paused = deployment.spec.paused
+    if not _has_deadline(deployment):
+        if is_paused:
+            return conditions
+        return tuple(condition for condition in conditions if condition.type != "Progressing")
+    if is_paused or _was_paused(conditions):
+        update = _pause_update(deployment, conditions)
+        conditions = _set_condition(conditions, "Progressing", update, now)
+    if is_paused:
+        return conditions
+    return _update_progressing(deployment, counts, conditions, new, now)
 
 
 def status_patch(deployment: Deployment, status: DeploymentStatus) -> Patch:
@@ -222,7 +234,7 @@ def _update_progressing(
         and current is not None
         and current.reason == "NewReplicaSetAvailable"
     ):
-        return conditions
+        return conditions  # the rollout has completed, and no new one has begun
     subject = (
         f'ReplicaSet "{new.metadata.name}"' if new else (f'Deployment "{deployment.metadata.name}"')
     )

@@ -12,7 +12,7 @@ from pybernetes.api.apps_v1 import Deployment, ReplicaSet
 from pybernetes.machinery import intstr, well_known
 
 Sizes = dict[str, int]
-"""ReplicaSet's name → replicas that it should have."""
+"""The number of replicas that each ReplicaSet should have, by its name."""
 
 _MIN_TIME = datetime.min.replace(tzinfo=UTC)
 
@@ -97,16 +97,16 @@ def shrink_old(deployment: Deployment, old: Sequence[ReplicaSet], new: ReplicaSe
 
     Kubernetes: `reconcileOldReplicaSets`.
     """
-    minimum = replicas(deployment) - max_unavailable(deployment)
-    pending = replicas(new) - new.status.available_replicas
-    removable = total(old) + replicas(new) - minimum - pending
+    available_min = replicas(deployment) - max_unavailable(deployment)
+    new_unavailable = replicas(new) - new.status.available_replicas
+    removable = total(old) + replicas(new) - available_min - new_unavailable
     if not old or total(old) == 0 or removable <= 0:
         return {}
     oldest_first = sorted(old, key=by_creation)
     sizes = {rs.metadata.name: replicas(rs) for rs in oldest_first}
     sizes = _without_unhealthy(oldest_first, sizes, removable)
     available_counts = [min(rs.status.available_replicas, replicas(rs)) for rs in (*old, new)]
-    sizes = _without_spare(sizes, spare=sum(available_counts) - minimum)
+    sizes = _without_spare(sizes, spare=sum(available_counts) - available_min)
     return {
         rs.metadata.name: sizes[rs.metadata.name]
         for rs in oldest_first

@@ -75,6 +75,9 @@ def _add_handlers(observer: Observer, controller: Controller[Key, Observation]) 
         assert claim is not None
         was_allocated = old is not None and old.status.allocation is not None
         is_allocated = new is not None and new.status.allocation is not None
+        # `deallocated` has the claims that have lost their allocation but still have the finalizer.
+        # Their state alone looks the same as that of a claim that the scheduler is about to
+        # allocate.
         if new is None or is_allocated or well_known.DRA_FINALIZER not in new.metadata.finalizers:
             observer.deallocated.discard(claim.metadata.uid)
         elif was_allocated:

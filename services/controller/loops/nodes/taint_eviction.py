@@ -15,8 +15,11 @@ def taint_evictions(context: ControllerContext, config: Config) -> Loop:
     """Evict pods that do not, or no longer, tolerate their node's NoExecute taints."""
     caches = context.caches
     clock = context.clock
+    # By node name: when each of its NoExecute taints was first seen.
     first_seen: dict[str, dict[TaintKey, datetime]] = {}
+    # By node name: the UIDs of the pods whose eviction was not yet due at the last reconcile.
     pending_evictions: dict[str, frozenset[str]] = {}
+    # After an outage of the API server, nodes get a grace period to report before any eviction.
     reachability = Reachability(context, config)
 
     async def observe(name: str) -> taint_eviction.Observed | None:

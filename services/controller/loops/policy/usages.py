@@ -1,4 +1,8 @@
-"""Caches the quota usage of each unchanged object in namespaces that have a ResourceQuota."""
+"""Computes what the objects of a namespace count against a ResourceQuota.
+
+The quota controller calls `follow` to start watching a resource, and then `of` for the usage of its
+objects. An object's usage is cached until the object changes.
+"""
 
 import asyncio
 from collections.abc import Callable, Iterator
@@ -41,7 +45,9 @@ class Usages:
     def __init__(
         self, context: ControllerContext, on_change: Callable[[quota.GroupResource, str], None]
     ) -> None:
-        """`on_change` is called with each namespace whose usage changed; "" means all."""
+        """`on_change` is called with a resource and a namespace whose usage changed; "" means
+        all.
+        """
         self._context = context
         self._on_change = on_change
         self._typed_informers: dict[quota.GroupResource, Informer[Any]] = {
@@ -133,7 +139,7 @@ class Usages:
 
         The claim for a pod's extended resources counts only what the pod is not charged for itself.
         """
-        names = {
+        extended_name_by_class = {
             device_class.metadata.name: device_class.spec.extended_resource_name or ""
             for device_class in self._classes.list()
         }
@@ -141,17 +147,18 @@ class Usages:
         for claim in sorted(claims, key=lambda claim: str(claim.metadata.creation_timestamp)):
             charged: quota.Amounts = {}
             is_extended = claim.metadata.annotations.get(device_claims.EXTENDED_CLAIM) == "true"
+            # `pop`, so that a pod's charge is deducted only from its oldest claim.
             if is_extended and (pod := owners.pop(device_claims.owner_uid(claim), None)):
                 charged = self._usage_of_object(quota.PODS, pod, now).usage
             claim_usage = self._usage_of_object(quota.DEVICE_CLAIMS, claim, now).usage
-            yield device_quota.with_extended(claim_usage, names, charged)
+            yield device_quota.with_extended(claim_usage, extended_name_by_class, charged)
 
     def _usage_of_object(
         self, resource: quota.GroupResource, obj: Object, now: datetime
     ) -> _CachedUsage:
-        """Return an object's usage.
+        """Return an object's usage, from the cache if the object is unchanged.
 
-        That of a terminating one depends on `now`, so is recomputed.
+        The usage of a terminating object depends on `now`, so it is always recomputed.
         """
         meta = obj.metadata
         cached = self._usage_cache.get(meta.uid)

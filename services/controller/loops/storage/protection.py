@@ -50,6 +50,7 @@ def claim_protection(context: ControllerContext, config: Config) -> Loop:
             controller.queue.add(key_of(new))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
+        """Enqueue the deleted PVCs of a pod that is terminating or gone."""
         if old is None or (new is not None and new.metadata.deletion_timestamp is None):
             return
         for key in consumers.claim_keys(old):
@@ -140,4 +141,6 @@ def attributes_protection(context: ControllerContext, _: Config) -> Loop:
 def _needs_reconcile(obj: Any, finalizer: str) -> bool:
     """Whether the finalizer must be added, or may have to be removed."""
     meta = obj.metadata
-    return (finalizer in meta.finalizers) == (meta.deletion_timestamp is not None)
+    has_finalizer = finalizer in meta.finalizers
+    is_deleted = meta.deletion_timestamp is not None
+    return has_finalizer if is_deleted else not has_finalizer

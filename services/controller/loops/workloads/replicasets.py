@@ -46,7 +46,9 @@ def _replica_controller(
             return None
         candidate_pods = candidates(caches.pods, owner, replicaset.selector_of(owner))
         active = sum(pods.is_active(pod) for pod in candidate_pods)
-        related = related_pods(owner) if active > replicaset.desired_replicas(owner) else ()
+        # Related pods are needed only to choose which surplus pods to delete.
+        has_surplus = active > replicaset.desired_replicas(owner)
+        related = related_pods(owner) if has_surplus else ()
         now = context.clock.now()
         error = controller.rejection_message(key)
         return replicaset.Observed(

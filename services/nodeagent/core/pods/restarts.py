@@ -27,7 +27,10 @@ Source: kubelet's HasExpiredFunc.
 RETRY_INITIAL_S = 1
 RETRY_MAX_S = 60
 NOT_MOUNTED = "ContainerCreating"
-"""The reason of a container that waits for a volume. Differs: it has the cause as its message."""
+"""The waiting reason of a container whose volume is not mounted.
+
+Unlike the kubelet, we add the cause as the message.
+"""
 PULL_FAILED = "ErrImagePull"
 PULL_BACKOFF = "ImagePullBackOff"
 
@@ -134,6 +137,7 @@ def _is_late(observed: Observed, name: str, reset_at: datetime) -> bool:
     runs = observed.runs.get(name)
     if not runs or runs[-1].started_before(reset_at):
         return False
+    # A container that was stopped for the reset has a previous run that ended after it.
     previous = runs[-2] if len(runs) > 1 else None
     return previous is None or previous.finished_at is None or previous.finished_at < reset_at
 
@@ -145,7 +149,11 @@ def _matching_rule(container: Container, exit_code: int) -> ContainerRestartRule
     """
     for rule in container.restart_policy_rules:
         codes = rule.exit_codes
-        if codes is not None and (exit_code in codes.values) == (codes.operator == "In"):
+        if codes is None:
+            continue
+        is_listed = exit_code in codes.values
+        is_match = is_listed if codes.operator == "In" else not is_listed
+        if is_match:
             return rule
     return None
 

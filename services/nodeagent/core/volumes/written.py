@@ -1,6 +1,7 @@
 """The files of the volumes that the agent writes: configMap, secret, downwardAPI, projected.
 
-Pure. `ips` are the host's IP and the pod's, for the downward API.
+Pure. `references` holds what was fetched for the pod beforehand: ConfigMaps, Secrets, tokens and
+certificates. `ips` are the host's IP and the pod's, for the downward API.
 
 Source: Kubernetes pkg/volume/configmap, secret, downwardapi, projected.
 """
@@ -113,6 +114,7 @@ def _projected_files(
     ips: tuple[str, str],
 ) -> Iterator[File]:
     user = fs_user(pod)
+    # Credentials can be private only if the pod names the user or group that must read them.
     private_mode = mode if user is None and fs_group(pod) is None else PRIVATE_MODE
     if (config := source.config_map) is not None:
         optional = bool(config.optional)

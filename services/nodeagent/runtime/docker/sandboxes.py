@@ -1,4 +1,8 @@
-"""Docker pod sandboxes: pause containers whose networks we connect to the bridge."""
+"""The pod sandboxes of the Docker runtime: one pause container for each pod.
+
+Docker (the "engine") starts it without a network, and we connect its network namespace to the
+node's bridge. An `entry` is an item of the engine's container list, and `uid` is a pod's.
+"""
 
 import socket
 from collections.abc import Iterable, Mapping
@@ -117,5 +121,5 @@ class DockerSandboxes:
 
 
 def is_sandbox(entry: Mapping[str, Any]) -> bool:
-    """Return whether a container list entry is a sandbox."""
+    """Return whether an entry is a sandbox, which alone has no label with a container's name."""
     return NAME not in entry["Labels"]

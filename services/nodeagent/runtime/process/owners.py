@@ -1,12 +1,15 @@
 """Gives the files of a rootless container's image and PVs the owners that the container expects.
 
-A container with *real IDs* runs as one of the user's subordinate IDs (/etc/subuid), and expects
-each file to have its own owner. Any other container runs as the user who started the cluster, under
-another UID, and expects that user to own everything. In the cluster's user namespace, that user has
-UID 0.
+A rootless cluster has a user namespace in which the user who started it is UID 0. A container that
+does not run as root is then of one of two kinds:
 
-Images and PVs last longer than this choice. It changes with an upgrade from version 0.2.0, with `up
---full`, with the user's subordinate IDs, and when `up --from` gives them to root.
+- With *real IDs*, it runs as one of that user's subordinate IDs (/etc/subuid). Each file must have
+  the owner that it would have in a cluster of root.
+- Otherwise it runs as that user, and only sees another UID. That user must own every file.
+
+Images and PVs outlive a container, and the next one may be of the other kind: after an upgrade from
+version 0.2.0, with `up --full`, when the subordinate IDs change, or when root restores the cluster
+with `up --from`. `adapt_owners` then converts their files, before the container starts.
 """
 
 import os
@@ -62,14 +65,14 @@ async def adapt_owners(
             # A volume whose file system cannot tell (None) is left as it is.
             wrong_kind = not wants_real_ids
             volumes = {path for path in volumes if volume_owners.has_real_ids(path) is wrong_kind}
-        old = ROOT if wants_real_ids else user
-        new = user if wants_real_ids else ROOT
+        old_owner = ROOT if wants_real_ids else user
+        new_owner = user if wants_real_ids else ROOT
         for volume in sorted(volumes):
-            await in_thread(container_files.run_as_root, "convert", volume, *old, *new)
+            await in_thread(container_files.run_as_root, "convert", volume, *old_owner, *new_owner)
         if needs_copy:
             from pybernetes.engine.images.layers import ensure_copy  # rarely needed
 
-            layers = [await ensure_copy(store, layer.name, new, locks) for layer in layers]
+            layers = [await ensure_copy(store, layer.name, new_owner, locks) for layer in layers]
     except (OSError, ImageError) as error:
         text = f"cannot give the files of the image and the volumes to the user: {error}"
         raise StartError("CreateContainerError", text) from error

@@ -48,8 +48,8 @@ class Registry:
     async def run(self, informers: Informers) -> None:
         """Refresh each driver's volume limit at the period in its CSIDriver, until cancelled."""
         await self._changed.wait()  # a node without drivers watches nothing
-        objects = informers.of(CSIDriver)
-        objects.add_handler(lambda _old, _new: self._changed.set())
+        csi_drivers = informers.of(CSIDriver)
+        csi_drivers.add_handler(lambda _old, _new: self._changed.set())
         loop = asyncio.get_running_loop()
         refreshed_s: dict[Driver, float] = {}
         while True:
@@ -57,7 +57,7 @@ class Registry:
             refreshed_s = {driver: refreshed_s.get(driver, loop.time()) for driver in self._drivers}
             due_s = {}
             for driver, last_s in refreshed_s.items():
-                if period_s := update_period_s(objects.get("", driver.name)):
+                if period_s := update_period_s(csi_drivers.get("", driver.name)):
                     due_s[driver] = last_s + period_s
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(min(due_s.values(), default=None)):

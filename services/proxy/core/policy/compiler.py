@@ -9,6 +9,11 @@ instead of pods:
 - A *grant* allows a group some ports of a peer. It yields elements for each pod that the peer's
   selector matches.
 
+For example, take a policy that lets the pods `app=web` reach port 5432 of the pods `app=db`. The
+selection (ingress, `app=db`) becomes, say, group 7. Each db pod gets an element "this IP is in
+group 7". The grant gives each web pod an element "group 7 allows this IP on port 5432". A new pod
+of either kind thus adds one such element, however many pods the other side has.
+
 Rules may overlap, so everything is reference-counted. A `_count_` method adds an object's elements
 with `step` 1, and takes the same ones away with `step` -1. `ruleset` explains how the kernel uses
 them.
@@ -87,7 +92,7 @@ class _Membership(NamedTuple):
 
     groups: list[_Group]
     elements: list[Element]
-    steps: int
+    list_length: int
     """The length of the pod's linked list of groups in the kernel."""
 
 
@@ -121,22 +126,22 @@ class Compiler:
         self.policies: dict[str, Policy] = {}
         self.backends: dict[Front, tuple[Backend, ...]] = {}
         self._index = Index()
+        """Which pods each selector matches (`members`), and the reverse (`matching`)."""
         self._selections: dict[str, dict[Selector, _Selection]] = {INGRESS: {}, EGRESS: {}}
         self._grants: dict[Selector, Counter[_Grant]] = {}  # by the selector of their peers
         self._memberships: dict[tuple[str, str], _Membership] = {}
         """Group memberships by (direction, pod IP)."""
         self._ids = count(FIRST_GROUP)
-        self._steps: Counter[int] = Counter()
-        """How many memberships have each number of steps."""
+        self._list_lengths: Counter[int] = Counter()
+        """How many memberships have each `list_length`."""
         self._backends_per_front = 1
 
     @property
     def layout(self) -> Layout:
         """The layout that the current elements need."""
         shapes = frozenset(self.elements.shapes)
-        return Layout(
-            shapes, _round_up_to_power_of_two(max(self._steps, default=1)), self._backends_per_front
-        )
+        groups_per_pod = _round_up_to_power_of_two(max(self._list_lengths, default=1))
+        return Layout(shapes, groups_per_pod, self._backends_per_front)
 
     def pod(self, address: str) -> Endpoint | None:
         """Return the pod with the given IP."""
@@ -191,6 +196,8 @@ class Compiler:
         if old == policy:
             return
         for direction in (INGRESS, EGRESS):
+            # Take the old version away and add the new one. Pods are regrouped only after both, and
+            # only if the selection needs other groups than before.
             versions = [
                 (version, step)
                 for version, step in ((old, -1), (policy, 1))
@@ -251,10 +258,10 @@ class Compiler:
         pod = self.pod(address)
         if pod is not None and pod.uid:
             new = self._memberships[direction, address] = self._join_all(direction, pod)
-            add_count(self._steps, new.steps, 1)
+            add_count(self._list_lengths, new.list_length, 1)
             self.elements.count(new.elements, 1)
         if old is not None:
-            add_count(self._steps, old.steps, -1)
+            add_count(self._list_lengths, old.list_length, -1)
             self.elements.count(old.elements, -1)
             for group in old.groups:
                 group.pod_count -= 1
@@ -282,7 +289,7 @@ class Compiler:
         if groups and not ids:
             ids = [EMPTY_GROUP]  # the pod is isolated all the same
         group_elements = elements.groups_of(direction, pod.address, ids)
-        return _Membership(groups, [*group_elements, *named_ports], steps=len(ids) or 1)
+        return _Membership(groups, [*group_elements, *named_ports], list_length=len(ids) or 1)
 
     def _join(self, direction: str, selection: _Selection, name: PortName) -> _Group:
         """Count one more pod in a group, which is created for its first pod."""
@@ -299,26 +306,26 @@ class Compiler:
 
     def _count_rule(self, group: _Group, rule: Rule, step: int) -> None:
         """Count the elements and grants that one rule contributes to a group."""
-        names = frozenset((port.name, port.protocol) for port in rule.ports if port.name)
+        named_ports = frozenset((port.name, port.protocol) for port in rule.ports if port.name)
         if group.port_name == UNNAMED:
             numbered = (port for port in rule.ports if not port.name)
             ports = [key for port in numbered for key in elements.port_keys(port)]
-        elif group.port_name in names:
+        elif group.port_name in named_ports:
             ports = [(BY_NAME, b"")]
         else:
             return
         if not rule.ports:
             ports = [ALL_PORTS]
         if group.direction == INGRESS:
-            names = frozenset()  # they name ports of the group's own pods, not of the peers
+            named_ports = frozenset()  # they name ports of the group's own pods, not of the peers
         for network in rule.networks:
             self.elements.count(elements.grants(group.direction, group.id, network, ports), step)
         for selector in rule.selectors:
-            grant = _Grant(group.direction, group.id, tuple(ports), names)
+            grant = _Grant(group.direction, group.id, tuple(ports), named_ports)
             self._count_grant(selector, grant, step)
-        if names and rule.networks:
+        if named_ports and rule.networks:
             # Only pods have named ports, so an ipBlock grants them for each pod within it.
-            grant = _Grant(EGRESS, group.id, ports=(), names=names, within=rule.networks)
+            grant = _Grant(EGRESS, group.id, ports=(), names=named_ports, within=rule.networks)
             self._count_grant(EVERYTHING, grant, step)
 
     def _count_grant(self, peers: Selector, grant: _Grant, step: int) -> None:

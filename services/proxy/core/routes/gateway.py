@@ -2,6 +2,9 @@
 
 The controller (`routes/gateways.py`) calls `compile_gateway`, starts to serve the resulting ports,
 and then calls `gateway_status` with their addresses.
+
+A `Problem` is a condition's reason and message. `condition` makes the status True if there is no
+problem, or if `holds` is set.
 """
 
 from collections.abc import Iterable
@@ -134,22 +137,27 @@ def _compile(
                 parents.setdefault(route.key, []).append(parent_status)
     if refused is None and all(listener.refused or listener.conflict for listener in listeners):
         refused = Problem("ListenersNotValid", "no listener is valid")
-    by_port: dict[tuple[int, bool], list[Listener]] = {}
-    for listener in listeners:
-        if listener.is_served and refused is None:
-            is_tls = listener.spec.protocol != "HTTP"
-            by_port.setdefault((listener.spec.port, is_tls), []).append(model_of(listener))
-    owner = owner_of(meta.namespace, meta.name)
     return Compiled(
         generation=meta.generation,
         spec=spec,
         refused=refused,
         listeners=tuple(listeners),
-        ports=tuple(
-            Port(owner=owner, number=number, addresses=(), is_tls=is_tls, listeners=tuple(models))
-            for (number, is_tls), models in by_port.items()
-        ),
+        ports=_ports_of(gateway, listeners) if refused is None else (),
         parents=parents,
+    )
+
+
+def _ports_of(gateway: Object, listeners: Iterable[ListenerState]) -> tuple[Port, ...]:
+    """Group the listeners that can be served by their port."""
+    by_port: dict[tuple[int, bool], list[Listener]] = {}
+    for listener in listeners:
+        if listener.is_served:
+            is_tls = listener.spec.protocol != "HTTP"
+            by_port.setdefault((listener.spec.port, is_tls), []).append(model_of(listener))
+    owner = owner_of(gateway.metadata.namespace, gateway.metadata.name)
+    return tuple(
+        Port(owner=owner, number=number, addresses=(), is_tls=is_tls, listeners=tuple(models))
+        for (number, is_tls), models in by_port.items()
     )
 
 

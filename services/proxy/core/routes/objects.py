@@ -1,7 +1,8 @@
 """The fields of Gateway API objects that we implement.
 
-Objects are cached as JSON trees, because the user chooses the CRDs' version and channel. Converting
-a tree fails on any field that is not declared here, so none is silently ignored.
+An `Object` keeps its spec as plain JSON, because the user chooses the CRDs' version and channel.
+The spec is later converted to the structs below. A `Strict` struct fails on any field that is not
+declared here, so no unsupported setting is silently ignored.
 """
 
 from typing import Any, ClassVar, Final, Literal
@@ -17,7 +18,10 @@ ROUTE_KINDS: Final = ("HTTPRoute", "GRPCRoute", "TLSRoute")
 
 
 class Object(msgspec.Struct, frozen=True):
-    """An object of a Gateway API kind; the shell makes a subclass for each served version."""
+    """An object of a Gateway API kind.
+
+    The code that watches it subclasses this per served version.
+    """
 
     resource: ClassVar[Resource]
     kind: str = ""

@@ -17,16 +17,22 @@ class ImageLocalityForm:
         self._images = plugin.images
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
-        """Score nodes by the size of the pod's images that they already have."""
-        if not (by_image := image_shares(pod, self._images)):
+        """Score the nodes in `rows` by the size of the pod's images that they already have.
+
+        Each size is weighted by the image's share, the fraction of all nodes that have it. A plain
+        0 stands for that score on every node.
+        """
+        if not (share_by_image := image_shares(pod, self._images)):
             return 0
-        size = np.zeros(len(rows), np.int64)
-        for name, share in by_image.items():
+        weighted_sum = np.zeros(len(rows), np.int64)
+        for name, share in share_by_image.items():
             sizes = table.column(("image", name), partial(self._size, name))
-            size += (sizes[rows] * share).astype(np.int64)
+            weighted_sum += (sizes[rows] * share).astype(np.int64)
         max_size = self._plugin.max_size_of(pod)
         scores: Ints = (
-            SCORE_MAX * (np.clip(size, SIZE_MIN, max_size) - SIZE_MIN) // (max_size - SIZE_MIN)
+            SCORE_MAX
+            * (np.clip(weighted_sum, SIZE_MIN, max_size) - SIZE_MIN)
+            // (max_size - SIZE_MIN)
         )
         return scores
 

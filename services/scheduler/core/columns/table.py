@@ -106,11 +106,11 @@ class Table:
         """Nodes by row index."""
         self._rows: dict[str, int] = {}
         self._sources: list[object] = []  # the Node object from which each row was read
-        self._resources: dict[str, int] = {}
+        self._resources: dict[str, int] = {}  # each resource's second index in `_amounts`
         # Indexed by kind of amount, resource and row. The last two axes double when they are full.
         self._amounts: Ints = np.zeros((3, 8, 128), np.int64)
-        self._node_changes = _Changes([])
-        self._pod_changes = _Changes([])
+        self._node_changes = _Changes([])  # the rows whose Node has changed
+        self._pod_changes = _Changes([])  # the rows whose Node or pods have changed
         self._columns: OrderedDict[Hashable, _Column] = OrderedDict()
         self._codes: dict[Hashable, Codes] = {}
 
@@ -196,9 +196,11 @@ class Table:
     def coded(
         self, key: Hashable, compute: Callable[[NodeInfo], Hashable], *, with_pods: bool = False
     ) -> tuple[Ints, Codes]:
-        """Return a cached value per node as codes, with 0 for None."""
+        """Like `column`, for values that are not numbers: return their codes, and the code
+        table.
+        """
         codes = self._codes.get(key)
-        # drop the codes of deleted nodes
+        # Codes are never freed, so start again when most of them must be unused.
         if codes is None or len(codes) > 2 * len(self) + CHANGES_MIN:
             codes = self._codes[key] = Codes()
             self._columns.pop(key, None)

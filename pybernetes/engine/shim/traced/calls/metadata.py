@@ -4,6 +4,11 @@ The tracer emulates a container with ptrace where the host forbids namespaces. A
 call's result, a `Rewrite` of the call, or None to let it run. A file's "record" is an extended
 attribute with the owner and mode that the container sees.
 
+One handler serves a family of calls, such as stat, lstat and fstat. Its `where` says which of the
+call's arguments name the file; the other arguments follow `where.path_index`. `root` is the
+container's file system. The files of an image are hard links that containers share, so `copy_up`
+makes a private copy before any change.
+
 The tracer makes most of these calls itself, which saves the thread a second stop.
 Source: stat(2), statx(2), access(2), chmod(2), chown(2), utimensat(2).
 """
@@ -104,8 +109,8 @@ def _reported_ownership(file: ResolvedFile, thread: Thread) -> Ownership:
     mode = file.status.st_mode
     if file.path.startswith(b"/proc/"):
         # A process owns its directory, from which `ps` learns the user.
-        name = file.path.split(b"/")[2]
-        if name.isdigit() and (process := thread.all_threads.get(int(name))):
+        pid_text = file.path.split(b"/")[2]
+        if pid_text.isdigit() and (process := thread.all_threads.get(int(pid_text))):
             user = process.credentials
             return Ownership(user.uids.effective, user.gids.effective, mode)
     elif not can_have_record(mode) and file.status.st_uid == NODE_UID:
